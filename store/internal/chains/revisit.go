@@ -192,7 +192,7 @@ func settleRevisit(t *state.Tx, pub peer.ID) error {
 	if a := t.Publisher(pub).Assignment; w.Fill && w.Copied {
 		left.Fill, left.Copied, left.Top = true, true, w.Top
 	} else if w.Fill && a.Role == rows.RoleOwner && len(a.Ranges) > 0 {
-		if err := t.Assign(a.Filled(cid.Undef)); err != nil {
+		if err := filled(t, a, w.Top.Ad); err != nil {
 			return err
 		}
 	}
@@ -203,6 +203,22 @@ func settleRevisit(t *state.Tx, pub peer.ID) error {
 		left.All, left.Depth, left.Lost, left.Walked = true, w.Depth, true, true
 	}
 	return t.SetRevisit(pub, left)
+}
+
+// filled notes that the chain was fetched down to its first ad. If the top of the backfill was not applied on
+// the way, the publisher may have left its branch. Then neither ranges nor ledger may name the top, or other
+// parts would believe that this store has the content of the indexer before.
+func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
+	entry, known, err := LedgerEntry(t, a.Publisher, top)
+	if err != nil {
+		return err
+	}
+	if known && (entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen) && !top.Equals(t.Progress(a.Publisher).Mark.Ad) {
+		a.Ranges = slices.Clone(a.Run())
+		a.Ranges[0].From = cid.Undef
+		err = t.Delete(t.State.KeySecret.LedgerKey(top))
+	}
+	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
 }
 
 // MissAgain ends that an ad is to be applied again if the store has its content: that stays

@@ -442,7 +442,9 @@ func TestBackfillBeginsBelowAllThatIsHeldInARow(t *testing.T) {
 	if err != nil || !ok || wish.Top.Ad != mark.Ad || wish.Top.Pos != mark.Pos {
 		t.Fatalf("wish %+v, %v, %v", wish, ok, err)
 	}
-	storetest.Must(t, chains.On(s).RevisitWalked("pub", wish.Number), s.Sync())
+	storetest.Must(t, chains.On(s).AddAgain("pub", []rows.AdRef{mark}, true), chains.On(s).RevisitWalked("pub", wish.Number))
+	storetest.Write(t, s, records.Ad{AdRef: mark, Publisher: "pub", Provider: "prov", ContextID: []byte("b"), Metadata: []byte("m")}, storetest.Content, storetest.MH(7))
+	storetest.Must(t, s.Sync())
 	wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: mark.Ad}, rows.Range{From: mark.Ad, To: ref.Ad}, rows.Range{From: ref.Ad})
 }
 
@@ -662,5 +664,23 @@ func TestABackfillThatEndsUndoesNoChangeOfRoles(t *testing.T) {
 		if a, ok := roles.On(s).Assignment("pub"); ok {
 			t.Errorf("the publisher is back: %+v", a)
 		}
+	}
+}
+
+// TestABackfillOfAnotherChainClaimsNothingOfTheOldOne: the store has taken over at an ad, and the publisher
+// has begun anew before the backfill. Other indexers must not take it for a copy of what is up to that ad.
+func TestABackfillOfAnotherChainClaimsNothingOfTheOldOne(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	c := storetest.NewChain("pub", "prov")
+	old := c.Next("a", "m")
+	storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{{Publisher: "pub", From: "before", Mark: old.AdRef, Height: 1}})[0], roles.On(s).Backfill("pub"))
+	anew := c.Next("b", "m")
+	anew.Prev = cid.Undef
+	storetest.Write(t, s, anew, storetest.Content, storetest.MH(1))
+	request, _, err := chains.On(s).Revisit("pub")
+	storetest.Must(t, err, chains.On(s).RevisitWalked("pub", request.Number))
+	a, _ := roles.On(s).Assignment("pub")
+	if st, known, err := chains.On(s).AdState(old.Ad); err != nil || known || len(a.Ranges) != 1 || a.Ranges[0] != (rows.Range{}) {
+		t.Errorf("ranges %v, and the old ad is %v: %v", a.Ranges, st.Verdict, err)
 	}
 }
