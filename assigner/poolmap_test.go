@@ -111,3 +111,24 @@ func TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing(t *testing.T) 
 		t.Error("it is never said that all members are known")
 	})
 }
+
+// TestRequestsThatWereNeverMadeAreNotLost: once an assigner has read all pool maps, the next one knows all
+// members, although one of them does not answer.
+func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "intents")
+	inBubble(t, "", func(t *testing.T, s *story) {
+		s.ours, s.intents = make(map[string]*oursIndexer), file
+		s.pool("A ours")
+		for _, c := range []struct {
+			down, incomplete bool
+		}{{true, true}, {true, true}, {false, false}, {true, false}} {
+			s.fakes["A"].set(func() { s.fakes["A"].mode = map[bool]mode{true: isDown, false: up}[c.down] })
+			s.mustStart()
+			time.Sleep(time.Minute)
+			if got := s.poolPage().Incomplete; got != c.incomplete {
+				t.Errorf("%+v: incomplete %v", c, got)
+			}
+			s.stop()
+		}
+	})
+}

@@ -49,6 +49,7 @@ type story struct {
 	fakes   map[string]*fakeIndexer
 	ours    map[string]*oursIndexer // those with roles
 	members []admin.PoolMember
+	intents string // the file of requests; empty for none
 
 	announces AnnounceConfig
 	journal   announces.JournalConfig                                        // without Dir
@@ -156,7 +157,7 @@ func (s *story) start(td *datadriven.TestData) string {
 	s.registry = prometheus.NewRegistry()
 	cfg := Config{
 		Listener: newIdleListener(), Members: s.members, Replication: 1, Registerer: s.registry,
-		PollInterval: 2 * time.Second, CallTimeout: time.Second, Announces: s.announces,
+		PollInterval: 2 * time.Second, CallTimeout: time.Second, Announces: s.announces, Operating: Operating{IntentsFile: s.intents},
 	}
 	td.MaybeScanArgs(s.t, "replication", &cfg.Replication)
 	td.MaybeScanArgs(s.t, "moves", &cfg.Moves)

@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -49,6 +50,9 @@ func (r local) coverage() (admin.Coverage, error) {
 		p := admin.CoveredPublisher{Publisher: st.Publisher, Role: roleOf(st.Role), Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure, OffChain: st.OffChain}
 		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 			p.Mark = p.Ranges[n-1].To // what came since was left out
+		}
+		if passed := cmp.Or(cidText(st.Passed.Ad), cidText(st.Ad)); passed != p.Mark {
+			p.Passed = passed
 		}
 		p.Also = text.All(st.Also())
 		// A frozen indexer skips the advertisements above its stand.

@@ -173,7 +173,8 @@ type MappedPublisher struct {
 	Ranges    []Range
 	Height    uint64    `json:",omitzero"` // as in PublisherRole, when the map was made
 	LeansOn   []peer.ID `json:",omitempty"`
-	// Addr, OffChain and OffChainParts are those of PublisherRole.
+	// Mark, Addr, OffChain and OffChainParts are those of PublisherRole.
+	Mark          string   `json:",omitempty"`
 	Addr          string   `json:",omitempty"`
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
@@ -208,6 +209,8 @@ type CoveredPublisher struct {
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
+	// Passed is the newest ad that the indexer has followed without its content, if that is above Mark.
+	Passed string `json:",omitempty"`
 	// OffChain is that of PublisherRole.
 	OffChain bool `json:",omitzero"`
 	// Lacks are ads within Ranges whose content only another indexer has. Only

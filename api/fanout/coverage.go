@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/branch"
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
@@ -31,6 +32,12 @@ type Holdings struct {
 	// Rough is true if the assigner reported the holdings. It knows only the ranges,
 	// so only a whole copy on other backends can replace this one.
 	Rough bool
+
+	known branch.Known // the ends of frozen backends that this one was seen to have
+}
+
+func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
+	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed)
 }
 
 // until is how long what was said may stand for the backend's own answer.
@@ -61,6 +68,8 @@ type holding struct {
 	backend string
 	rough   bool
 	part    holdings.Part
+	end     branch.End
+	known   branch.Known
 	admin.CoveredPublisher
 }
 
@@ -73,7 +82,7 @@ func newCoverage(all []Holdings) *coverage {
 		}
 		for _, p := range h.Coverage.Publishers {
 			part := holdings.Part{Ranges: p.Ranges, Height: p.Height, Empty: p.Mark == "" && max(p.Height, p.Top) == 0, Leans: len(p.Lacks) > 0}
-			c.by[p.Publisher] = append(c.by[p.Publisher], holding{h.Backend, h.Rough, part, p})
+			c.by[p.Publisher] = append(c.by[p.Publisher], holding{h.Backend, h.Rough, part, h.end(&p), h.known, p})
 		}
 	}
 	return c
@@ -104,20 +113,19 @@ func (c *coverage) dispensable(silent []string, now time.Time) bool {
 }
 
 // coveredWithout tells whether the other backends have all that silent ones hold of a
-// publisher: its whole chain, as far as any silent backend is known to have come, or
-// else each of their ranges.
+// publisher: its whole chain, on their branch and as far as they have come, or else each of their ranges.
 func coveredWithout(all []holding, silent []string) bool {
-	var gone []holding
-	var left []holdings.Part
-	for _, h := range all {
-		if slices.Contains(silent, h.backend) {
-			gone = append(gone, h)
-		} else {
-			left = append(left, h.part)
+	for _, g := range all {
+		if !slices.Contains(silent, g.backend) {
+			continue
 		}
-	}
-	has := func(stretch admin.Range, height uint64) bool { return holdings.Copies(left, stretch, height, 1) > 0 }
-	for _, g := range gone {
+		var left []holdings.Part
+		for _, h := range all {
+			if h.part.Empty = h.part.Empty || !h.known.Has(h.end, g.end); !slices.Contains(silent, h.backend) {
+				left = append(left, h.part)
+			}
+		}
+		has := func(stretch admin.Range, height uint64) bool { return holdings.Copies(left, stretch, height, 1) > 0 }
 		// What an owner has above its mark cannot be compared, nor can content that the chain no
 		// longer has: another backend may have some, and not all of it.
 		if g.Role == admin.RoleOwner && (g.More || len(g.Gaps) > 0) || g.OffChain {

@@ -6,9 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/branch"
 )
 
 // How often the frontend asks backends for their holdings, how long a backend may take to
@@ -33,6 +35,7 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 	tick := time.NewTicker(holdingsEvery)
 	defer tick.Stop()
 	last := make(map[string]Holdings)
+	var known map[string]branch.Known
 	for {
 		began := time.Now()
 		last = f.askHoldings(ctx, last)
@@ -50,8 +53,10 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 				add(h)
 			}
 		}
+		known = f.askBranches(ctx, newest, known, func(name string) bool { return !last[name].AsOf.Before(began) })
 		all := make([]Holdings, 0, len(newest))
-		for _, h := range newest {
+		for name, h := range newest {
+			h.known = known[name]
 			all = append(all, h)
 		}
 		f.SetHoldings(all)
@@ -95,6 +100,46 @@ func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[
 			mu.Lock()
 			defer mu.Unlock()
 			now[l.Name] = h
+			return nil
+		})
+	}
+	_ = g.Wait() // no function returns an error
+	return now
+}
+
+// askBranches asks the backends that answer whether they are on the branches of the frozen ones. It
+// returns what is known of each backend that can be asked.
+func (f *Finder) askBranches(ctx context.Context, all map[string]Holdings, was map[string]branch.Known, answers func(name string) bool) map[string]branch.Known {
+	frozen := make(map[peer.ID][]branch.End)
+	for _, h := range all {
+		for i := 0; i < len(h.Coverage.Publishers) && h.Coverage.Frozen; i++ {
+			p := &h.Coverage.Publishers[i]
+			frozen[p.Publisher] = append(frozen[p.Publisher], h.end(p))
+		}
+	}
+	var mu sync.Mutex
+	now := make(map[string]branch.Known) // guarded by mu
+	var g errgroup.Group
+	g.SetLimit(holdingsAtOnce)
+	for _, l := range f.links.Load().all {
+		w, ok := l.Teller.(branch.Witness)
+		if !ok {
+			continue
+		}
+		g.Go(func() error {
+			h, silent := all[l.Name], !answers(l.Name)
+			var questions []branch.Question
+			for _, p := range h.Coverage.Publishers {
+				for _, other := range frozen[p.Publisher] {
+					if other.Indexer != h.Coverage.ID {
+						questions = append(questions, branch.Question{Own: h.end(&p), Other: other, Unasked: silent || p.Role != admin.RoleOwner})
+					}
+				}
+			}
+			known, _ := was[l.Name].Ask(ctx, w, questions) // what is not known counts as another branch
+			mu.Lock()
+			defer mu.Unlock()
+			now[l.Name] = known
 			return nil
 		})
 	}

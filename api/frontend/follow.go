@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -203,8 +206,15 @@ func (f *Frontend) backendAt(u string) (fanout.Backend, error) {
 	if f.cfg.Tracers != nil {
 		client.LeaveLine(tracing.Sampled) // a line has no headers
 	}
-	teller, err := admin.NewClient(u, f.http, "")
-	return fanout.Backend{Name: u, Finder: client, Teller: teller}, err
+	coverage, err := admin.NewClient(u, f.http, "")
+	status, statusErr := fetch.At(u, f.http, "")
+	return fanout.Backend{Name: u, Finder: client, Teller: teller{coverage, branch.Client{Server: status}}}, cmp.Or(err, statusErr)
+}
+
+// teller asks an indexer what it holds.
+type teller struct {
+	fanout.Teller
+	branch.Witness
 }
 
 // holdings is what the assigner says of what indexers hold; nothing if there is no assigner, or

@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/branch"
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
@@ -27,7 +28,17 @@ type Reading struct {
 	Frozen bool `json:",omitzero"`
 	// Plain is true if the indexer does not report ranges and heights.
 	Plain bool `json:",omitzero"`
+	// Known are the ends of other indexers that this one was seen to have.
+	Known branch.Known `json:"-"`
 	admin.PublisherRole
+}
+
+// End is where the indexer's part of the chain ends. That of a plain indexer has no name.
+func (r *Reading) End() branch.End {
+	if r.Plain {
+		return branch.End{}
+	}
+	return branch.EndOf(r.Indexer, r.Ranges, r.Mark, r.Passed)
 }
 
 // ReadingOf is what an indexer without the roles API says of a publisher in the record of its
@@ -131,6 +142,9 @@ func Publisher(readings []Reading, unread int) Judgement {
 	taking := func(r *Reading) bool { return r.Role == admin.RoleOwner && !r.Frozen }
 	takers := among(readings, func(r *Reading) bool { return taking(r) && !r.Silent })
 	offChain := onlySilentOffChain(readings)
+	if len(offChain) == 0 && j.Whole > 0 {
+		offChain = among(readings, func(r *Reading) bool { return r.Silent && whole(along(readings, all, r.End()), 1) == 0 })
+	}
 	switch {
 	case newest.height == 0 && !slices.ContainsFunc(readings, func(r Reading) bool { return r.Mark != "" }):
 		j.Whole = 0
@@ -180,6 +194,18 @@ func onlySilentOffChain(readings []Reading) []peer.ID {
 	return among(readings, func(r *Reading) bool {
 		return r.Silent && r.OffChain && (len(r.OffChainParts) == 0 || slices.ContainsFunc(r.OffChainParts, func(part string) bool { return !found[part] }))
 	})
+}
+
+// along returns the parts of the indexers that answer. A range that grows counts only if its indexer is
+// on the branch of an end.
+func along(readings []Reading, all []holdings.Part, end branch.End) (parts []holdings.Part) {
+	for i, part := range all {
+		if r := &readings[i]; !r.Silent {
+			part.Empty = part.Empty || !r.Known.Has(r.End(), end)
+			parts = append(parts, part)
+		}
+	}
+	return parts
 }
 
 // nothing is the state of a publisher of which no indexer has an advertisement.

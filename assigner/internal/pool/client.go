@@ -6,6 +6,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/fetch"
 )
 
 // Client is what the assigner asks of a member. An indexer without the roles API answers all
@@ -24,6 +26,7 @@ type Client interface {
 // httpClient asks a member over HTTP.
 type httpClient struct {
 	*admin.Client
+	branch.Witness
 	find *find.Client
 }
 
@@ -37,7 +40,8 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	if err != nil {
 		return nil, err
 	}
-	return httpClient{a, f}, nil
+	ingest, err := fetch.At(m.Ingest, hc, "") // a firewall may keep the assigner from the find API
+	return httpClient{a, branch.Client{Server: ingest}, f}, err
 }
 
 func (c httpClient) Providers(ctx context.Context) ([]find.ProviderInfo, error) {

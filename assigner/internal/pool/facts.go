@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/branch"
 )
 
 // staleAfter is how long an indexer owns a publisher that serves nothing. Then the assigner
@@ -43,6 +44,7 @@ type Facts struct {
 	index     map[peer.ID]int       // place in roles
 	Preferred []peer.ID             // ascending
 	read      time.Time             // when roles and preferred were
+	known     branch.Known          // the ends of members that are away or leave, as far as it has them
 }
 
 // Resting tells whether the indexer is frozen for maintenance, which is short. It keeps its
@@ -80,6 +82,11 @@ func (f *Facts) Role(publisher peer.ID) *admin.PublisherRole {
 		return nil
 	}
 	return &f.Roles[n]
+}
+
+// end is where the part of a role ends.
+func (f *Facts) end(r *admin.PublisherRole) branch.End {
+	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed)
 }
 
 // Same reports whether f and g make the same plan, but for loads.
@@ -160,7 +167,7 @@ func FactsOf(m admin.MappedMember) *Facts {
 	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1}
 	roles := make([]admin.PublisherRole, 0, len(m.Publishers))
 	for _, p := range m.Publishers {
-		roles = append(roles, admin.PublisherRole{Publisher: p.Publisher, Role: p.Role, Continued: p.Continued, Ranges: p.Ranges, Height: p.Height, LeansOn: p.LeansOn, Addr: p.Addr, OffChain: p.OffChain, OffChainParts: p.OffChainParts, Unsure: m.Plain})
+		roles = append(roles, admin.PublisherRole{Publisher: p.Publisher, Role: p.Role, Continued: p.Continued, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, LeansOn: p.LeansOn, Addr: p.Addr, OffChain: p.OffChain, OffChainParts: p.OffChainParts, Unsure: m.Plain})
 	}
 	f.SetRoles(roles)
 	return f
@@ -170,7 +177,10 @@ func FactsOf(m admin.MappedMember) *Facts {
 func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	m := admin.MappedMember{ID: f.ID, Admin: adminURL, Plain: f.Plain, Frozen: f.Frozen, Publishers: make([]admin.MappedPublisher, 0, len(f.Roles))}
 	for _, r := range f.Roles {
-		m.Publishers = append(m.Publishers, admin.MappedPublisher{Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, Height: r.Height, LeansOn: r.LeansOn, Addr: r.Addr, OffChain: r.OffChain, OffChainParts: r.OffChainParts})
+		if f.Plain {
+			r.Mark = "" // it would pass for progress that was read
+		}
+		m.Publishers = append(m.Publishers, admin.MappedPublisher{Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, LeansOn: r.LeansOn, Addr: r.Addr, OffChain: r.OffChain, OffChainParts: r.OffChainParts})
 	}
 	return m
 }

@@ -44,7 +44,7 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil {
 		return
 	}
-	roles := missed(p.seen(now), f)
+	roles := missed(p.seen(now), f, true)
 	if len(roles) == 0 {
 		return
 	}
@@ -126,7 +126,7 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 func (p *Pool) DropReplaced(now time.Time) {
 	members := p.Members(now)
 	for _, m := range members {
-		if m.LostDisk && len(missed(members, m.Facts)) == 0 {
+		if m.LostDisk && len(missed(members, m.Facts, true)) == 0 {
 			p.DropLost(m.Facts.ID, "others have what it had")
 		}
 	}
@@ -136,15 +136,17 @@ func (p *Pool) DropReplaced(now time.Time) {
 func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n := p.byID(id); n != nil {
-		return len(missed(p.seen(now), n.facts))
+	n := p.byID(id)
+	if n == nil {
+		return 0
 	}
-	return 0
+	return len(missed(p.seen(now), n.facts, !n.up()))
 }
 
 // missed returns the roles of an indexer that is gone, or will be, with content that clients do
-// not find at the other members.
-func missed(members []Seen, gone *Facts) (roles []admin.PublisherRole) {
+// not find at the other members. byBranch: these must be known to be on its branch, which they
+// are not asked while it answers.
+func missed(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == gone.ID })
 	unread := Unread(others)
 	for _, r := range gone.Roles {
@@ -154,6 +156,9 @@ func missed(members []Seen, gone *Facts) (roles []admin.PublisherRole) {
 		had := r // without what it had yet to fetch
 		had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
 		readings := append(Readings(others, r.Publisher), judge.Reading{Indexer: gone.ID, Silent: true, Plain: gone.Plain, PublisherRole: had})
+		for i := 0; i < len(readings) && !byBranch; i++ {
+			readings[i].Known = nil
+		}
 		// What an owner took in its last moments was not read, so another one has to take what comes next.
 		takes := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
 		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && takes {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
 // Indexers keep the pool map that the assigner leaves at them. After a start it tells the assigner
@@ -54,6 +55,24 @@ func (p *Pool) recall() bool {
 		p.untaken = nil
 	}
 	return m != nil
+}
+
+// keepRequests makes the file of requests once all pool maps of before the start are read, also if it has no line.
+// Otherwise each assigner would take the requests for lost until an operator has made one.
+func (p *Pool) keepRequests(now time.Time) {
+	p.mu.Lock()
+	read := p.untaken == nil && len(p.members) > 0 && p.cfg.Absent(now) == 0 && !slices.ContainsFunc(p.members, func(n *Member) bool {
+		return n.earlier && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain)
+	})
+	p.mu.Unlock()
+	if !read {
+		return
+	}
+	p.kept.Do(func() {
+		if err := p.cfg.Requests.Change(func(*intents.Requests) error { return nil }); err != nil {
+			p.cfg.Logger.Warn("the next assigner will take requests for lost", "err", err)
+		}
+	})
 }
 
 // Complete reports whether the pool has all members that operators had added, and all lost ones. If the

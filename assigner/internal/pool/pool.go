@@ -74,6 +74,8 @@ type Pool struct {
 	lost chan struct{}
 	// firstPlan ends when Run has made its first plan: all members are known then.
 	firstPlan sync.WaitGroup
+	// kept makes the file of requests.
+	kept sync.Once
 
 	mu      sync.Mutex
 	members []*Member // in the order of the configuration

@@ -69,7 +69,7 @@ func TestARefusalIsToldWithItsCause(t *testing.T) {
 		hc.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, srv.Listener.Addr().String())
 		}
-		ix, err := Connect(admin.PoolMember{Find: "http://ix.example", Admin: "http://ix.example"}, hc, "0123456789abcdef")
+		ix, err := Connect(admin.PoolMember{Find: "http://ix.example", Ingest: "http://ix.example", Admin: "http://ix.example"}, hc, "0123456789abcdef")
 		if err != nil {
 			t.Fatal(err)
 		}

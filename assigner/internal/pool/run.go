@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/branch"
 )
 
 const (
@@ -53,6 +54,9 @@ func (p *Pool) Run(ctx context.Context) {
 		}
 		first = nil
 		looked()
+		if p.cfg.Requests.Lost() && p.cfg.Requests.Kept() {
+			p.keepRequests(time.Now())
+		}
 		p.TellStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
@@ -130,6 +134,9 @@ func (p *Pool) look(ctx context.Context, n *Member) (wait time.Duration) {
 	}
 	if err == nil && mapped && !f.Plain {
 		p.readMap(ctx, n, ix)
+	}
+	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
+		p.readBranches(ctx, w, old, f)
 	}
 	now := time.Now()
 	p.cfg.Metrics.lookSeconds.Observe(now.Sub(started).Seconds())

@@ -26,7 +26,7 @@ func Readings(members []Seen, id peer.ID) (readings []judge.Reading) {
 
 // Reading is what the member said of a publisher, to be judged.
 func (m *Seen) Reading(r *admin.PublisherRole) judge.Reading {
-	return judge.Reading{Indexer: m.Facts.ID, Silent: !m.Up, Frozen: m.Facts.Frozen && !m.Resting, Plain: m.Facts.Plain, PublisherRole: *r}
+	return judge.Reading{Indexer: m.Facts.ID, Silent: !m.Up, Frozen: m.Facts.Frozen && !m.Resting, Plain: m.Facts.Plain, Known: m.Facts.known, PublisherRole: *r}
 }
 
 // Unread counts the members of which nothing is known.

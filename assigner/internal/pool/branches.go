@@ -1,0 +1,60 @@
+package pool
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/branch"
+)
+
+// readBranches asks an indexer whether it is on the branches of the members that the pool has to do without, or
+// that are to release something. f are its new facts, and old may be nil.
+func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts) {
+	var questions []branch.Question
+	for _, other := range p.doubted(time.Now()) {
+		for i := 0; i < len(other.Roles) && other.ID != f.ID; i++ {
+			if r := f.Role(other.Roles[i].Publisher); r != nil {
+				questions = append(questions, branch.Question{Own: f.end(r), Other: other.end(&other.Roles[i]), Unasked: r.Role != admin.RoleOwner})
+			}
+		}
+	}
+	if old != nil && old.ID == f.ID && old.Node.Started.Equal(f.Node.Started) { // else it may be restored from a snapshot
+		f.known = old.known
+	}
+	var err error
+	if f.known, err = f.known.Ask(ctx, w, questions); err != nil {
+		p.cfg.Logger.Debug("not read whether an indexer has what others have", "indexer", f.ID, "err", err)
+	}
+}
+
+// doubted returns the facts of the members whose content others have to have.
+func (p *Pool) doubted(now time.Time) (facts []*Facts) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.members {
+		if f := n.facts; f != nil && !f.Plain && (!n.up() || f.Resting(now, p.cfg.Grace) || p.cleaning || p.requests().Drained(f.ID)) {
+			facts = append(facts, f)
+		}
+	}
+	return facts
+}
+
+// apart reports whether an owner is as high as the indexer of a release, and not known to be on its
+// branch. The caller holds mu.
+func (p *Pool) apart(release plan.Step) bool {
+	from := p.byID(release.Indexer)
+	if from == nil || from.facts.Plain || from.facts.Role(release.Publisher) == nil {
+		return false
+	}
+	has := from.facts.Role(release.Publisher)
+	return slices.ContainsFunc(p.members, func(n *Member) bool {
+		if n == from || !n.up() {
+			return false
+		}
+		r := n.facts.Role(release.Publisher)
+		return r != nil && r.Role == admin.RoleOwner && r.Height >= has.Height && !n.facts.known.Has(n.facts.end(r), from.facts.end(has))
+	})
+}

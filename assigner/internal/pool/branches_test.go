@@ -1,0 +1,48 @@
+package pool
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+)
+
+// doneWith is an indexer that is done with these ads.
+type doneWith []string
+
+func (d doneWith) Done(_ context.Context, ads []string) (done []bool, err error) {
+	for _, ad := range ads {
+		done = append(done, slices.Contains(d, ad))
+	}
+	return done, nil
+}
+
+// TestContentStaysUntilAnOwnerIsOnItsBranch: a holder that lags does not know yet that the publisher has
+// left its branch. It releases nothing, and once it is gone it is missed.
+func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
+	for _, has := range []doneWith{{"new"}, {"old", "new"}} {
+		now, p := time.Now(), newPool()
+		member := func(id peer.ID, r admin.PublisherRole) *Member {
+			n := newMember(now)
+			r.Publisher, n.facts = "publisher", &Facts{ID: id}
+			n.facts.SetRoles([]admin.PublisherRole{r})
+			p.members = append(p.members, n)
+			return n
+		}
+		holder := member("holder", admin.PublisherRole{Role: admin.RoleHolder, Ranges: []admin.Range{{To: "old"}}, Mark: "old", Height: 2})
+		owner := member("owner", admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "new", Height: 3})
+		p.Clean()
+		p.readBranches(t.Context(), has, nil, owner.facts)
+		release := []plan.Step{{Kind: plan.Release, Publisher: "publisher", Indexer: "holder", Why: plan.ReasonClean}}
+		p.ripeReleases(release, now)
+		released, replaced := len(p.ripeReleases(release, now.Add(lookupTime))) > 0, len(missed(p.seen(now), holder.facts, true)) == 0
+		if want := slices.Contains(has, "old"); released != want || replaced != want {
+			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
+		}
+	}
+}

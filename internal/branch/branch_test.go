@@ -1,0 +1,91 @@
+package branch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// witness is done with some ads.
+type witness struct {
+	has      []string
+	err      error
+	requests int
+}
+
+func (w *witness) Done(_ context.Context, ads []string) (done []bool, err error) {
+	if w.requests++; len(ads) > batch {
+		return nil, errors.New("too many ads")
+	}
+	for _, ad := range ads {
+		done = append(done, slices.Contains(w.has, ad))
+	}
+	return done, w.err
+}
+
+func owner(mark string) End { return EndOf("owner", []admin.Range{{}}, mark, "") }
+
+func TestHeightsCountOnOneBranchOnly(t *testing.T) {
+	for _, c := range []struct {
+		what     string
+		other    End
+		has      []string
+		unasked  bool
+		want     bool
+		requests int
+	}{
+		{"the same mark", owner("new"), nil, false, true, 0},
+		{"further on its branch", owner("old"), []string{"old"}, false, true, 1},
+		{"on another branch", owner("old"), nil, false, false, 1},
+		{"a holder passes ads without content", owner("old"), []string{"old"}, true, false, 0},
+		{"a holder has followed to the same ad", EndOf("a", []admin.Range{{To: "old"}}, "new", ""), nil, false, true, 0},
+		{"a frozen one has followed to an older ad", EndOf("a", []admin.Range{{To: "old"}}, "old", "later"), []string{"later"}, false, true, 1},
+		{"it took over, and nothing came", EndOf("a", []admin.Range{{From: "old"}}, "old", ""), nil, false, true, 0},
+		{"a pool map of an older release names no mark", owner(""), nil, false, true, 0},
+	} {
+		w := &witness{has: c.has}
+		k, err := Known(nil).Ask(t.Context(), w, []Question{{Own: owner("new"), Other: c.other, Unasked: c.unasked}})
+		if got := k.Has(owner("new"), c.other); err != nil || got != c.want || w.requests != c.requests {
+			t.Errorf("%s: %v after %d requests, %v", c.what, got, w.requests, err)
+		}
+	}
+}
+
+// TestWhatWasSeenStays while both indexers pass more ads, and until no question names it.
+func TestWhatWasSeenStays(t *testing.T) {
+	holder := func(passed string) End { return EndOf("a", []admin.Range{{To: "1"}}, passed, "") }
+	w := &witness{err: errors.New("down")}
+	k, _ := Known(nil).Ask(t.Context(), w, []Question{{Own: owner("2"), Other: holder("2")}})
+	k, err := k.Ask(t.Context(), w, []Question{{Own: owner("3"), Other: holder("4")}})
+	if err != nil || !k.Has(owner("3"), holder("4")) {
+		t.Errorf("forgotten: %v", err)
+	}
+	if k, _ = k.Ask(t.Context(), w, nil); len(k) > 0 {
+		t.Errorf("kept for ever: %v", k)
+	}
+	w.has = []string{"1"}
+	if k, err = k.Ask(t.Context(), w, []Question{{Own: owner("3"), Other: holder("4")}}); err == nil || k.Has(owner("3"), holder("4")) {
+		t.Errorf("an error counts as yes: %v", err)
+	}
+}
+
+// TestManyEndsAreAskedForInTurns, and those that the indexer lacks keep no other one waiting.
+func TestManyEndsAreAskedForInTurns(t *testing.T) {
+	w := &witness{has: []string{"last"}}
+	var questions []Question
+	for n := range maxRequests * batch {
+		questions = append(questions, Question{Own: owner("new"), Other: owner(fmt.Sprint(n))})
+	}
+	questions = append(questions, Question{Own: owner("new"), Other: owner("last")})
+	for k, turn := (Known{}), 0; !k.Has(owner("new"), owner("last")); turn++ {
+		var err error
+		w.requests = 0
+		if k, err = k.Ask(t.Context(), w, questions); err != nil || w.requests > maxRequests || turn == 60 {
+			t.Fatalf("turn %d: %d requests, %v", turn, w.requests, err)
+		}
+	}
+}
