@@ -12,10 +12,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/time/rate"
+
+	"github.com/signpost-index/signpost/internal/memo"
 )
 
 const (
@@ -71,14 +72,9 @@ func (l *Limit) Set(cfg LimitConfig) {
 		l.now.Store(nil)
 		return
 	}
-	buckets, err := lru.New[netip.Addr, *rate.Limiter](maxClients)
-	if err != nil {
-		panic(err) // of a size that is not positive
-	}
-	l.now.Store(&clientLimit{
-		cfg: cfg, buckets: buckets, refused: l.refused,
-		burst: max(leastBurst, int(math.Ceil(burstSeconds*cfg.Rate))),
-	})
+	burst := max(leastBurst, int(math.Ceil(burstSeconds*cfg.Rate)))
+	buckets := memo.New(maxClients, func(netip.Addr) *rate.Limiter { return rate.NewLimiter(rate.Limit(cfg.Rate), burst) })
+	l.now.Store(&clientLimit{cfg: cfg, buckets: buckets, refused: l.refused, burst: burst})
 }
 
 // Handler answers 429 in place of h to clients that ask for more than they
@@ -99,7 +95,7 @@ func (l *Limit) Handler(h http.Handler) http.Handler {
 type clientLimit struct {
 	cfg     LimitConfig
 	burst   int
-	buckets *lru.Cache[netip.Addr, *rate.Limiter]
+	buckets *memo.Memo[netip.Addr, *rate.Limiter]
 	refused prometheus.Counter
 }
 
@@ -119,7 +115,7 @@ func (l *clientLimit) serve(w http.ResponseWriter, r *http.Request, next http.Ha
 		return
 	}
 	client := l.client(r)
-	a := &account{limit: l, client: client, bucket: l.bucket(client)}
+	a := &account{limit: l, client: client, bucket: l.buckets.Of(client)}
 	if a.take(w, 1, 0) {
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), accountKey{}, a)))
 	}
@@ -152,17 +148,6 @@ func (a *account) take(w http.ResponseWriter, n, again int) bool {
 	Error(w, http.StatusTooManyRequests, fmt.Sprintf("too many lookups from %s: at most %v a second, and %d at once, are answered; try again in %d s",
 		a.client, a.limit.cfg.Rate, a.limit.burst, wait))
 	return false
-}
-
-func (l *clientLimit) bucket(client netip.Addr) *rate.Limiter {
-	if b, known := l.buckets.Get(client); known {
-		return b
-	}
-	b := rate.NewLimiter(rate.Limit(l.cfg.Rate), l.burst)
-	if before, known, _ := l.buckets.PeekOrAdd(client, b); known {
-		return before
-	}
-	return b
 }
 
 // client is the address that a request counts for: an IPv4 address, or the first of a /64.

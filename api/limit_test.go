@@ -153,9 +153,9 @@ func TestWhoTheClientIs(t *testing.T) {
 func TestTheTableOfClientsIsBounded(t *testing.T) {
 	l := NewLimit(LimitConfig{Rate: 1}).now.Load()
 	for n := range maxClients + 1000 {
-		l.bucket(netip.AddrFrom4([4]byte{1, byte(n >> 16), byte(n >> 8), byte(n)}))
+		l.buckets.Of(netip.AddrFrom4([4]byte{1, byte(n >> 16), byte(n >> 8), byte(n)}))
 	}
-	if got := l.buckets.Len(); got != maxClients {
+	if got := len(l.buckets.Keys()); got != maxClients {
 		t.Errorf("%d clients are kept, want %d", got, maxClients)
 	}
 }

@@ -129,12 +129,8 @@ func (l *quickListener) shutdown(ctx context.Context) bool {
 		_ = conn.SetReadDeadline(time.Unix(1, 0))
 	}
 	l.mu.Unlock()
-	ended := make(chan struct{})
-	go func() { l.wg.Wait(); close(ended) }()
-	select {
-	case <-ended:
+	if waitFor(&l.wg, ctx.Done()) {
 		return true
-	case <-ctx.Done():
 	}
 	for conn := range conns {
 		_ = conn.Close()

@@ -87,7 +87,7 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	_ = srv.Close() // the listener's own error, if any, was returned by Serve
 	cancelRequests()
 	quick.shutdown(requests)
-	if !gate.drain(stragglerTimeout) || !waitFor(&running, stragglerTimeout) {
+	if !gate.drain(stragglerTimeout) || !waitFor(&running, time.After(stragglerTimeout)) {
 		log.Error("request handler still running after shutdown")
 	}
 	return err
@@ -106,14 +106,14 @@ func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
 	})
 }
 
-// waitFor reports whether all have ended within d.
-func waitFor(running *sync.WaitGroup, d time.Duration) bool {
+// waitFor reports whether all have ended before until gives something.
+func waitFor[T any](running *sync.WaitGroup, until <-chan T) bool {
 	ended := make(chan struct{})
 	go func() { running.Wait(); close(ended) }()
 	select {
 	case <-ended:
 		return true
-	case <-time.After(d):
+	case <-until:
 		return false
 	}
 }

@@ -135,15 +135,9 @@ func IsTLS(ln net.Listener) bool {
 
 // client is the part of t that counts when others are asked, as it is now.
 func (t *TLS) client() *tls.Config {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
-	if t == nil {
-		return cfg
-	}
-	if t.cert != nil {
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: t.Roots()}
+	if t.HasCert() {
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return t.cert.Get(), nil }
-	}
-	if t.roots != nil {
-		cfg.RootCAs = t.roots.Get()
 	}
 	return cfg
 }

@@ -134,23 +134,14 @@ func kindOf(status *api.StatusError, name string) error {
 			return k.err
 		}
 	}
-	switch status.Status {
-	case http.StatusBadRequest:
-		return ErrBadRequest
-	case http.StatusUnauthorized:
-		return ErrUnauthorized
-	case http.StatusForbidden:
-		return ErrNotAllowed
-	case http.StatusNotFound:
-		return ErrNotFound
-	case http.StatusConflict:
-		return ErrSyncRunning // the reference has no other use for it
-	case http.StatusNotImplemented:
-		return ErrNotSupported
-	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		return ErrUnavailable
-	}
-	return nil
+	return statusKinds[status.Status]
+}
+
+// statusKinds are what a status alone means. The reference has one use for 409.
+var statusKinds = map[int]error{
+	http.StatusBadRequest: ErrBadRequest, http.StatusUnauthorized: ErrUnauthorized, http.StatusForbidden: ErrNotAllowed,
+	http.StatusNotFound: ErrNotFound, http.StatusConflict: ErrSyncRunning, http.StatusNotImplemented: ErrNotSupported,
+	http.StatusBadGateway: ErrUnavailable, http.StatusServiceUnavailable: ErrUnavailable, http.StatusGatewayTimeout: ErrUnavailable,
 }
 
 // oneLine keeps a text from breaking out of its line.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -206,7 +207,9 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 		}
 		answer, err := call(r)
 		if err != nil {
-			h.fail(w, r, err)
+			if !WriteError(w, err) && r.Context().Err() == nil { // the cause is this indexer
+				h.log.Error("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
+			}
 			return
 		}
 		switch v := answer.(type) {
@@ -268,13 +271,6 @@ func whole[T any](list []T) []T {
 	return list
 }
 
-// fail answers with err. It logs an error whose cause is this indexer.
-func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
-	if !WriteError(w, err) && r.Context().Err() == nil {
-		h.log.Error("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
-	}
-}
-
 func (h *handler) status(ctx context.Context) (Status, error) {
 	status, err := h.ix.Status(ctx)
 	if math.IsNaN(status.Usage) || math.IsInf(status.Usage, 0) {
@@ -312,10 +308,7 @@ func (h *handler) handoff(r *http.Request) error {
 // syncs lists running syncs.
 func (h *handler) syncs(r *http.Request) (any, error) {
 	ids, err := h.ix.Syncs(r.Context())
-	texts := make([]string, len(ids))
-	for i, id := range ids {
-		texts[i] = id.String()
-	}
+	texts := text.All(ids)
 	slices.Sort(texts)
 	return texts, err
 }

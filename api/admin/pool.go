@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -124,11 +125,7 @@ func (l PoolLine) String() string {
 	if l.Standby {
 		fields = append(fields, "standby")
 	}
-	var ids []string
-	for _, id := range l.Preset {
-		ids = append(ids, id.String())
-	}
-	add("preset", strings.Join(ids, ","))
+	add("preset", strings.Join(text.All(l.Preset), ","))
 	add("token-file", l.TokenFile)
 	return strings.Join(fields, " ")
 }

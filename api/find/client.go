@@ -57,14 +57,11 @@ var _ Finder = (*Client)(nil)
 // "http://127.0.0.1:3000". With hc nil it gets a connection pool of its own, and uses no
 // proxy; see [api.NewHTTPClient].
 func NewClient(baseURL string, hc *http.Client) (*Client, error) {
-	base, err := api.ParseBaseURL(baseURL)
+	s, err := fetch.At(baseURL, hc, "")
 	if err != nil {
 		return nil, err
 	}
-	if hc == nil {
-		hc = api.NewHTTPClient()
-	}
-	return &Client{base: base, http: hc}, nil
+	return &Client{base: s.Base, http: s.HTTP}, nil
 }
 
 // Close closes idle connections and the line. The client can still be used.
@@ -146,9 +143,6 @@ func (c *Client) find(ctx context.Context, mh multihash.Multihash, emit func(Pro
 		err = fmt.Errorf("%w: %q is neither JSON nor NDJSON", ErrMalformed, mediaType)
 	}
 	if err != nil {
-		if errors.Is(err, errStopped) {
-			return err
-		}
 		return fmt.Errorf("find at %s: %w", c, err)
 	}
 	if denied := deniedBy(resp, ""); denied != nil {

@@ -143,7 +143,7 @@ func (h *handler) serveMultihash(w http.ResponseWriter, r *http.Request) {
 	if !h.findMethod(w, r) {
 		return
 	}
-	mh, err := requestedMultihash(strings.TrimPrefix(r.URL.Path, multihashPath))
+	mh, err := requested(strings.TrimPrefix(r.URL.Path, multihashPath), ParseMultihash)
 	if err != nil {
 		prefix := "find: "
 		if h.cfg.Frontend {
@@ -203,7 +203,7 @@ func (h *handler) serveFind(w http.ResponseWriter, r *http.Request, mh multihash
 
 // serveProviders answers GET /providers.
 func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
-	if !h.plainGet(w, r) || !h.acceptsJSON(w, r) {
+	if !h.jsonGet(w, r) {
 		return
 	}
 	infos, err := h.finder.Providers(r.Context())
@@ -215,7 +215,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 
 // serveProvider answers GET /providers/{peer ID}.
 func (h *handler) serveProvider(w http.ResponseWriter, r *http.Request) {
-	if !h.plainGet(w, r) || !h.acceptsJSON(w, r) {
+	if !h.jsonGet(w, r) {
 		return
 	}
 	id, err := userinput.PeerID(path.Base(r.URL.Path))
@@ -233,7 +233,7 @@ func (h *handler) serveProvider(w http.ResponseWriter, r *http.Request) {
 
 // serveStats answers GET /stats.
 func (h *handler) serveStats(w http.ResponseWriter, r *http.Request) {
-	if !h.plainGet(w, r) || !h.acceptsJSON(w, r) {
+	if !h.jsonGet(w, r) {
 		return
 	}
 	stats, err := h.finder.Stats(r.Context())
@@ -261,22 +261,21 @@ func (h *handler) plainGet(w http.ResponseWriter, r *http.Request) bool {
 	return api.Method(w, r, http.MethodGet)
 }
 
-// acceptsJSON refuses clients that want something else from an indexer. A
-// frontend does not ask.
-func (h *handler) acceptsJSON(w http.ResponseWriter, r *http.Request) bool {
-	if h.cfg.Frontend {
+// jsonGet is plainGet for paths that answer JSON. An indexer refuses clients that want something
+// else; a frontend does not ask.
+func (h *handler) jsonGet(w http.ResponseWriter, r *http.Request) bool {
+	if !h.plainGet(w, r) {
+		return false
+	}
+	switch json, _, err := api.ParseAccept(r); {
+	case h.cfg.Frontend || json:
 		return true
-	}
-	json, _, err := api.ParseAccept(r)
-	if err != nil {
+	case err != nil:
 		api.Error(w, http.StatusNotAcceptable, "invalid accept header: "+err.Error())
-		return false
-	}
-	if !json {
+	default:
 		api.Error(w, http.StatusNotAcceptable, "accept: application/json, */*")
-		return false
 	}
-	return true
+	return false
 }
 
 // serveHealth answers GET /health: 200 if this node can answer and is to be asked,

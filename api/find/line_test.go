@@ -211,7 +211,7 @@ func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
 			t.Fatalf("line %d: %d results, %v", n, len(results), err)
 		}
 		if n < 5 {
-			l.end(errByHTTP)
+			l.end()
 		}
 	}
 	if lines.Load() != 5 {

@@ -5,15 +5,12 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/multiformats/go-multihash"
-
-	"github.com/signpost-index/signpost/api"
 )
 
 const (
@@ -59,48 +56,47 @@ func (k *lineKeeper) get() *line {
 }
 
 func (k *lineKeeper) dial() {
-	l, err := k.open()
+	l := k.open()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.dialing = false
-	if err != nil {
+	if l == nil {
 		k.after = time.Now().Add(lineRetry)
 		return
 	}
 	if k.closed {
-		l.end(errByHTTP)
+		l.end()
 		return
 	}
 	k.now = l
 }
 
-func (k *lineKeeper) open() (*line, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, k.c.base.JoinPath(linePath).String(), nil)
+// open returns nil if the server takes no line. Finds then go by HTTP, which tells what is wrong.
+func (k *lineKeeper) open() *line {
+	req, err := http.NewRequest(http.MethodGet, k.c.base.JoinPath(linePath).String(), nil)
 	if err != nil {
-		cancel()
-		return nil, err
+		return nil
 	}
+	ctx, cancel := context.WithCancel(context.Background())
 	req.Header.Set("Authorization", "Bearer "+k.token)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", lineProtocol)
 	late := time.AfterFunc(lineDial, cancel)
 	// The client's limit on a whole exchange is not for this one.
-	resp, err := (&http.Client{Transport: k.c.http.Transport}).Do(req)
+	resp, err := (&http.Client{Transport: k.c.http.Transport}).Do(req.WithContext(ctx))
 	if err != nil {
 		cancel()
-		return nil, err
+		return nil
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
 	if !late.Stop() || resp.StatusCode != http.StatusSwitchingProtocols || !ok {
-		err := api.ReadStatusError(resp)
 		_ = resp.Body.Close()
 		cancel()
-		return nil, err
+		return nil
 	}
 	l := &line{conn: conn, out: outbox{to: conn, patient: true}, cancel: cancel, waiting: make(map[uint32]chan []byte), done: make(chan struct{}), heard: time.Now()}
 	go l.read()
-	return l, nil
+	return l
 }
 
 // close ends the line, for good.
@@ -109,7 +105,7 @@ func (k *lineKeeper) close() {
 	defer k.mu.Unlock()
 	k.closed = true
 	if k.now != nil {
-		k.now.end(errByHTTP)
+		k.now.end()
 		<-k.now.done
 	}
 }
@@ -124,24 +120,24 @@ type line struct {
 	mu      sync.Mutex
 	next    uint32
 	waiting map[uint32]chan []byte // each with room for its answer
-	err     error
+	over    bool
 	heard   time.Time // the last answer
 }
 
 func (l *line) ended() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.err != nil
+	return l.over
 }
 
 // end closes the line. Finds that wait for an answer go by HTTP.
-func (l *line) end(err error) {
+func (l *line) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.err != nil {
+	if l.over {
 		return
 	}
-	l.err = err
+	l.over = true
 	l.cancel()
 	_ = l.conn.Close()
 	for id, ch := range l.waiting {
@@ -182,7 +178,7 @@ func (l *line) giveUp(id uint32) {
 	silent := time.Since(l.heard) > lineSilent
 	l.mu.Unlock()
 	if silent {
-		l.end(errByHTTP)
+		l.end()
 	}
 }
 
@@ -190,7 +186,7 @@ func (l *line) giveUp(id uint32) {
 func (l *line) expect(came chan []byte) (id uint32, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.err != nil {
+	if l.over {
 		return 0, false
 	}
 	for l.next++; l.waiting[l.next] != nil; l.next++ {
@@ -206,21 +202,17 @@ func (l *line) expect(came chan []byte) (id uint32, ok bool) {
 // read hands each answer to the find that waits for it.
 func (l *line) read() {
 	defer close(l.done)
+	defer l.end()
 	r := bufio.NewReaderSize(l.conn, 16<<10)
 	var head [answerHeader - 1]byte
 	for {
 		_, err := io.ReadFull(r, head[:])
 		n := binary.BigEndian.Uint32(head[4:])
-		if err == nil && n > maxLineAnswer {
-			err = fmt.Errorf("%w: an answer of %d bytes", ErrMalformed, n)
+		if err != nil || n > maxLineAnswer {
+			return
 		}
-		var b []byte
-		if err == nil {
-			b = make([]byte, 1+n)
-			_, err = io.ReadFull(r, b)
-		}
-		if err != nil {
-			l.end(err)
+		b := make([]byte, 1+n)
+		if _, err := io.ReadFull(r, b); err != nil {
 			return
 		}
 		id := binary.BigEndian.Uint32(head[:])

@@ -162,8 +162,7 @@ func (l *servedLine) answer(ctx context.Context, finds []lineFind) {
 
 // appendAnswer appends the answer to one find.
 func (h *handler) appendAnswer(ctx context.Context, before []byte, f lineFind) (b []byte) {
-	start := time.Now()
-	defer func() { h.metrics.line.Observe(time.Since(start).Seconds()) }()
+	defer observe(h.metrics.line, time.Now())
 	byHTTP := func() []byte { return lineAnswer(before, f.id, kindByHTTP) }
 	defer func() {
 		if v := recover(); v != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -119,13 +120,7 @@ func (a *addrInfo) value() (*peer.AddrInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	info := &peer.AddrInfo{ID: id, Addrs: make([]multiaddr.Multiaddr, 0, len(a.Addrs))}
-	for _, s := range a.Addrs {
-		if addr, err := multiaddr.NewMultiaddr(s); err == nil {
-			info.Addrs = append(info.Addrs, addr)
-		}
-	}
-	return info, nil
+	return &peer.AddrInfo{ID: id, Addrs: httpath.Parse(a.Addrs)}, nil
 }
 
 // sameIdentity reports whether a and b are the same record: provider, context

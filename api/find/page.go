@@ -243,9 +243,7 @@ func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.T
 
 func newPageRow(info *peer.AddrInfo, advertised time.Time) pageRow {
 	row := pageRow{ID: info.ID.String(), More: max(0, len(info.Addrs)-maxPageAddrs)}
-	for _, addr := range info.Addrs[:len(info.Addrs)-row.More] {
-		row.Addrs = append(row.Addrs, addr.String())
-	}
+	row.Addrs = text.All(info.Addrs[:len(info.Addrs)-row.More])
 	if len(row.Addrs) > 0 {
 		row.Host = row.Addrs[0]
 		if u, err := httpath.ToURL(info.Addrs[0]); err == nil {

@@ -201,9 +201,6 @@ func requestedCID(s string) (multihash.Multihash, error) {
 	})
 }
 
-// requestedMultihash reads the multihash of a request.
-func requestedMultihash(s string) (multihash.Multihash, error) { return requested(s, ParseMultihash) }
-
 // requested reads what programs send with read, or else what a person has pasted there.
 // If it is neither, its last element counts, and the error is that of read, as at the
 // reference.

@@ -32,11 +32,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Path is where the relay is: the client's URL ends with it.
@@ -92,18 +92,13 @@ type handler struct {
 	cfg      Config
 	log      *slog.Logger
 	bodies   *semaphore.Weighted
-	requests *prometheus.CounterVec
+	requests *prometheus.CounterVec `metric:"signpost_relay_requests_total" labels:"method status" help:"Requests of storetheindex to --listen-relay, by method and status. If 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why."`
 }
 
 // NewHandler serves s.
 func NewHandler(s Store, cfg Config) http.Handler {
-	h := &handler{
-		store: s, cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), bodies: semaphore.NewWeighted(maxBodies),
-		requests: promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
-			Name: "signpost_relay_requests_total",
-			Help: "Requests of storetheindex to --listen-relay, by method and status. If 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why.",
-		}, []string{"method", "status"}),
-	}
+	h := &handler{store: s, cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), bodies: semaphore.NewWeighted(maxBodies)}
+	metrics.Fill(cfg.Registerer, h)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ipni/v0/relay/find/{multihash}", h.find)
 	// An empty context ID leaves no segment in the path.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/text"
 )
 
 // record is one "peer" record: a peer, where it is, and what it speaks.
@@ -27,11 +28,7 @@ type record struct {
 // Protocols, Schema, and for each protocol a field of its name with its
 // complete metadata record in base64. Protocols is left out if there are none.
 func (r record) MarshalJSON() ([]byte, error) {
-	addrs := make([]string, len(r.addrs))
-	for i, addr := range r.addrs {
-		addrs[i] = addr.String()
-	}
-	fields := map[string]any{"Schema": "peer", "ID": r.id.String(), "Addrs": addrs}
+	fields := map[string]any{"Schema": "peer", "ID": r.id.String(), "Addrs": text.All(r.addrs)}
 	if len(r.protocols) > 0 {
 		names := make([]string, len(r.protocols))
 		for i, p := range r.protocols {

@@ -35,11 +35,11 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -75,24 +75,15 @@ type Config struct {
 type handler struct {
 	finder find.Finder
 	log    *slog.Logger
-	answer *prometheus.CounterVec // by outcome
-	took   prometheus.Histogram
+	answer *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Answers to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
+	took   prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to answer a delegated routing request for providers in full."`
 }
 
 // NewHandler serves the delegated routing API over f. Its paths begin with
 // /routing/v1/; all others are 404.
 func NewHandler(f find.Finder, cfg Config) http.Handler {
-	h := &handler{
-		finder: f,
-		log:    cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
-		answer: promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
-			Name: "signpost_routing_answers_total",
-			Help: "Answers to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed.",
-		}, []string{"outcome"}),
-		took: promauto.With(cfg.Registerer).NewHistogram(prometheus.HistogramOpts{
-			Name: "signpost_routing_request_seconds", Help: "Seconds to answer a delegated routing request for providers in full.", Buckets: prometheus.ExponentialBuckets(0.0005, 2.5, 12),
-		}),
-	}
+	h := &handler{finder: f, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	metrics.Fill(cfg.Registerer, h)
 	mux := http.NewServeMux()
 	mux.HandleFunc(providersPath, h.serveNoCID)
 	mux.HandleFunc(providersPath+"/{$}", h.serveNoCID)

@@ -97,8 +97,8 @@ func result(name, contextID string, md []byte, addrs ...string) find.ProviderRes
 	return find.ProviderResult{ContextID: []byte(contextID), Metadata: md, Provider: info}
 }
 
-// text shows records as "name code=payload,... @addr,...".
-func text(records []record) (lines []string) {
+// textOf shows records as "name code=payload,... @addr,...".
+func textOf(records []record) (lines []string) {
 	for _, r := range records {
 		line := string(r.id[2:])
 		for _, p := range r.protocols {
@@ -157,7 +157,7 @@ func TestMergeMakesOneRecordOfWhatDoesNotContradict(t *testing.T) {
 				rand.Shuffle(len(test.results), func(i, j int) {
 					test.results[i], test.results[j] = test.results[j], test.results[i]
 				})
-				if diff := cmp.Diff(test.want, text(merge(slices.Clone(test.results)))); diff != "" {
+				if diff := cmp.Diff(test.want, textOf(merge(slices.Clone(test.results)))); diff != "" {
 					t.Fatalf("-want +got\n%s", diff)
 				}
 			}

@@ -94,16 +94,14 @@ func Open(cfg Config) (*List, error) {
 
 // Run looks at the file again and again, until ctx ends.
 func (l *List) Run(ctx context.Context) error {
-	look, minute := time.NewTicker(lookEvery), time.NewTicker(time.Minute)
-	defer look.Stop()
-	defer minute.Stop()
+	look, minute := time.Tick(lookEvery), time.Tick(time.Minute)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
+		case <-look:
 			l.look()
-		case <-minute.C:
+		case <-minute:
 			l.named.Store(0)
 		}
 	}
