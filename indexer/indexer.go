@@ -15,6 +15,7 @@
 package indexer
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -206,12 +207,8 @@ func Open(cfg Config) (*Indexer, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.FreezePercent == 0 {
-		cfg.FreezePercent = DefaultFreezePercent
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.FreezePercent = cmp.Or(cfg.FreezePercent, DefaultFreezePercent)
 	id, err := peer.IDFromPrivateKey(cfg.Key)
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
@@ -220,10 +217,7 @@ func Open(cfg Config) (*Indexer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
 	}
-	seenProviders, err := lru.New[peer.ID, seenProvider](maxSeenProviders)
-	if err != nil {
-		return nil, fmt.Errorf("open indexer: %w", err)
-	}
+	seenProviders, _ := lru.New[peer.ID, seenProvider](maxSeenProviders) // fails for sizes below 1 only
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
 		seenProviders: seenProviders,
@@ -280,14 +274,8 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.ingester, err = ingest.Open(ingest.Config{
-		Store: st,
-		Dial: func(ai peer.AddrInfo) (ingest.Publisher, error) {
-			p, err := ix.client.Publisher(ai)
-			if err != nil {
-				return nil, err
-			}
-			return p, nil
-		},
+		Store:       st,
+		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
 		Allowance:   ix.cfg.PublisherAllowance,
 		Allow:       ix.allow,
 		MayPublish:  func(id, provider peer.ID) bool { return ix.policy.Load().mayPublish(id, provider) },
@@ -350,7 +338,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Snapshots: ix.Snapshots(), Health: ix.board,
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))
-	serve(ix.cfg.Relay, api.Below(relay.Path+meteringPath, metering, ix.relayHandler()))
+	serve(ix.cfg.Relay, api.Below(relay.Path+meteringPath, metering, relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
 	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })
@@ -440,13 +428,10 @@ func (ix *Indexer) end() error {
 
 // allow decides whose chains this node follows.
 func (ix *Indexer) allow(publisher peer.ID) error {
-	if !ix.policy.Load().allowed(publisher) {
+	if !ix.policy.Load().allowed(publisher) || ix.cfg.AssignedOnly && !ix.isAssigned(publisher) {
 		return message.ErrNotAllowed
 	}
-	if !ix.cfg.AssignedOnly || ix.isAssigned(publisher) {
-		return nil
-	}
-	return message.ErrNotAllowed
+	return nil
 }
 
 func (ix *Indexer) isAssigned(publisher peer.ID) bool {

@@ -49,12 +49,7 @@ func (c PollConfig) withDefaults() PollConfig {
 
 // of is what holds for one publisher.
 func (c PollConfig) of(st store.PublisherState) PollConfig {
-	if st.PollInterval != 0 {
-		c.Interval = st.PollInterval
-	}
-	if st.PollRetry != 0 {
-		c.Retry = st.PollRetry
-	}
+	c.Interval, c.Retry = cmp.Or(st.PollInterval, c.Interval), cmp.Or(st.PollRetry, c.Retry)
 	if c.Retry < 0 {
 		c.Retry = c.Interval
 	}

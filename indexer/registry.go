@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -69,14 +70,10 @@ func (ix *Indexer) changePolicy(change func(admin.Policy) admin.Policy) error {
 		return err
 	}
 	ix.policy.Store(p)
-	for id := range ix.book.snapshot() {
+	// The exceptions may name a stranger that is in its first sync.
+	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(ix.book.snapshot())), maps.Keys(p.allowExcept)) {
 		if before.allowed(id) && !p.allowed(id) {
 			ix.book.forget(id)
-		}
-	}
-	for id := range p.allowExcept {
-		if before.allowed(id) && !p.allowed(id) {
-			ix.book.forget(id) // a stranger's first sync, too
 		}
 	}
 	ix.log.Warn("policy changed on request", "policy", string(b[:min(len(b), 1000)]))
@@ -128,11 +125,11 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 	p := admin.Publisher{
 		ID: id, State: st.Phase.String(), Allowed: ix.allow(id) == nil,
 		Addrs:       ix.store.PublisherAddrs(id),
-		LastContact: st.Contact.UTC(), LastFailure: utc(st.Tried), Silent: admin.Duration(st.Silent),
+		LastContact: st.Contact.UTC(), LastFailure: st.Tried.UTC(), Silent: admin.Duration(st.Silent),
 		Polling: admin.Polling{Interval: admin.Duration(st.PollInterval), Retry: admin.Duration(st.PollRetry)},
-		Mark:    cidText(progress.Mark.Ad), MarkTime: utc(progress.MarkTime), Pending: progress.Pending,
-		Removed: utc(st.Removed), Removals: st.Removals,
-		LastError: text, LastErrorTime: utc(at),
+		Mark:    cidText(progress.Mark.Ad), MarkTime: progress.MarkTime.UTC(), Pending: progress.Pending,
+		Removed: st.Removed.UTC(), Removals: st.Removals,
+		LastError: text, LastErrorTime: at.UTC(),
 	}
 	if len(p.Addrs) == 0 {
 		p.Addrs = st.Addrs
@@ -142,7 +139,7 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 	}
 	action, when := nextPoll(st, ix.book.cfg.of(st), now)
 	if p.Allowed && (action == pollWait || action == pollAsk) {
-		p.NextPoll = utc(when)
+		p.NextPoll = when.UTC()
 	}
 	last := st.LastAd
 	if newest, ok, err := ix.store.Newest(id); err == nil && ok {
@@ -153,13 +150,6 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 		p.Lag = admin.Duration(ix.lag.of(id).Round(time.Second))
 	}
 	return p
-}
-
-func utc(t time.Time) time.Time {
-	if t.IsZero() {
-		return t
-	}
-	return t.UTC()
 }
 
 func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error {

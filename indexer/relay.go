@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"net/http"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
@@ -14,11 +13,6 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/store"
 )
-
-// relayHandler serves the store as the index of a storetheindex daemon.
-func (ix *Indexer) relayHandler() http.Handler {
-	return relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})
-}
 
 // relayStore is the relayed part of the store as a relay.Store. The policy does not apply
 // to it, as storetheindex has one.

@@ -43,7 +43,7 @@ func (r local) Roles(_ context.Context, version string) (*admin.Roles, error) {
 // publisherRole is a role as the API has it.
 func publisherRole(st store.RoleState) admin.PublisherRole {
 	role := admin.PublisherRole{
-		Publisher: st.Publisher, Role: roleOf(st.Role), Since: utc(st.Time), Continued: st.Continued,
+		Publisher: st.Publisher, Role: roleOf(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
 		Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
 		LeftOut: int(st.LeftOut), Passed: cidText(st.Passed.Ad), PassedHeight: st.Passed.Height,
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps, Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,

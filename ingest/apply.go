@@ -17,13 +17,12 @@ import (
 )
 
 // rejection is an ad that can never be applied; its text is kept as the reason.
-type rejection struct{ err error }
+type rejection struct{ error }
 
-func (r *rejection) Error() string { return r.err.Error() }
-func (r *rejection) Unwrap() error { return r.err }
+func (r *rejection) Unwrap() error { return r.error }
 
 func reject(format string, args ...any) error {
-	return &rejection{err: fmt.Errorf(format, args...)}
+	return &rejection{fmt.Errorf(format, args...)}
 }
 
 // do applies one ad as far as that is possible. again is when it is to be tried
@@ -236,11 +235,11 @@ func (s *session) judge(ad *schema.Advertisement) (peer.ID, error) {
 		return "", reject("verify: %w", err)
 	}
 	if err := ad.CheckIngest(); err != nil {
-		return "", &rejection{err: err}
+		return "", &rejection{err}
 	}
 	provider, err := ad.ProviderID()
 	if err != nil {
-		return "", &rejection{err: err}
+		return "", &rejection{err}
 	}
 	if !s.i.cfg.MayPublish(signer, provider) {
 		return "", reject("signed by %s, which may not publish for provider %s", signer, provider)

@@ -333,11 +333,8 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 	if errors.Is(err, store.ErrFull) && i.dropUnverified() {
 		seq, err = i.cfg.Store.SetAnnounced(a)
 	}
-	if errors.Is(err, store.ErrFull) {
-		return fmt.Errorf("%w: %w", ErrBusy, err)
-	}
 	if err != nil {
-		return err
+		return busyIfFull(err)
 	}
 	if err := i.Notify(info, head); err != nil {
 		i.forgetAnnounce(info.ID, head)
@@ -382,8 +379,8 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if err := i.cfg.Allow(publisher); err != nil {
 		return err
 	}
-	if err := i.revisit(publisher, store.Revisit{All: true, Depth: t.depth}); err != nil {
-		return err
+	if err := i.cfg.Store.AddRevisit(publisher, store.Revisit{All: true, Depth: t.depth}); err != nil {
+		return busyIfFull(err)
 	}
 	return i.enqueue(publisher, t)
 }
@@ -449,12 +446,10 @@ func (i *Ingester) enqueue(publisher peer.ID, t target) error {
 		if unverified {
 			i.unverified[publisher] = w
 		}
-		i.wg.Add(1)
-		go func() {
-			defer i.wg.Done()
+		i.wg.Go(func() {
 			defer close(w.ended)
 			w.run()
-		}()
+		})
 	}
 	if t.explicit {
 		if w.explicit {

@@ -97,14 +97,12 @@ func (m *mirrored) keep(ctx context.Context) {
 		w.Abort()
 		return
 	}
-	ad := m.ad
 	i.wg.Go(func() {
 		defer i.uploads.Release(1)
 		ctx, cancel := context.WithTimeout(i.ctx, uploadTimeout)
 		defer cancel()
 		if err := w.Commit(ctx); err != nil {
-			i.metrics.mirrorFailed.Inc()
-			i.log.Warn("ad not mirrored", "ad", ad, "err", err)
+			m.unwritten(err)
 			return
 		}
 		i.metrics.mirrorFiles.Inc()

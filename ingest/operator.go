@@ -20,14 +20,14 @@ func (i *Ingester) Requeue(ad cid.Cid) (peer.ID, error) {
 	case !ok || (st.Verdict != store.Rejected && st.Verdict != store.MarkedDone):
 		return "", fmt.Errorf("requeue %s: %w", ad, ErrNotRejected)
 	}
-	if err := i.revisit(st.Publisher, store.Revisit{Ads: []cid.Cid{ad}}); err != nil {
-		return "", err
+	if err := i.cfg.Store.AddRevisit(st.Publisher, store.Revisit{Ads: []cid.Cid{ad}}); err != nil {
+		return "", busyIfFull(err)
 	}
 	return st.Publisher, i.enqueue(st.Publisher, target{})
 }
 
-func (i *Ingester) revisit(publisher peer.ID, wish store.Revisit) error {
-	err := i.cfg.Store.AddRevisit(publisher, wish)
+// busyIfFull makes an ErrBusy of a list in the store that has no room.
+func busyIfFull(err error) error {
 	if errors.Is(err, store.ErrFull) {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}

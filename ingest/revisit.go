@@ -103,14 +103,6 @@ func (s *session) dueRevisit() (*revisit, error) {
 	return rv, nil
 }
 
-// revisitDue is when the revisit goes on; ok is false if there is none.
-func (w *worker) revisitDue() (at time.Time, ok bool) {
-	if w.revisit == nil {
-		return time.Time{}, false
-	}
-	return w.revisit.trouble.Next, true
-}
-
 // run goes on until it is done, the time slice is over, or a new head comes.
 func (rv *revisit) run(ctx context.Context, s *session) error {
 	for n := 0; ; n++ {

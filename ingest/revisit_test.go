@@ -228,7 +228,7 @@ func TestRequeueIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	one := store.Revisit{Ads: []cid.Cid{cid.NewCidV1(cid.Raw, testMultihashes(t, "one more", 1)[0])}}
-	if err := n.i.revisit("publisher", one); !errors.Is(err, ErrBusy) {
+	if err := busyIfFull(n.store.AddRevisit("publisher", one)); !errors.Is(err, ErrBusy) {
 		t.Errorf("one more: %v, want ErrBusy", err)
 	}
 }

@@ -193,8 +193,8 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 	if _, err := s.dueRevisit(); err != nil { // the last ad may have asked for another walk
 		out.err = errors.Join(out.err, err)
 	}
-	if at, ok := s.w.revisitDue(); ok {
-		due(at)
+	if rv := s.w.revisit; rv != nil {
+		due(rv.trouble.Next)
 	}
 	if out.err == nil && out.left && s.pub.Load() == nil && !out.next.After(time.Now()) {
 		out.err = ErrUnknownPublisher

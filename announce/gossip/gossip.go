@@ -18,7 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/libp2p/go-libp2p/p2p/transport/quic"
+	libp2pquic "github.com/libp2p/go-libp2p/p2p/transport/quic"
 	"github.com/libp2p/go-libp2p/p2p/transport/tcp"
 	"github.com/libp2p/go-libp2p/p2p/transport/websocket"
 	"github.com/multiformats/go-multiaddr"
@@ -124,7 +124,7 @@ func open(cfg Config, redialEvery time.Duration) (*Node, error) {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
 	g := &Node{host: h, log: cfg.Logger}
-	g.metrics = newGossipMetrics(func() int { return len(g.topic.ListPeers()) })
+	g.metrics = newGossipMetrics(g.Peers)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.closing = sync.OnceValue(func() error {
 		g.cancel()
@@ -199,12 +199,11 @@ func messageID(m *pb.Message) string {
 // validate decodes a message once, before it is relayed. What Run delivers becomes its
 // ValidatorData.
 func (g *Node) validate(_ context.Context, _ peer.ID, msg *pubsub.Message) pubsub.ValidationResult {
+	var a message.Announce
 	m, err := message.DecodeCBOR(msg.GetData())
-	if err != nil {
-		g.metrics.count(outcomeMalformed)
-		return pubsub.ValidationReject
+	if err == nil {
+		a, err = m.Gossiped(msg.GetFrom())
 	}
-	a, err := m.Gossiped(msg.GetFrom())
 	if err != nil {
 		g.metrics.count(outcomeMalformed)
 		return pubsub.ValidationReject
@@ -290,7 +289,7 @@ func (g *Node) Republish(ctx context.Context, a message.Announce) error {
 // WaitForPeer waits until the node can send to a peer of the topic, so that a
 // publication reaches at least that one.
 func (g *Node) WaitForPeer(ctx context.Context) error {
-	for len(g.topic.ListPeers()) == 0 {
+	for g.Peers() == 0 {
 		select {
 		case <-time.After(peerCheck):
 		case <-g.ctx.Done():
@@ -316,10 +315,7 @@ func (g *Node) Addrs() []multiaddr.Multiaddr {
 	if len(addrs) == 0 {
 		return nil
 	}
-	full, err := peer.AddrInfoToP2pAddrs(&peer.AddrInfo{ID: g.host.ID(), Addrs: addrs})
-	if err != nil {
-		return nil // only for an ID that is not one
-	}
+	full, _ := peer.AddrInfoToP2pAddrs(&peer.AddrInfo{ID: g.host.ID(), Addrs: addrs}) // fails only for an ID that is not one
 	return full
 }
 

@@ -44,19 +44,11 @@ var ErrMalformed = errors.New("malformed announce message")
 // malformed is an ErrMalformed whose text is the whole error text. By HTTP the
 // text is the body of the 400 answer, and publishers' logs and tests know the
 // reference implementation's words, so those are kept where they exist.
-type malformed struct {
-	text string
-	err  error // may be nil
-}
+type malformed struct{ error }
 
-func (e *malformed) Error() string        { return e.text }
-func (e *malformed) Unwrap() error        { return e.err }
-func (e *malformed) Is(target error) bool { return target == ErrMalformed }
+func (e malformed) Unwrap() []error { return []error{ErrMalformed, e.error} }
 
-func malformedf(format string, args ...any) error {
-	err := fmt.Errorf(format, args...)
-	return &malformed{text: err.Error(), err: errors.Unwrap(err)}
-}
+func malformedf(format string, args ...any) error { return malformed{fmt.Errorf(format, args...)} }
 
 // Message is one announce message as sent.
 type Message struct {

@@ -22,9 +22,7 @@ type Key [sha256.Size]byte
 func KeyOf(publisher peer.AddrInfo, head cid.Cid) (k Key) {
 	h := sha256.New()
 	part := func(b []byte) {
-		var size [8]byte
-		binary.BigEndian.PutUint64(size[:], uint64(len(b)))
-		h.Write(size[:])
+		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(b))))
 		h.Write(b)
 	}
 	part([]byte(publisher.ID))
@@ -48,10 +46,7 @@ func NewSeen(n int) *Seen {
 	if n < 1 {
 		n = DefaultSeen
 	}
-	keys, err := lru.New[Key, struct{}](n)
-	if err != nil {
-		panic(err) // only for a size below 1
-	}
+	keys, _ := lru.New[Key, struct{}](n) // fails for sizes below 1 only
 	return &Seen{keys: keys}
 }
 

@@ -2,6 +2,7 @@ package message
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,10 +63,7 @@ type Sender struct {
 // [http.DefaultClient]. The caller's context and hc's own timeout bound a send;
 // without either it ends after a minute.
 func NewSender(hc *http.Client) *Sender {
-	if hc == nil {
-		hc = http.DefaultClient
-	}
-	return &Sender{hc: hc}
+	return &Sender{hc: cmp.Or(hc, http.DefaultClient)}
 }
 
 // Send announces a, in CBOR, to the indexer or assigner at baseURL with PUT

@@ -111,7 +111,7 @@ func (f *carFile) close() error {
 		gzipReaders.Put(f.zip)
 		f.zip = nil
 	}
-	return f.raw.Close()
+	return f.raw.r.Close()
 }
 
 func corrupt(err error) error { return fmt.Errorf("%w: %w", ErrCorrupt, err) }
@@ -136,5 +136,3 @@ func (s *source) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
-
-func (s *source) Close() error { return s.r.Close() }

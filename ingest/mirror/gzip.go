@@ -10,10 +10,7 @@ import (
 // gzipWriters are kept, as one has tables of a megabyte. They deflate at the fastest level: of
 // dag-json entries it leaves 53 %, as the default level does, in half the time.
 var gzipWriters = sync.Pool{New: func() any {
-	w, err := gzip.NewWriterLevel(io.Discard, gzip.BestSpeed)
-	if err != nil {
-		panic(err) // the level is a constant of the package
-	}
+	w, _ := gzip.NewWriterLevel(io.Discard, gzip.BestSpeed) // fails only for a level that is none
 	return w
 }}
 

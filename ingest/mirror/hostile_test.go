@@ -50,10 +50,7 @@ func mirrorOf(t testing.TB, ad cid.Cid, content, zipped []byte) *Mirror {
 	if zipped != nil {
 		fs[ad.String()+".car.gz"] = zipped
 	}
-	m, err := newMirror(cfg, fs)
-	if err != nil {
-		t.Fatal(err)
-	}
+	m := newMirror(cfg, fs)
 	return m
 }
 

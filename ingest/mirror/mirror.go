@@ -121,8 +121,8 @@ func Open(ctx context.Context, cfg Config) (*Mirror, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := newMirror(cfg, fs)
-	if err == nil && cfg.SpoolDir != "" {
+	m := newMirror(cfg, fs)
+	if cfg.SpoolDir != "" {
 		m.spool, err = openSpool(cfg.SpoolDir, cfg.MaxSpoolBytes, cfg.Logger)
 	}
 	if err != nil {
@@ -159,12 +159,9 @@ func Dir(url string) string {
 	return p.Dir
 }
 
-func newMirror(cfg Config, fs files) (*Mirror, error) {
-	missing, err := lru.New[cid.Cid, time.Time](missingAds)
-	if err != nil {
-		return nil, err
-	}
-	return &Mirror{cfg: cfg, files: fs, missing: missing, now: time.Now}, nil
+func newMirror(cfg Config, fs files) *Mirror {
+	missing, _ := lru.New[cid.Cid, time.Time](missingAds) // fails for sizes below 1 only
+	return &Mirror{cfg: cfg, files: fs, missing: missing, now: time.Now}
 }
 
 // Close gives the spool directory and connections back. Writers and entries that are open must

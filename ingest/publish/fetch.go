@@ -84,9 +84,7 @@ func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchPro
 		}
 		return dec.Digest, "the CID", nil
 	}
-	if hc == nil {
-		hc = http.DefaultClient
-	}
+	hc = cmp.Or(hc, http.DefaultClient)
 	failed := &FetchError{Cid: c}
 	for _, p := range providers {
 		for _, a := range p.places(c) {

@@ -126,9 +126,7 @@ func (c Config) withDefaults() Config {
 	c.ChunkSize = cmp.Or(c.ChunkSize, DefaultChunkSize)
 	c.Profile = cmp.Or(c.Profile, ProfileKubo)
 	c.MaxAdEntries = cmp.Or(c.MaxAdEntries, DefaultMaxAdChunks*c.ChunkSize)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Registerer == nil {
 		c.Registerer = prometheus.NewRegistry()
 	}

@@ -223,10 +223,7 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 }
 
 // answered reports whether err is an answer of the receiver.
-func answered(err error) bool {
-	var status *message.StatusError
-	return errors.As(err, &status)
-}
+func answered(err error) bool { return errors.As(err, new(*message.StatusError)) }
 
 // URL is where an indexer with this ingest URL takes announces. The URL has a path if a proxy
 // serves several indexers.

@@ -5,6 +5,8 @@ import (
 	"container/list"
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -251,11 +253,7 @@ func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) er
 func (t *Table) Publishers() []peer.ID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	ids := make([]peer.ID, 0, len(t.by))
-	for id := range t.by {
-		ids = append(ids, id)
-	}
-	return ids
+	return slices.AppendSeq(make([]peer.ID, 0, len(t.by)), maps.Keys(t.by))
 }
 
 // trim cuts the addresses of an announce to what the table keeps. Gossip and HTTP take

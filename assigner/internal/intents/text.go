@@ -14,6 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -328,13 +329,7 @@ func set(value any, text string) (err error) {
 }
 
 // PeerList is a list of peer IDs as a pin has it.
-func PeerList(ids []peer.ID) string {
-	texts := make([]string, len(ids))
-	for i, id := range ids {
-		texts[i] = id.String()
-	}
-	return strings.Join(texts, ",")
-}
+func PeerList(ids []peer.ID) string { return strings.Join(text.All(ids), ",") }
 
 // DecodePeer reads the text of a peer ID.
 func DecodePeer(s string) (peer.ID, error) {

@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/events"
-	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/judge"
@@ -151,9 +150,9 @@ func stateOf(ix plan.Indexer) pool.State {
 }
 
 func (o *Operators) askExplain(r *http.Request) (any, error) {
-	id, err := intents.DecodePeer(r.URL.Query().Get("publisher"))
+	id, err := (&request{Request: r}).publisher()
 	if err != nil {
-		return nil, fmt.Errorf("%w: publisher: %w", admin.ErrBadRequest, err)
+		return nil, err
 	}
 	x := o.Explain(id)
 	if len(x.Places) == 0 && x.Waiting == "" && len(x.Steps) == 0 {

@@ -43,18 +43,16 @@ func (o *Operators) runTasks(ctx context.Context) {
 	}
 }
 
-// CarryOn takes one look at the task under way.
-func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
-	if t, ok := o.ActiveTask(); ok && t.current() >= 0 {
-		o.step(ctx, t, t.current(), now)
-	}
-}
-
 // errChanged: an operator changed the step meanwhile.
 var errChanged = errors.New("the step has changed")
 
-// step takes one look at the step a task is at.
-func (o *Operators) step(ctx context.Context, t Task, n int, now time.Time) {
+// CarryOn takes one look at the step that the task under way is at.
+func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
+	t, ok := o.ActiveTask()
+	n := t.current()
+	if !ok || n < 0 {
+		return
+	}
 	was := t.Steps[n]
 	s := works[t.Kind].look(o, ctx, t, was, now)
 	if s == was {
