@@ -305,6 +305,9 @@ func (m *model) verify(s *Store) error {
 			if want := len(st.mhs[i]) > 0; ok != want && !(ok && m.maybe(key, i)) {
 				return fmt.Errorf("find %d in %v: found %v, want %v\n%s", i, key, ok, want, m.story(key))
 			}
+			if ok && st.metadata == nil && m.interrupted(key, v) {
+				ok = false
+			}
 			if ok && (st.metadata == nil || string(v.Metadata) != string(st.metadata.Metadata) || v.Pos != st.metadata.Pos || v.Publisher != st.metadata.Publisher) {
 				return fmt.Errorf("find %d in %v: metadata %s, want otherwise\n%s", i, key, v.Metadata, m.story(key))
 			}
@@ -353,6 +356,14 @@ func (m *model) story(key recordKey) string {
 		tell(a.modelAd)
 	}
 	return b.String()
+}
+
+// interrupted tells whether a value has the metadata of a load that did not end. Such a load leaves its record,
+// through which lookups may find what an ad has put and not committed.
+func (m *model) interrupted(key recordKey, v Value) bool {
+	return slices.ContainsFunc(m.w.loads, func(a *modelAd) bool {
+		return a.record() == key && m.ledger[a] != Applied && string(a.Metadata) == string(v.Metadata)
+	})
 }
 
 func (m *model) maybe(key recordKey, mh int) bool {
