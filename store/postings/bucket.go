@@ -23,6 +23,46 @@ func (p posting) compare(q posting) int {
 	return cmp.Compare(p.id, q.id)
 }
 
+// sorter keeps the buffers of sort. It is not safe for concurrent use.
+type sorter struct {
+	places []uint32
+	out    []posting
+}
+
+// crowded is how many postings may share a place of sort before insertion is too slow for them.
+const crowded = 32
+
+// sort returns ps in order and without repetitions, valid until the next call. Suffixes are below 2^width.
+// Hashes are evenly spread, so the first bits of a suffix tell its place, give or take a few. That takes a
+// third of the time of a sort by comparisons.
+func (s *sorter) sort(ps []posting, width uint) []posting {
+	placeBits := min(uint(bits.Len(uint(len(ps))))+1, 16)
+	shift, most := width-placeBits, uint32(0)
+	places := append(s.places[:0], make([]uint32, 1<<placeBits)...)
+	out := slices.Grow(s.out[:0], len(ps))[:len(ps)]
+	s.places, s.out = places, out
+	for _, p := range ps {
+		places[p.suffix>>shift]++
+	}
+	at := uint32(0)
+	for i, n := range places {
+		places[i], at, most = at, at+n, max(most, n)
+	}
+	for _, p := range ps {
+		out[places[p.suffix>>shift]] = p
+		places[p.suffix>>shift]++
+	}
+	if most > crowded {
+		slices.SortFunc(out, posting.compare)
+	}
+	for i := range out {
+		for j := i; j > 0 && out[j].suffix <= out[j-1].suffix && out[j].compare(out[j-1]) < 0; j-- {
+			out[j], out[j-1] = out[j-1], out[j]
+		}
+	}
+	return slices.Compact(out)
+}
+
 // skipFrom is the number of IDs of one hash from which their length is
 // written before them, for readers that look for another hash.
 const skipFrom = 64
@@ -38,14 +78,10 @@ func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	}
 	unique, shared, base, top := survey(ps)
 	idBits := uint(bits.Len64(top - base))
-	extra := e.extra[:0]
+	extra, flag := e.extra[:0], uint64(0)
 	if shared > 0 {
-		extra = encodeShared(extra, ps, shared, width, base, idBits)
+		extra, flag = encodeShared(extra, ps, shared, width, base, idBits), 1
 		e.extra = extra
-	}
-	flag := uint64(0)
-	if shared > 0 {
-		flag = 1
 	}
 	dst = binary.AppendUvarint(dst, uint64(unique)<<1|flag)
 	dst = binary.AppendUvarint(dst, base)
@@ -281,20 +317,16 @@ func (h *header) listHeader(r *bitReader) (n uint64, k uint, size uint64, ok boo
 	return n, riceParam(h.idBits, n), size, true
 }
 
-// filter says which IDs a lookup wants: those alive, at most limit of them. Nil
-// wants all.
+// filter says which IDs a lookup wants: those alive, at most limit of them.
 type filter struct {
-	alive func(id uint64) bool // nil: all are
-	limit int                  // above 0
+	alive func(id uint64) bool
+	limit int // above 0
 }
 
 // add appends the ID if it is wanted. It tells whether more are: n IDs were
 // there before.
 func (f *filter) add(dst []uint64, id uint64, n int) ([]uint64, bool) {
-	if f == nil {
-		return append(dst, id), true
-	}
-	if f.alive == nil || f.alive(id) {
+	if f.alive(id) {
 		dst = append(dst, id)
 	}
 	return dst, len(dst)-n < f.limit

@@ -64,7 +64,7 @@ func checkFind(t *testing.T, rng *rand.Rand, b []byte, width uint, ps []posting)
 		want[s] = slices.Clone(want[s])
 	}
 	for s, ids := range want {
-		got, err := find(nil, b, width, s, nil)
+		got, err := find(nil, b, width, s, allIDs)
 		if err != nil || !slices.Equal(got, ids) {
 			t.Fatalf("find %x: %v, %v, want %v", s, got, err, ids)
 		}
@@ -134,7 +134,7 @@ func TestManyIDsOfOneHashAreCompact(t *testing.T) {
 	}
 	checkFind(t, rng, b, 58, ps)
 	clear(b[len(b)/4 : len(b)/2])
-	if ids, err := find(nil, b, 58, 99, nil); err != nil || !slices.Equal(ids, []uint64{5, 6}) {
+	if ids, err := find(nil, b, 58, 99, allIDs); err != nil || !slices.Equal(ids, []uint64{5, 6}) {
 		t.Errorf("a lookup of another hash reads them: %d, %v", ids, err)
 	}
 }
@@ -166,7 +166,7 @@ func TestCodecDoesNotAllocateForEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		b = e.encode(b[:0], dst, 58)
-		ids, _ = find(ids[:0], b, 58, ps[100].suffix, nil)
+		ids, _ = find(ids[:0], b, 58, ps[100].suffix, allIDs)
 	}
 	round()
 	if n := testing.AllocsPerRun(100, round); n != 0 {
@@ -184,7 +184,7 @@ func FuzzBucket(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte, suffix uint64) {
 		const width = 58
-		_, _ = find(nil, b, width, suffix, nil)
+		_, _ = find(nil, b, width, suffix, allIDs)
 		ps, _, err := decode(nil, b, width, nil)
 		if err != nil {
 			return
@@ -227,7 +227,7 @@ func BenchmarkBucket(b *testing.B) {
 	b.Run("find", func(b *testing.B) {
 		var dst []uint64
 		for b.Loop() {
-			dst, _ = find(dst[:0], raw, 58, ps[125].suffix, nil)
+			dst, _ = find(dst[:0], raw, 58, ps[125].suffix, allIDs)
 		}
 	})
 	b.Run("hash", func(b *testing.B) {
@@ -238,3 +238,32 @@ func BenchmarkBucket(b *testing.B) {
 		}
 	})
 }
+
+// TestSorterIsASort: also where hashes are not evenly spread, have many IDs, or come twice.
+func TestSorterIsASort(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	var s sorter
+	for range 500 {
+		width := HashBits - maxWidth + rng.UintN(maxWidth-minWidth+1)
+		ps := make([]posting, rng.IntN(1<<rng.IntN(12)))
+		for i := range ps {
+			ps[i] = posting{rng.Uint64() & suffixMask(width), rng.Uint64N(4)}
+			if i > 0 && rng.IntN(3) == 0 {
+				ps[i].suffix = ps[rng.IntN(i)].suffix ^ rng.Uint64N(2)
+			}
+		}
+		if rng.IntN(4) == 0 {
+			for i := range ps {
+				ps[i].suffix |= suffixMask(width) &^ 0xff
+			}
+		}
+		want := slices.Compact(slices.SortedFunc(slices.Values(ps), posting.compare))
+		if got := s.sort(ps, width); !slices.Equal(got, want) {
+			t.Fatalf("%d postings of %d bits: %s", len(ps), width, diffPostings(got, want))
+		}
+	}
+}
+
+var allIDs = &filter{allAlive, math.MaxInt}

@@ -82,13 +82,13 @@ func crowd(t *testing.T, records uint64) {
 	// Lookups of few IDs and of neighbours do not read the rest.
 	b = slices.Clone(b)
 	clear(b[len(b)/4 : len(b)*3/4])
-	few := filter{limit: 1000}
+	few := filter{allAlive, 1000}
 	if ids, err := find(nil, b, HashBits-width, suffixOf(&crowded, width), &few); err != nil || len(ids) != few.limit || ids[999] != 999*step {
 		t.Errorf("%d IDs of a damaged bucket, %v", len(ids), err)
 	}
 	for _, n := range []uint64{1, others / 2, others} {
 		h := neighbour(n)
-		if ids, err := find(nil, b, HashBits-width, suffixOf(&h, width), nil); err != nil || len(ids) != 1 {
+		if ids, err := find(nil, b, HashBits-width, suffixOf(&h, width), allIDs); err != nil || len(ids) != 1 {
 			t.Errorf("neighbour %d in a damaged bucket: %d, %v", n, ids, err)
 		}
 	}

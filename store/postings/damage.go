@@ -36,7 +36,7 @@ type losses struct {
 func (l *losses) add(piece uint64, table string, err error) {
 	l.pieces.add(piece)
 	i := slices.IndexFunc(l.found, func(d Damage) bool {
-		return d.Table == table && d.First.prefix()>>pieceShift <= piece && piece <= d.Last.prefix()>>pieceShift+1
+		return d.Table == table && d.First.Prefix()>>pieceShift <= piece && piece <= d.Last.Prefix()>>pieceShift+1
 	})
 	if i < 0 {
 		i, l.found = len(l.found), append(l.found, Damage{Table: table, First: hashAt(piece << pieceShift), Err: damage(err)})

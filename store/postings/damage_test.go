@@ -413,7 +413,7 @@ func isIn(h Hash, found []Damage) bool {
 }
 
 // nextBucket is a hash in the bucket after that of another, at minWidth.
-func nextBucket(h Hash) Hash { return hashAt(h.prefix() + 1<<(64-minWidth)) }
+func nextBucket(h Hash) Hash { return hashAt(h.Prefix() + 1<<(64-minWidth)) }
 
 // wantRightOrError finds everything in an index with damage. The bucket before
 // a damaged one may fail too: Pebble looks whether there is more of it.

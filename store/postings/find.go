@@ -28,7 +28,8 @@ func (x *Index) AppendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
 	v := x.acquire()
 	dst = v.find(dst, &h)
 	v.release()
-	dst, err := x.findOnDisk(x.keepAlive(dst, begin), begin, &h, limit)
+	alive := slices.DeleteFunc(dst[begin:], func(id uint64) bool { return !x.cfg.Alive(id) })
+	dst, err := x.findOnDisk(dst[:begin+len(alive)], begin, &h, limit)
 	if err != nil {
 		return dst[:begin], err
 	}
@@ -145,15 +146,6 @@ func damage(err error) error {
 // isDamage tells whether reading again would not help.
 func isDamage(err error) bool {
 	return errors.Is(err, ErrCorrupt) || database.IsDamage(err)
-}
-
-// keepAlive leaves out the dead from begin on.
-func (x *Index) keepAlive(dst []uint64, begin int) []uint64 {
-	if x.cfg.Alive == nil {
-		return dst
-	}
-	kept := slices.DeleteFunc(dst[begin:], func(id uint64) bool { return !x.cfg.Alive(id) })
-	return dst[:begin+len(kept)]
 }
 
 // merge sorts what was found from begin on and leaves out repetitions and what

@@ -182,33 +182,21 @@ func (x *Index) ingest(t *tables, m *meta) error {
 // addMemtable writes the buckets of a memtable at the widths of its regions
 // and counts the entries there.
 func (t *tables) addMemtable(m *memtable, next *meta) error {
-	var all []entry
-	for part := range m.parts {
-		all = m.sorted(all, part)
-		for es := all; len(es) > 0; es = es[len(t.run):] {
-			first := hashOf(uint16(es[0].first>>48), es[0].low)
-			r := &next.regions[first.region()]
-			t.takeBucket(es, r.width)
-			if err := t.addBucket(&first, r.width, t.run); err != nil {
+	return m.eachTop(func(top uint16, ps []posting) error {
+		r := &next.regions[top>>8]
+		r.entries += uint64(len(ps))
+		for mask := suffixMask(HashBits - r.width); len(ps) > 0; {
+			first, n := hashOf(top, ps[0].suffix), 0
+			for bucket := ps[0].suffix &^ mask; n < len(ps) && ps[n].suffix&^mask == bucket; n++ {
+				ps[n].suffix &= mask
+			}
+			if err := t.addBucket(&first, r.width, ps[:n]); err != nil {
 				return err
 			}
-			r.entries += uint64(len(t.run))
+			ps = ps[n:]
 		}
-	}
-	return nil
-}
-
-// takeBucket collects in t.run the entries that are in the same bucket as the first. A bucket is never larger than a
-// partition.
-func (t *tables) takeBucket(es []entry, width uint) {
-	mask := suffixMask(HashBits - width)
-	t.run = t.run[:0]
-	for _, e := range es {
-		if (e.first^es[0].first)>>(64-width) != 0 {
-			break
-		}
-		t.run = append(t.run, posting{e.low & mask, e.id})
-	}
+		return nil
+	})
 }
 
 // readMeta returns the meta row, nil if there is none yet.

@@ -60,9 +60,6 @@ func (h *Hash) low() uint64 { return binary.BigEndian.Uint64(h[2:]) }
 
 func (h Hash) compare(g Hash) int { return bytes.Compare(h[:], g[:]) }
 
-// prefix are the first 64 bits.
-func (h *Hash) prefix() uint64 { return binary.BigEndian.Uint64(h[:8]) }
-
 // hashAt is the first hash with a prefix.
 func hashAt(prefix uint64) (h Hash) {
 	binary.BigEndian.PutUint64(h[:8], prefix)
@@ -80,4 +77,4 @@ func hashOf(top uint16, low uint64) (h Hash) {
 func (h *Hash) region() int { return int(h[0]) }
 
 // Prefix are the first 64 bits of the hash.
-func (h *Hash) Prefix() uint64 { return h.prefix() }
+func (h *Hash) Prefix() uint64 { return binary.BigEndian.Uint64(h[:8]) }

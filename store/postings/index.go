@@ -70,11 +70,16 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = discard
 	}
+	if c.Alive == nil {
+		c.Alive = allAlive
+	}
 	if c.fill == 0 {
 		c.fill = bucketFill
 	}
 	return c
 }
+
+func allAlive(uint64) bool { return true }
 
 // view is what lookups see beside the database. What leaves a view is in the
 // database before.

@@ -174,7 +174,7 @@ func decodeMeta(b []byte) (*meta, error) {
 
 // miss is the error, if any, of a lookup that found nothing for h.
 func (m *meta) miss(h *Hash) error {
-	if m.lost.has(h.prefix() >> pieceShift) {
+	if m.lost.has(h.Prefix() >> pieceShift) {
 		return ErrLost
 	}
 	return nil

@@ -1,10 +1,8 @@
 package postings
 
 import (
-	"cmp"
 	"math/bits"
 	"runtime"
-	"slices"
 	"sync/atomic"
 )
 
@@ -176,33 +174,32 @@ func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 	return dst
 }
 
-// entry is a posting out of a memtable.
-type entry struct{ first, low, id uint64 } // first and last 64 bits of the hash
-
-func (e entry) compare(f entry) int {
-	if e.first != f.first {
-		return cmp.Compare(e.first, f.first)
-	}
-	return cmp.Or(cmp.Compare(e.low, f.low), cmp.Compare(e.id, f.id))
-}
-
-// sorted puts the entries of a partition into es, in the order of hash and ID, without repetitions.
-func (m *memtable) sorted(es []entry, part int) []entry {
+// eachTop calls fn with the postings whose hashes have the same first 16 bits, as Index.eachTop does.
+func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
-	head := m.parts[part].Load()
-	at, n := uint32(head>>32), uint32(head)
-	for es = es[:0]; n > 0; at = m.prev[at] {
-		in := (n-1)%slabEntries + 1
-		s := &m.slabs[at]
-		for i, low := range s.low[:in] {
-			top := uint64(part)<<shift | uint64(s.high[i]>>idBits)
-			es = append(es, entry{top<<48 | low>>16, low, m.id(s.high[i] & (1<<idBits - 1))})
+	tops, order := make([][]posting, 1<<shift), sorter{}
+	for part := range m.parts {
+		head := m.parts[part].Load()
+		for at, n := uint32(head>>32), uint32(head); n > 0; at = m.prev[at] {
+			in := (n-1)%slabEntries + 1
+			s := &m.slabs[at]
+			for i, high := range s.high[:in] {
+				tops[high>>idBits] = append(tops[high>>idBits], posting{s.low[i], m.id(high & (1<<idBits - 1))})
+			}
+			n -= in
 		}
-		n -= in
+		for rest, ps := range tops {
+			if len(ps) == 0 {
+				continue
+			}
+			if err := fn(uint16(part<<shift|rest), order.sort(ps, 64)); err != nil {
+				return err
+			}
+			tops[rest] = ps[:0]
+		}
 	}
-	slices.SortFunc(es, entry.compare)
-	return slices.Compact(es)
+	return nil
 }
 
 // drain waits for the readers that still look at a retired memtable. They

@@ -1,6 +1,7 @@
 package postings
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -74,19 +75,21 @@ func TestLoadTakesAnyIDs(t *testing.T) {
 func checkSorted(t *testing.T, m *memtable, want map[Hash][]uint64) {
 	t.Helper()
 	n := 0
-	for part := range m.parts {
-		var before entry
-		for i, e := range m.sorted(nil, part) {
-			if i > 0 && before.compare(e) >= 0 {
-				t.Fatalf("partition %d is not in order", part)
+	var before Posting
+	_ = m.eachTop(func(top uint16, ps []posting) error {
+		for _, p := range ps {
+			h := hashOf(top, p.suffix)
+			if n > 0 && cmp.Or(before.Hash.compare(h), cmp.Compare(before.ID, p.id)) >= 0 {
+				t.Fatalf("%x is not in order", h)
 			}
-			if h := hashOf(uint16(e.first>>48), e.low); !slices.Contains(want[h], e.id) {
-				t.Fatalf("%x has no %d", h, e.id)
+			if !slices.Contains(want[h], p.id) {
+				t.Fatalf("%x has no %d", h, p.id)
 			}
-			before = e
+			before = Posting{h, p.id}
 			n++
 		}
-	}
+		return nil
+	})
 	for _, ids := range want {
 		n -= len(ids)
 	}

@@ -31,8 +31,8 @@ func newMerger(alive func(id uint64) bool) *pebble.Merger {
 				return f, f.begin(value, width, alive)
 			}
 			u := pool.Get().(*union)
-			u.pool, u.alive, u.operands, u.width = pool, alive, 1, width
-			u.raw = append(u.raw[:0], value...)
+			u.pool, u.alive, u.width = pool, alive, width
+			u.raw, u.all = append(u.raw[:0], value...), u.all[:0]
 			return u, nil
 		},
 	}
@@ -40,15 +40,14 @@ func newMerger(alive func(id uint64) bool) *pebble.Merger {
 
 // union is one merge of operands under way. It is its own io.Closer.
 type union struct {
-	pool     *sync.Pool
-	alive    func(id uint64) bool
-	width    uint
-	raw      []byte // the first operand, and later the result
-	operands int
-	all      []posting // of all operands, once there are two
-	run      []posting // of the last one
-	scratch  []posting
-	enc      encoder
+	pool    *sync.Pool
+	alive   func(id uint64) bool
+	width   uint
+	raw     []byte    // the first operand, and later the result
+	all     []posting // of the operands after the first, one after the other
+	scratch []posting
+	order   sorter
+	enc     encoder
 }
 
 // MergeNewer implements pebble.ValueMerger.
@@ -56,21 +55,7 @@ func (u *union) MergeNewer(value []byte) error { return u.MergeOlder(value) }
 
 // MergeOlder implements pebble.ValueMerger.
 func (u *union) MergeOlder(value []byte) (err error) {
-	if err := u.decodeFirst(); err != nil {
-		return err
-	}
-	u.operands++
-	if u.run, u.scratch, err = decode(u.run[:0], value, u.width, u.scratch); err != nil {
-		return err
-	}
-	u.all, u.scratch = mergeRuns(u.scratch[:0], u.all, u.run), u.all
-	return nil
-}
-
-func (u *union) decodeFirst() (err error) {
-	if u.operands == 1 {
-		u.all, u.scratch, err = decode(u.all[:0], u.raw, u.width, u.scratch)
-	}
+	u.all, u.scratch, err = decode(u.all, value, u.width, u.scratch)
 	return err
 }
 
@@ -79,15 +64,13 @@ func (u *union) decodeFirst() (err error) {
 // would allow: in Pebble v2.1.7 (internal/compact/iterator.go, no issue yet)
 // a compaction panics when that happens to a key with several operands in the
 // middle of a table ("skip=true, but iterator is at iterPosNext").
-func (u *union) Finish(bool) ([]byte, io.Closer, error) {
-	if u.operands == 1 && u.alive == nil {
-		return u.raw, u, nil
-	}
-	if err := u.decodeFirst(); err != nil {
+func (u *union) Finish(bool) (_ []byte, _ io.Closer, err error) {
+	united := len(u.all) > 0
+	if u.all, u.scratch, err = decode(u.all, u.raw, u.width, u.scratch); err != nil {
 		return nil, nil, err
 	}
-	if kept := living(u.all, u.alive); u.operands > 1 || len(kept) < len(u.all) {
-		u.raw = u.enc.encode(u.raw[:0], kept, u.width)
+	if kept := living(u.all, u.alive); united || len(kept) < len(u.all) {
+		u.raw = u.enc.encode(u.raw[:0], u.order.sort(kept, u.width), u.width)
 	}
 	return u.raw, u, nil
 }
@@ -98,10 +81,7 @@ func (u *union) Close() error {
 	return nil
 }
 
-// living removes the dead from ps in place. Nil: all are alive.
+// living removes the dead from ps in place.
 func living(ps []posting, alive func(id uint64) bool) []posting {
-	if alive == nil {
-		return ps
-	}
 	return slices.DeleteFunc(ps, func(p posting) bool { return !alive(p.id) })
 }

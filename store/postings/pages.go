@@ -25,6 +25,8 @@ const (
 	// A lookup decodes half of a run of up to runEntries. leastRoom in a page is worth one.
 	runEntries = 128
 	leastRoom  = 128
+	// aheadPages are asked for at a time by a scan. The system reads nothing ahead, as files are opened for lookups.
+	aheadPages = 32
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -174,7 +176,7 @@ func (p *pages) before(start uint32) int {
 
 // find appends the IDs of a hash that are wanted. It reads one page, but for a hash with very many IDs.
 func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error) {
-	begin, start := len(dst), uint32(h.prefix()>>32)
+	begin, start := len(dst), uint32(h.Prefix()>>32)
 	begins := func(n int) bool { return n < len(p.starts) && p.starts[n] == start }
 	n := p.before(start)
 	if begins(n + 1) {
@@ -217,10 +219,13 @@ type pagesWriter struct {
 func (x *Index) newPages() (*pagesWriter, error) {
 	x.lastPages++
 	w := &pagesWriter{x: x, p: &pages{name: pagesName(x.lastPages), number: x.lastPages}, page: make([]byte, sumBytes, pageBytes), each: 9}
-	var err error
-	w.file, err = x.cfg.FS.Create(x.cfg.FS.PathJoin(x.dbDir(), w.p.name), vfs.WriteCategoryUnspecified)
+	file, err := x.cfg.FS.Create(x.cfg.FS.PathJoin(x.dbDir(), w.p.name), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return nil, err
+	}
+	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: 1 << 20}) // the disk works while pages are made
 	w.out = bufio.NewWriterSize(w.file, 16*pageBytes)
-	return w, err
+	return w, nil
 }
 
 // add adds all postings whose hashes begin with top. Their suffixes have the other 64 bits.

@@ -56,7 +56,7 @@ func (x *Index) findPlainly(t testing.TB, h Hash, limit int) (ids []uint64) {
 			}
 		}
 	}
-	return merge(x.keepAlive(ids, 0), 0, limit)
+	return merge(slices.DeleteFunc(ids, func(id uint64) bool { return !x.cfg.Alive(id) }), 0, limit)
 }
 
 // TestLookupsAgreeWithThePlainWay: random states of several levels, with
@@ -188,7 +188,7 @@ func TestLookupsBesideSettling(t *testing.T) {
 }
 
 func TestQueryIsNoBucket(t *testing.T) {
-	m := newMerger(nil)
+	m := newMerger(allAlive)
 	key := bucketKey(nil, &Hash{1}, 22)
 	var e encoder
 	bucket := e.encode(nil, []posting{{5, 6}}, 58)

@@ -88,11 +88,11 @@ func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	var ps []Posting
 	for at, region := hashAt(from), int(from>>56); at.region() == region; {
 		var err error
-		if ps, at, err = x.AppendFrom(ps[:0], at, 1<<12, func(uint64) bool { return true }); err != nil {
+		if ps, at, err = x.AppendFrom(ps[:0], at, 1<<12, allAlive); err != nil {
 			return err
 		}
 		for i := range ps {
-			if !fn(ps[i].Hash.prefix()) {
+			if !fn(ps[i].Hash.Prefix()) {
 				return nil
 			}
 		}
@@ -164,8 +164,8 @@ func (b *bucketReader) seek(h Hash) error {
 			return err
 		}
 		for n := 0; n < over && h.region() == b.region; n++ {
-			b.lost.add(h.prefix()>>pieceShift, tableOf(err), err)
-			h = hashAt((h.prefix()>>pieceShift + 1) << pieceShift)
+			b.lost.add(h.Prefix()>>pieceShift, tableOf(err), err)
+			h = hashAt((h.Prefix()>>pieceShift + 1) << pieceShift)
 		}
 	}
 	b.more = false
@@ -188,14 +188,14 @@ func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 			if b.lost == nil || !isDamage(err) {
 				return dst, fmt.Errorf("bucket of %x: %w", h, err)
 			}
-			b.lost.add(h.prefix()>>pieceShift, tableOf(err), err)
+			b.lost.add(h.Prefix()>>pieceShift, tableOf(err), err)
 			dst = dst[:from]
 		}
 		for i := range dst[from:] {
 			dst[from+i].suffix |= h.low()
 		}
 		if b.more = b.it.Next(); !b.more && b.it.Error() != nil {
-			if err := b.seek(hashAt(h.prefix() + 1<<(64-b.width))); err != nil {
+			if err := b.seek(hashAt(h.Prefix() + 1<<(64-b.width))); err != nil {
 				return dst, err
 			}
 		}
@@ -222,6 +222,9 @@ func (r *pageReader) read(dst []posting, top uint16) (_ []posting, err error) {
 			if len(r.rest) == 0 {
 				if r.p == nil || r.next == len(r.p.starts) || uint16(r.p.starts[r.next]>>16) > top {
 					return dst, nil
+				}
+				if r.next%aheadPages == 0 && r.p.file != nil {
+					_ = r.p.file.Prefetch(int64(r.next+aheadPages)*pageBytes, aheadPages*pageBytes) // only a hint
 				}
 				if r.rest, err = r.p.read(&r.page, r.next); isDamage(err) && r.lost != nil {
 					r.lost.addPage(r.p, r.next, r.region, err)

@@ -68,11 +68,8 @@ func BenchmarkStages(b *testing.B) {
 		m.put(uint64(c/5), part)
 	}
 	b.Run("sort", func(b *testing.B) {
-		var es []entry
 		for b.Loop() {
-			for part := range m.parts {
-				es = m.sorted(es, part)
-			}
+			_ = m.eachTop(func(uint16, []posting) error { return nil })
 		}
 		perEntry(b, chunk*chunks)
 	})

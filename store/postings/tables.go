@@ -22,7 +22,6 @@ type tables struct {
 	// synced while the next is written; nil if there is none under way.
 	closing chan error
 	// Buffers.
-	run   []posting
 	key   []byte
 	value []byte
 	enc   encoder
