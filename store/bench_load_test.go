@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/bits"
 	"os"
+	"path/filepath"
 	"strconv"
 	"syscall"
 	"testing"
@@ -18,13 +19,18 @@ import (
 )
 
 // BenchmarkLoad loads LOAD_N (10 million) postings of 100,000 records into a store on disk with LOAD_MEMORY_MIB
-// (1024) of memory: sorted by hash, as another store gives them, and in no order.
+// (1024) of memory: sorted by hash, as another store gives them, and in no order. If there is a
+// LOAD_DIR, the unsorted store stays there, for BenchmarkLookups.
 func BenchmarkLoad(b *testing.B) {
 	n, memory := benchNumber(b, "LOAD_N", 10_000_000), benchNumber(b, "LOAD_MEMORY_MIB", 1024)
 	for _, order := range []string{"sorted", "unsorted"} {
 		b.Run(order, func(b *testing.B) {
 			for b.Loop() {
-				benchLoad(b, n, memory<<20, order == "sorted")
+				dir := b.TempDir()
+				if keep := os.Getenv("LOAD_DIR"); keep != "" && order == "unsorted" {
+					dir = filepath.Join(keep, "store")
+				}
+				benchLoad(b, dir, n, memory<<20, order == "sorted")
 			}
 		})
 	}
@@ -39,8 +45,15 @@ func benchNumber(b *testing.B, name string, n uint64) uint64 {
 	return n
 }
 
-func benchLoad(b *testing.B, n, memory uint64, sorted bool) {
-	s, err := Open(Config{Dir: b.TempDir(), MemoryBytes: int64(memory)})
+// loadedPrefix is the beginning of the i-th hash of an unsorted load.
+func loadedPrefix(i uint64) uint64 {
+	v := (i + 1) * 0x9e3779b97f4a7c15
+	return (v ^ v>>30) * 0xbf58476d1ce4e5b9
+}
+
+func benchLoad(b *testing.B, dir string, n, memory uint64, sorted bool) {
+	written := ioWrittenBytes()
+	s, err := Open(Config{Dir: dir, MemoryBytes: int64(memory)})
 	storetest.Must(b, err)
 	start, cpu := time.Now(), processorTime()
 	l, err := bulk.Of(s).Loader("bench")
@@ -55,8 +68,7 @@ func benchLoad(b *testing.B, n, memory uint64, sorted bool) {
 	ps := make([]postings.Posting, 0, 1<<16)
 	step, said := (1<<64-1)/n, time.Now()
 	for i := range n {
-		v := (i + 1) * 0x9e3779b97f4a7c15
-		v = (v ^ v>>30) * 0xbf58476d1ce4e5b9
+		v := loadedPrefix(i)
 		p := postings.Posting{ID: ids[v%uint64(len(ids))]}
 		if sorted {
 			v, _ = bits.Mul64(v, step)
@@ -80,6 +92,8 @@ func benchLoad(b *testing.B, n, memory uint64, sorted bool) {
 	b.ReportMetric(time.Since(start).Seconds(), "end-seconds")
 	b.ReportMetric(float64(processorTime()-cpu)/1e3/float64(n), "cpu-us/mh-ended")
 	b.ReportMetric(float64(s.DiskUsage())/float64(n), "bytes/mh")
+	b.ReportMetric(float64(ioWrittenBytes()-written)/float64(n), "written-bytes/mh")
+	b.ReportMetric(float64(peakBytes()>>20), "peak-MiB")
 	counts, err := s.Counts()
 	storetest.Must(b, err)
 	if counts.Postings != n {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -261,80 +260,4 @@ func benchLoad(b *testing.B, x *Index, n uint64) {
 	if err := x.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
-}
-
-// BenchmarkLookups finds single hashes in the index in POSTINGS_DIR. If there is none, it makes one of POSTINGS_N first.
-// It says how much was read from the disk, which is something if the index does not fit into the memory that a
-// control group leaves to the page cache.
-func BenchmarkLookups(b *testing.B) {
-	n, dir := benchN(b), os.Getenv("POSTINGS_DIR")
-	if dir == "" {
-		dir = b.TempDir()
-	}
-	x, err := Open(Config{Dir: dir, MemoryBytes: benchMemory(b), Alive: func(id uint64) bool { return id != 1<<40 }})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer func() { _ = x.Close() }()
-	if x.Entries() == 0 {
-		hs := make([]Hash, 1<<14)
-		for i := uint64(0); i < n; i += uint64(len(hs)) {
-			for j := range hs {
-				hs[j] = benchHash(i + uint64(j))
-			}
-			if err := x.Put(i+1, i/benchPerRecord+1, hs[:min(n-i, uint64(len(hs)))]); err != nil {
-				b.Fatal(err)
-			}
-		}
-		if err := x.Flush(b.Context()); err != nil {
-			b.Fatal(err)
-		}
-		settle(x)
-		if os.Getenv("POSTINGS_COMPACT") != "" {
-			if err := x.Compact(b.Context()); err != nil {
-				b.Fatal(err)
-			}
-		}
-	}
-	for _, kind := range []string{"hit", "miss"} {
-		b.Run(kind, func(b *testing.B) {
-			rng := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 5))
-			var ids []uint64
-			took := make([]time.Duration, 0, b.N)
-			cpu, calls, bytes := cpuTime(), procIO("syscr"), procIO("read_bytes")
-			b.ResetTimer()
-			for range b.N {
-				k := rng.Uint64N(n)
-				if kind == "miss" {
-					k += 1 << 50
-				}
-				start := time.Now()
-				if ids, err = x.AppendFind(ids[:0], benchHash(k), 0); err != nil || len(ids) == 1 != (kind == "hit") {
-					b.Fatalf("%d: %v, %v", k, ids, err)
-				}
-				took = append(took, time.Since(start))
-			}
-			slices.Sort(took)
-			b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-us/find")
-			b.ReportMetric(float64(procIO("syscr")-calls)/float64(b.N), "reads/find")
-			b.ReportMetric(float64(procIO("read_bytes")-bytes)/float64(b.N), "disk-bytes/find")
-			b.ReportMetric(float64(took[b.N/2].Nanoseconds())/1e3, "p50-us")
-			b.ReportMetric(float64(took[b.N*99/100].Nanoseconds())/1e3, "p99-us")
-		})
-	}
-}
-
-func benchHash(n uint64) (h Hash) {
-	rng := rand.NewPCG(n, 1)
-	binary.LittleEndian.PutUint64(h[:], rng.Uint64())
-	binary.LittleEndian.PutUint16(h[8:], uint16(rng.Uint64()))
-	return h
-}
-
-// procIO is a counter of /proc/self/io; 0 where there is none.
-func procIO(name string) (n uint64) {
-	text, _ := os.ReadFile("/proc/self/io")
-	_, rest, _ := strings.Cut("\n"+string(text), "\n"+name+": ")
-	n, _ = strconv.ParseUint(rest[:max(0, strings.IndexByte(rest, '\n'))], 10, 64)
-	return n
 }
