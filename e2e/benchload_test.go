@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -41,6 +42,9 @@ type load struct {
 	stocks []stock // what is held, asked for in turn
 	miss   string  // path of questions about what nobody has; "" is that of hits
 	seed   string  // another one asks for other keys
+	// every is the time from one question of a connection to its next, unless the answer takes longer.
+	every time.Duration
+	stop  *atomic.Bool // ends the load early; nil: nothing does
 }
 
 // loadFigures are those of a load.
@@ -95,7 +99,11 @@ func (l load) ask(n int, start time.Time, during time.Duration) (f loadFigures, 
 	nobodys := multihash.Multihash(make([]byte, 2+sha256.Size))
 	nobodys[0], nobodys[1] = multihash.SHA2_256, sha256.Size
 	hits, due := n, l.hits*float64(n)/float64(l.conns) // connections do not ask in step
-	for time.Since(start) < during {
+	next := start.Add(l.every * time.Duration(n) / time.Duration(l.conns))
+	for ; time.Since(start) < during && (l.stop == nil || !l.stop.Load()); next = next.Add(l.every) {
+		if wait := time.Until(next); wait > 0 {
+			<-time.After(wait)
+		}
 		mh, path, want := nobodys, l.miss, []byte(nil)
 		if due += l.hits; due >= 1 {
 			due--
