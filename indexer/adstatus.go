@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -58,9 +59,7 @@ func describe(a *adstatus.Ad, st store.AdState) {
 	a.Verdict, a.Reason, a.Time = st.Verdict.String(), st.Reason, st.Time
 	if t := st.Trouble; t.Attempts > 0 {
 		a.Attempts, a.Since, a.NextTry = t.Attempts, t.Since, t.Next
-		if a.Reason == "" {
-			a.Reason = t.Reason
-		}
+		a.Reason = cmp.Or(a.Reason, t.Reason)
 	}
 	at := st.Time.UTC().Truncate(time.Microsecond)
 	switch {

@@ -218,8 +218,6 @@ func (j *storeJobs) check(job *admin.StoreJob) error {
 func (j *storeJobs) repair(job *admin.StoreJob) error {
 	taken, err := j.store.Repair(j.ctx)
 	job.Damages = len(taken)
-	for _, d := range taken[:min(len(taken), admin.MaxDamage)] {
-		job.Damage = append(job.Damage, d.String())
-	}
+	job.Damage = append(job.Damage, text.All(taken[:min(len(taken), admin.MaxDamage)])...)
 	return err
 }

@@ -102,8 +102,7 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 // unavailable answers 503, with the text of an UnavailableError only.
 func unavailable(w http.ResponseWriter, err error) {
 	text, after := ErrUnavailable.Error(), retryAfterSeconds
-	var forSender *UnavailableError
-	if errors.As(err, &forSender) {
+	if forSender, ok := errors.AsType[*UnavailableError](err); ok {
 		text = forSender.Text
 		if seconds := int(forSender.RetryAfter / time.Second); seconds > 0 {
 			after = strconv.Itoa(seconds)

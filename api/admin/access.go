@@ -19,6 +19,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -165,10 +166,7 @@ func (cs callers) byToken(got [32]byte) (found Caller, ok bool) {
 }
 
 func (cs callers) byCertificate(cert *x509.Certificate) (Caller, bool) {
-	names := append([]string{cert.Subject.CommonName}, cert.DNSNames...)
-	for _, u := range cert.URIs {
-		names = append(names, u.String())
-	}
+	names := slices.Concat([]string{cert.Subject.CommonName}, cert.DNSNames, text.All(cert.URIs))
 	n := slices.IndexFunc(cs, func(c Caller) bool { return c.cert != "" && slices.Contains(names, c.cert) })
 	if n < 0 {
 		return Caller{}, false

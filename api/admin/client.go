@@ -217,8 +217,7 @@ func (c *Client) EndSnapshot(ctx context.Context, id string) error {
 // notOurs makes ErrNotSupported of the 404 of a storetheindex indexer, which does not have the
 // path.
 func notOurs(err error) error {
-	var remote *remoteError
-	if errors.As(err, &remote) && remote.status.Status == http.StatusNotFound && !remote.named {
+	if remote, ok := errors.AsType[*remoteError](err); ok && remote.status.Status == http.StatusNotFound && !remote.named {
 		return &remoteError{kind: ErrNotSupported, status: remote.status}
 	}
 	return err

@@ -73,8 +73,7 @@ func exitCode(err error, stderr io.Writer) int {
 	if said := errorText(err); said != "" {
 		fmt.Fprintf(stderr, "signpost: %s\n", said)
 	}
-	var exit cli.ExitCoder
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[cli.ExitCoder](err); ok {
 		return exit.ExitCode()
 	}
 	return exitFailed
@@ -84,12 +83,10 @@ func exitCode(err error, stderr io.Writer) int {
 // the request and the status.
 func errorText(err error) string {
 	said := err.Error()
-	var status *api.StatusError
-	if errors.As(err, &status) && strings.Contains(status.Body, ": ") {
+	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
 		said = strings.Replace(said, status.Error(), status.Body, 1)
 	}
-	var refused *message.StatusError
-	if errors.As(err, &refused) && strings.Contains(refused.Body, ": ") {
+	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
 		said = strings.Replace(said, refused.Error(), refused.Body, 1)
 	}
 	said = text.Once(said)

@@ -35,8 +35,7 @@ const gossipPatience = 10 * time.Second
 
 // passes reports whether a later announce may succeed: the receiver is down or restarts.
 func passes(err error) bool {
-	var status *message.StatusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*message.StatusError](err); ok {
 		return status.Code >= http.StatusInternalServerError || status.Code == http.StatusTooManyRequests
 	}
 	var request *url.Error

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,10 +129,7 @@ func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, er
 	if !c.Bool(flagWithKeys) {
 		return nil, nil
 	}
-	secret := c.String(flagIndexSecret)
-	if secret == "" {
-		secret = filepath.Join(point.DataDir, snapshot.SecretFile)
-	}
+	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(point.DataDir, snapshot.SecretFile))
 	b, err := readSecret(secret)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -286,10 +287,7 @@ func checkConfig(c *cli.Context, dir string) (cfg store.Config, err error) {
 	if _, err := os.Stat(dir); err != nil {
 		return cfg, err
 	}
-	secret := c.String(flagIndexSecret)
-	if secret == "" {
-		secret = filepath.Join(dir, snapshot.SecretFile)
-	}
+	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(dir, snapshot.SecretFile))
 	if cfg.Secret, err = readSecret(secret); errors.Is(err, os.ErrNotExist) && !c.IsSet(flagIndexSecret) {
 		return cfg, misused("%s has no index secret: give the indexer's with --%s FILE", dir, flagIndexSecret)
 	}

@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -72,11 +73,7 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
 	m := l.PoolMember
 	at := func(port uint16) string { return "http://" + netip.AddrPortFrom(e.addr, port).String() }
-	adminPort := l.AdminPort
-	if adminPort == 0 {
-		adminPort = e.port
-	}
-	m.Find, m.Ingest, m.Admin = at(l.FindPort), at(l.IngestPort), at(adminPort)
+	m.Find, m.Ingest, m.Admin = at(l.FindPort), at(l.IngestPort), at(cmp.Or(l.AdminPort, e.port))
 	return m
 }
 

@@ -12,7 +12,7 @@ type Space uint64
 const maxSpace = 1 << 56
 
 // SpaceFor is a space with ratio values for each of n keys, and of at least
-// 2^20 keys: while there are few, they come fast.
+// 2^20 keys. Small sets grow fast, so they need room.
 func SpaceFor(n, ratio uint64) Space {
 	n = max(n, 1<<20)
 	if hi, lo := bits.Mul64(n, ratio); hi == 0 && lo < maxSpace {

@@ -72,8 +72,7 @@ func MarkPartial(header http.Header, missing string) {
 // forbids the answer, 503 if it is only that others did not answer, else 500. It returns which
 // of these it is: "denied", "undecided" or "failed".
 func Refuse(w http.ResponseWriter, err error) (outcome string) {
-	var denied isDenied
-	if errors.As(err, &denied) {
+	if denied, ok := errors.AsType[isDenied](err); ok {
 		denied.Answer(w)
 		return "denied"
 	}
@@ -85,8 +84,7 @@ func Refuse(w http.ResponseWriter, err error) (outcome string) {
 	}
 	header.Set("Retry-After", "5")
 	text := "undecided"
-	var partial isPartial
-	if errors.As(err, &partial) {
+	if partial, ok := errors.AsType[isPartial](err); ok {
 		names := partial.Header()
 		header.Set(HeaderPartial, names)
 		text += ": no answer from " + names

@@ -32,7 +32,6 @@ type iterator interface {
 	First() bool
 	Next() bool
 	SeekGE(key []byte) bool
-	Valid() bool
 	Key() []byte
 	ValueAndErr() ([]byte, error)
 	Error() error
