@@ -67,7 +67,7 @@ func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, again bool) (Plan,
 	if err != nil {
 		return p, err
 	}
-	if ad.Pos <= rec.Seens.Of(ad.Publisher).Removed {
+	if ad.Pos <= rec.SeenList.Of(ad.Publisher).Removed {
 		p.Effect.Kind, p.Effect.Verdict = records.EffectNone, rows.Superseded
 		return p, nil
 	}

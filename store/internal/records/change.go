@@ -34,7 +34,7 @@ func (c *Change) LoadRecord() (err error) {
 		return err
 	}
 	c.ID, c.Rec, err = Record(c.Tx, c.Ad.Provider, c.Ad.ContextID)
-	c.gone = c.Ad.Pos <= c.Rec.Seens.Of(c.Ad.Publisher).Removed
+	c.gone = c.Ad.Pos <= c.Rec.SeenList.Of(c.Ad.Publisher).Removed
 	return err
 }
 
@@ -122,7 +122,7 @@ func (c *Change) dropAttempt() error {
 
 func (c *Change) remove() error {
 	pub, pos, rec := c.Ad.Publisher, c.Ad.Pos, &c.Rec
-	own := rec.Seens.Of(pub)
+	own := rec.SeenList.Of(pub)
 	newest := !c.Again && pos >= own.Last && !(rec.Publisher == pub && rec.Pos > pos)
 
 	err := Generations(c.Batch, c.ID, *rec, func(gen rows.Generation) error {
@@ -138,12 +138,12 @@ func (c *Change) remove() error {
 		rec.Publisher, rec.Pos, rec.Metadata = "", 0, nil
 	}
 	if newest {
-		for i := range rec.Seens {
-			rec.Seens[i].Removed = rec.Seens[i].Last
+		for i := range rec.SeenList {
+			rec.SeenList[i].Removed = rec.SeenList[i].Last
 		}
 	}
 	own.Last, own.Removed = max(own.Last, pos), max(own.Removed, pos)
-	rec.Seens.Set(own)
+	rec.SeenList.Set(own)
 	return c.removeExtended()
 }
 

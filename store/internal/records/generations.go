@@ -14,7 +14,7 @@ import (
 // an ad's postings go to; 0 if a removal newer than the ad was applied.
 func JoinGeneration(t *state.Tx, ad Ad) (id uint64, first rows.Position, err error) {
 	recID, rec, err := Record(t, ad.Provider, ad.ContextID)
-	if err != nil || ad.Pos <= rec.Seens.Of(ad.Publisher).Removed {
+	if err != nil || ad.Pos <= rec.SeenList.Of(ad.Publisher).Removed {
 		return 0, 0, err
 	}
 	gen, _, err := joinGeneration(t, &recID, &rec, ad)

@@ -35,7 +35,7 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 		return 0, false, err
 	}
 	recID, rec, err := Record(t, ad.Provider, ad.ContextID)
-	if err != nil || ad.Pos < rec.Seens.Of(ad.Publisher).Removed {
+	if err != nil || ad.Pos < rec.SeenList.Of(ad.Publisher).Removed {
 		return 0, false, err
 	}
 	gen, made, err := joinGeneration(t, &recID, &rec, ad)

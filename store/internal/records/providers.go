@@ -91,7 +91,7 @@ func (c *Change) setExtended(w rows.Extended, set rows.ExtendedSet) error {
 	w.Note(pub, pos)
 	w.Prune(c.Passed)
 	key := rows.ContextKey(rows.PrefixExtended, c.Ad.Provider, c.Ad.ContextID)
-	return c.SetOrDelete(key, w.Held() || len(w.Seens) > 0, rows.Encode(&w))
+	return c.SetOrDelete(key, w.Held() || len(w.SeenList) > 0, rows.Encode(&w))
 }
 
 // RegisterProvider takes over what another indexer knows of a provider: addresses, last ad,

@@ -160,7 +160,7 @@ func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 	if err != nil || !ok || !rec.OnlyRemembers() {
 		return false, err
 	}
-	if rec.Prune(t.Passed); len(rec.Seens) > 0 {
+	if rec.Prune(t.Passed); len(rec.SeenList) > 0 {
 		return true, nil
 	}
 	provider, err := t.State.Peers.Name(t.Batch, rec.Provider)
@@ -168,7 +168,7 @@ func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 		return false, err
 	}
 	x, ok, err := extendedRow(t.Batch, provider, rec.ContextID)
-	if x.Prune(t.Passed); ok && !x.Held() && len(x.Seens) == 0 {
+	if x.Prune(t.Passed); ok && !x.Held() && len(x.SeenList) == 0 {
 		err = t.Delete(rows.ContextKey(rows.PrefixExtended, provider, rec.ContextID))
 	}
 	return false, errors.Join(err, dropRecord(t, id, rec))

@@ -126,7 +126,7 @@ func (c *Store) RemovedAt(publisher, provider peer.ID, contextID []byte, pos row
 	err = c.s.Look("look for a removal by", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) error {
 			_, rec, err := Record(t, provider, contextID)
-			removed = pos <= rec.Seens.Of(publisher).Removed
+			removed = pos <= rec.SeenList.Of(publisher).Removed
 			return err
 		})
 	})

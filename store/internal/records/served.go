@@ -79,7 +79,7 @@ func onlyBy(w rows.Provider, gone func(peer.ID) bool) bool {
 		if g.Publisher != "" && !gone(g.Publisher) {
 			return false
 		}
-		if slices.ContainsFunc(g.Seens, func(s rows.Seen) bool { return !gone(s.Publisher) }) {
+		if slices.ContainsFunc(g.SeenList, func(s rows.Seen) bool { return !gone(s.Publisher) }) {
 			return false
 		}
 	}

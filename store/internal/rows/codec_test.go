@@ -48,7 +48,7 @@ func cidOf(n uint64) cid.Cid {
 func sampleRows() [][]byte {
 	at := time.Unix(1_700_000_000, 123)
 	trouble := Trouble{Attempts: 300, Since: at, Next: at.Add(time.Minute), Reason: "why"}
-	reg := Register{Publisher: "pub", Pos: 7, Seens: SeenList{{"pub", 7, 3}, {"other", 1 << 40, 0}}}
+	reg := Register{Publisher: "pub", Pos: 7, SeenList: SeenList{{"pub", 7, 3}, {"other", 1 << 40, 0}}}
 	number := Number(70000)
 	return [][]byte{
 		Encode(&PendingAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}}),
@@ -63,7 +63,7 @@ func sampleRows() [][]byte {
 		Encode(&Ledger{Publisher: 3, Pos: 5 << 32, Verdict: Rejected, Reason: "why", Time: at}),
 		Encode(&Record{Provider: 1, ContextID: []byte("ctx"), Register: reg, Writer: 2, Metadata: []byte("md"),
 			Own: Generation{ID: 77, Publisher: 3, First: 1, Last: 9, Postings: 1 << 30}, Others: 300}),
-		Encode(&Record{Provider: 1, Register: Register{Seens: reg.Seens}}),
+		Encode(&Record{Provider: 1, Register: Register{SeenList: reg.SeenList}}),
 		Encode(&Record{Provider: 1, ContextID: []byte("ctx"), Register: Register{Publisher: "pub", Pos: 9 << 32}, Writer: 2,
 			Own: Generation{ID: 77, Publisher: 2, First: 9 << 32, Last: 9 << 32, Postings: 10}}),
 		Encode(&Generation{ID: 77, Last: 9, Postings: 1 << 30}),

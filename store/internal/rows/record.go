@@ -27,7 +27,7 @@ func (w Record) Held() bool { return w.Pos != 0 }
 func (w Record) OnlyRemembers() bool { return !w.Held() && w.Own.ID == 0 && w.Others == 0 }
 
 // Empty tells whether the record says nothing any more.
-func (w Record) Empty() bool { return w.OnlyRemembers() && len(w.Seens) == 0 }
+func (w Record) Empty() bool { return w.OnlyRemembers() && len(w.SeenList) == 0 }
 
 // Flags of a record row; its first byte. A forward has none.
 const (
@@ -49,7 +49,7 @@ func (w Record) flags() byte {
 		}
 	}
 	set(recordHeld, w.Held())
-	set(recordSeen, len(w.Seens) > 0)
+	set(recordSeen, len(w.SeenList) > 0)
 	if w.Own.ID != 0 {
 		set(recordOwn, true)
 		set(recordOwnBy, w.Held() && w.Own.Publisher == w.Writer)
@@ -78,7 +78,7 @@ func (w *Record) fields(c *codec) {
 		c.bytes(&w.Metadata, MaxMetadataBytes)
 	}
 	if f&recordSeen != 0 {
-		w.Seens.fields(c)
+		w.SeenList.fields(c)
 	}
 	if f&recordOwn != 0 {
 		w.ownFields(c, f)

@@ -58,7 +58,7 @@ func (ss *SeenList) fields(c *codec) {
 type Register struct {
 	Publisher peer.ID
 	Pos       Position
-	Seens     SeenList
+	SeenList  SeenList
 }
 
 // Accepts decides whether an ad may write the value. again: the ad is at or below the
@@ -71,24 +71,24 @@ func (g *Register) Accepts(p peer.ID, pos Position, again bool) bool {
 	if again {
 		return g.Publisher == p || g.Publisher == ""
 	}
-	return pos >= g.Seens.Of(p).Last
+	return pos >= g.SeenList.Of(p).Last
 }
 
 // Note remembers that an ad touched the register, whether or not it wrote the value.
 func (g *Register) Note(p peer.ID, pos Position) {
-	s := g.Seens.Of(p)
+	s := g.SeenList.Of(p)
 	s.Last = max(s.Last, pos)
-	g.Seens.Set(s)
+	g.SeenList.Set(s)
 }
 
 // Prune drops the entries that the marks have passed.
 func (g *Register) Prune(markOf func(peer.ID) Position) {
-	g.Seens = slices.DeleteFunc(g.Seens, func(s Seen) bool { return s.Last <= markOf(s.Publisher) })
+	g.SeenList = slices.DeleteFunc(g.SeenList, func(s Seen) bool { return s.Last <= markOf(s.Publisher) })
 }
 
 func (g *Register) fields(c *codec) {
 	text(c, &g.Publisher, MaxPeerBytes)
 	c.pos(&g.Pos)
 	c.need(g.Publisher != "" || g.Pos == 0)
-	g.Seens.fields(c)
+	g.SeenList.fields(c)
 }
