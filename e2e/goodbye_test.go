@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/find"
 )
 
@@ -127,6 +128,23 @@ func startRestarted(t *testing.T) (p *pool, frontends []string, known []multihas
 	return p, frontends, known
 }
 
+// keepPublishing has a new publisher add ten advertisements a second until the test ends.
+func keepPublishing(t *testing.T, p *pool) {
+	t.Helper()
+	b := newLedger(t, "that is busy")
+	b.publish(2)
+	b.announce(p.announce)
+	p.twoCopies(t, []*ledger{b})
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() {
+		for tick := time.Tick(100 * time.Millisecond); t.Context().Err() == nil; <-tick {
+			b.publish(2)
+			_ = message.NewSender(client).Send(t.Context(), p.announce, b.announced()) // the next one makes up for it
+		}
+	})
+}
+
 // settled waits until all frontends answer as they do when nothing happens.
 func settled(t *testing.T, frontends []string) {
 	t.Helper()
@@ -137,9 +155,11 @@ func settled(t *testing.T, frontends []string) {
 
 // TestARestartCostsNoLookup: two indexers with two copies of everything are restarted one after the
 // other, by SIGTERM and a new start, with nothing else called. The second one is at other addresses then.
+// One publisher goes on all the time, so the indexers hardly ever stand at the same advertisement.
 func TestARestartCostsNoLookup(t *testing.T) {
 	t.Parallel()
 	p, frontends, known := startRestarted(t)
+	keepPublishing(t, p)
 	settled(t, frontends)
 	load := askContinuously(t, frontends, known, multihashes("nobody has it", 50))
 	eventually(t, "lookups", func() error { return load.more(200) })

@@ -186,7 +186,7 @@ func (im *indexImport) register(r *imported) error {
 	r.note(known.Frozen, "storetheindex was frozen: the indexer fetches what it has left out since")
 	r.note(len(known.Continued) > 0, "frozen indexers have the older content of some publishers; import these too: "+strings.Join(text.All(known.Continued), ", "))
 	r.note(r.AnyPublisher, "some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
-	r.note(true, "if storetheindex was ever killed, it lost its last writes, and no data tells which: signpost ad resync PEERID brings a publisher's content back")
+	r.note(true, "if storetheindex was ever killed, or a relayx before v1.2.0 was stopped, it lost its last writes, and no data tells which: signpost ad resync PEERID brings a publisher's content back")
 	rules := admin.Policy{Allow: policy.Allow, AllowExcept: policy.Except}
 	if !policy.Publish { // else these are the peers that may not
 		rules.PublishExcept = policy.PublishExcept

@@ -221,6 +221,7 @@ require (
 
 tool (
 	github.com/ipni/indexstar
+	github.com/ipni/relayx/cmd/relayx
 	github.com/ipni/storetheindex
 	github.com/ipni/storetheindex/assigner
 )

@@ -34,6 +34,7 @@ var built = map[string]func() (string, error){
 	"storetheindex": building("github.com/ipni/storetheindex"),
 	"assigner":      building("github.com/ipni/storetheindex/assigner"),
 	"indexstar":     building("github.com/ipni/indexstar"),
+	"relayx":        building("github.com/ipni/relayx/cmd/relayx"),
 }
 
 func building(pkg string) func() (string, error) {
