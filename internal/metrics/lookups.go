@@ -9,8 +9,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// recentEvery is the time between two readings of Recent.
-const recentEvery = 30 * time.Second
+// Lookups reads the histograms at most once in readEvery, and keeps the readings for recent.
+const (
+	readEvery = 5 * time.Second
+	recent    = time.Minute
+)
 
 // lookups are the histograms of lookups, by the value of their first label.
 var lookups = map[string][]string{
@@ -18,13 +21,13 @@ var lookups = map[string][]string{
 	"signpost_routing_request_seconds": {""},
 }
 
-// Lookups tells how many lookups a daemon answered between the last two readings of its histograms, which
-// are at least recentEvery apart, and how quickly. It is safe for concurrent use.
+// Lookups tells how many lookups a daemon answered in the last minute, and how quickly. It is safe for
+// concurrent use.
 type Lookups struct {
 	From prometheus.Gatherer
 
-	mu           sync.Mutex
-	before, last reading
+	mu       sync.Mutex
+	readings []reading // the oldest first
 }
 
 // reading has how many values there were up to each bound.
@@ -38,27 +41,37 @@ type reading struct {
 // estimates it.
 type Rate struct{ PerSecond, Seconds99 float64 }
 
-// Look returns nil if it was not called within the last minute.
+// Look returns nil if it was not called within the last minute. If the last seconds were slower than the
+// minute, Seconds99 is theirs: trouble shows at once, however many quick lookups came before.
 func (r *Lookups) Look(now time.Time) *Rate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now.Sub(r.last.at) >= recentEvery {
-		r.before, r.last = r.last, r.read(now)
+	all := slices.DeleteFunc(r.readings, func(old reading) bool { return now.Sub(old.at) > recent })
+	if len(all) == 0 || now.Sub(all[len(all)-1].at) >= readEvery {
+		all = append(all, r.read(now))
 	}
-	took, count, below := r.last.at.Sub(r.before.at), float64(r.last.count-r.before.count), 0.0
-	if took > 2*recentEvery {
+	if r.readings = all; len(all) < 2 {
 		return nil
 	}
-	is := Rate{PerSecond: count / took.Seconds()}
-	for _, bound := range slices.Sorted(maps.Keys(r.last.below)) {
-		in, rank := float64(r.last.below[bound]-r.before.below[bound]), 0.99*count
+	last := all[len(all)-1]
+	is := last.since(all[0])
+	is.Seconds99 = max(is.Seconds99, last.since(all[len(all)-2]).Seconds99)
+	return &is
+}
+
+// since is the rate between two readings.
+func (r reading) since(before reading) Rate {
+	count, below := float64(r.count-before.count), 0.0
+	is := Rate{PerSecond: count / r.at.Sub(before.at).Seconds()}
+	for _, bound := range slices.Sorted(maps.Keys(r.below)) {
+		in, rank := float64(r.below[bound]-before.below[bound]), 0.99*count
 		if in >= rank {
 			is.Seconds99 += (bound - is.Seconds99) * (rank - below) / max(in-below, 1)
 			break
 		}
 		is.Seconds99, below = bound, in
 	}
-	return &is
+	return is
 }
 
 // read adds up the histograms.

@@ -42,10 +42,16 @@ func TestLookupsAreThoseOfNow(t *testing.T) {
 		m.routing.Observe(3)
 	}
 	put("health", 7, 1000)
-	look(recentEvery, 10, 3.8)
+	look(30*time.Second, 10, 3.8)
 	put("cid", 100, 30)
 	look(time.Second, 10, 3.8)
-	look(recentEvery-time.Second, 1, 8)
-	look(recentEvery, 0, 0)
-	look(4*recentEvery, -1, 0)
+	look(29*time.Second, 5.5, 8)
+	look(recent, 0, 0)
+	look(2*recent, -1, 0)
+
+	// An indexer hangs: a few slow lookups show within seconds, among many quick ones of the minute.
+	put("cid", 0.5, 50_000)
+	look(45*time.Second, 50_000.0/45, 0.99)
+	put("cid", 3, 10)
+	look(readEvery, 50_010.0/50, 3.98)
 }
