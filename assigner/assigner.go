@@ -14,7 +14,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
@@ -203,12 +202,12 @@ func open(cfg Config, l links) (*Assigner, error) {
 	}
 	a.board = health.New(health.Config{
 		Checks: append(a.announces.Checks(), a.operators.Checks()...), Logger: a.log, Registerer: cfg.Registerer,
-		Reported: func(now time.Time) []health.Condition { return a.pages.Reported(now) },
+		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
 	})
 	a.pages = pages.New(pages.Config{ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board})
-	promauto.With(cfg.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "signpost_assigner_publishers_not_findable", Help: "Publishers of which clients do not find all content yet. The pool page names them and says why.",
-	}, func() float64 { return float64(a.pages.Page(false).Lagging) })
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(a.pages)
+	}
 	return a, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +46,9 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	if _, page := ask(t, ot.handler(), http.MethodGet, "/", "127.0.0.1", ""); strings.Contains(page, "All is well") || !strings.Contains(page, "Waiting for 1 indexer") {
 		t.Error("the page calls a pool fine that was not read whole")
 	}
+	if r := ot.pages.Health(time.Now()); r.Doubt != "Waiting for 1 indexer" {
+		t.Errorf("signpost health calls a pool fine that was not read whole: %+v", r)
+	}
 	r := httptest.NewRequest(http.MethodGet, PoolPath, nil)
 	r.RemoteAddr = "10.0.0.9:54321"
 	r.Header.Set(FrontendHeader, "3000 no-quorum")
@@ -85,6 +89,13 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	}
 	if !strings.HasPrefix(all, "critical") || strings.Contains(all, "twice") || strings.Contains(all, "lookups may lack") || strings.Contains(all, "script") || strings.Count(all, "| frontend 10") != 1 {
 		t.Errorf("got\n%s", all)
+	}
+	var told []string
+	for _, p := range health.Problems(ot.pages.Health(now).Conditions) {
+		told = append(told, string(p.Severity)+": .* -> "+regexp.QuoteMeta(p.Remedy))
+	}
+	if !regexp.MustCompile("^" + strings.Join(told, "\n") + "$").MatchString(all) {
+		t.Errorf("signpost health has\n%s\nand the page\n%s", strings.Join(told, "\n"), all)
 	}
 	open := problemLines(ot.Assigner, false)
 	if !strings.Contains(open, "A write failed") || strings.Contains(open, "secret") || strings.Contains(open, "10.0.0.9") {

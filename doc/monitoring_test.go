@@ -119,6 +119,9 @@ func TestAlertsAndDashboardUseMetricsThatExist(t *testing.T) {
 			if !strings.Contains(q.Expr, "$instance") {
 				t.Errorf("panel %q is not of the daemons that were chosen: %s", p.Title, q.Expr)
 			}
+			if regexp.MustCompile(`le=~?"[0-9]+"`).MatchString(q.Expr) {
+				t.Errorf("panel %q is empty on Prometheus 3, which writes a whole bound as 1800.0: %s", p.Title, q.Expr)
+			}
 			checkMetrics(t, made, "panel "+p.Title, q.Expr)
 		}
 	}

@@ -161,11 +161,14 @@ func (tb *tab) do(what string, steps ...chromedp.Action[chromedp.Void]) {
 }
 
 // dark makes it night.
-func (tb *tab) dark() {
+func (tb *tab) dark() { tb.prefer("dark") }
+
+// prefer sets the colour scheme.
+func (tb *tab) prefer(scheme string) {
 	tb.t.Helper()
-	tb.do("night", chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
+	tb.do("prefer "+scheme, chromedp.Func(func(ctx context.Context, target *chromedp.Target) error {
 		_, err := cdp.Call(ctx, target, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: "dark"}},
+			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
 		})
 		return err
 	}))

@@ -109,6 +109,9 @@ func (s *pageStory) desk(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb)
 	s.seesSize(tb)
+	if at := read(tb, "focus", chromedp.Evaluate[string](`document.activeElement.name ?? ""`)); at != "q" {
+		t.Errorf("the cursor is in %q, want it in the search box", at)
+	}
 	checkPage(tb, 1280)
 	tb.screenshot(s.artefacts, "front-desk")
 	s.searchBy(tb, click, s.held.String(), http.StatusOK)
@@ -120,8 +123,7 @@ func (s *pageStory) desk(t *testing.T) {
 
 	s.search(tb, s.other.String(), http.StatusNotFound)
 	sees(tb, `(?s)No provider is known.*What now\?.*about [0-9.]+ m?s after`)
-	checkPage(tb, 1280)
-	tb.screenshot(s.artefacts, "nowhere-desk")
+	everyLook(tb, s.artefacts, "nowhere", checkPage)
 	s.search(tb, s.held.String()+"x", http.StatusBadRequest)
 	sees(tb, `neither a CID nor a multihash`)
 
@@ -349,16 +351,11 @@ func (s *pageStory) swapper(t *testing.T, name string) string {
 // all of them checked.
 func (s *pageStory) twelve(t *testing.T) {
 	tb := s.browser.open(t)
-	for _, size := range []struct {
-		name          string
-		width, height int64
-	}{{"phone", phoneWidth, phoneHeight}, {"narrow", 1024, 768}, {"wide", 1440, 900}} {
-		tb.do("be "+size.name, chromedp.EmulateViewport(size.width, size.height))
-		s.search(tb, s.popular.String(), http.StatusOK)
-		sees(tb, `12 providers: 9 by HTTP, 5 by Bitswap, 1 by Graphsync`)
-		checkPage(tb, float64(size.width))
-		tb.screenshot(s.artefacts, "twelve-"+size.name)
-	}
+	s.search(tb, cid.NewCidV1(cid.DagProtobuf, s.popular.Hash()).String(), http.StatusOK)
+	sees(tb, `Download CAR`)
+	s.search(tb, s.popular.String(), http.StatusOK)
+	sees(tb, `(?s)12 providers: 9 by HTTP, 5 by Bitswap, 1 by Graphsync.*Download block`)
+	everyLook(tb, s.artefacts, "twelve", checkPage)
 	tb.do("check all", chromedp.Click(chromedp.CSS("#checks button")))
 	eventually(t, "all are checked", func() error {
 		if text := read(tb, "text", chromedp.Text(pageBody)); !strings.Contains(text, "11 of 11 checked: 7 have it now") {
@@ -416,8 +413,7 @@ func (s *pageStory) indexerDown(t *testing.T) {
 	tb.screenshot(s.artefacts, "undecided-phone")
 	s.search(tb, s.held.String(), http.StatusOK)
 	sees(tb, `(?s)2 providers.*There may be more providers: an indexer that may know more did not answer`)
-	checkPage(tb, phoneWidth)
-	tb.screenshot(s.artefacts, "partial-phone")
+	everyLook(tb, s.artefacts, "partial", checkPage)
 	tb.stayedAt(s.front)
 }
 

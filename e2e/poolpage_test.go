@@ -171,7 +171,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	if strings.Contains(text, "not for everybody") {
 		t.Errorf("what an operator said is told to anybody:\n%s", text)
 	}
-	tb.screenshot(s.artefacts, "pool-frozen")
+	everyLook(tb, s.artefacts, "pool-frozen", checkPoolPage)
 	tb.stayedAt(s.announce)
 }
 

@@ -109,36 +109,37 @@ func (s *poolPageStory) looks(t *testing.T) {
 		Access: page.Operate, Pool: func() *page.Pool { return p }, Publisher: func(peer.ID) *page.Detail { return d }, Chart: sampleChart,
 	}))
 	defer srv.Close()
-	for _, width := range []float64{1440, 1024, phoneWidth} {
-		tb := s.browser.open(t)
+	tb := s.browser.open(t)
+	for name, query := range map[string]string{"pool": "", "pool-publisher": "?publisher=" + d.ID.String()} {
+		s.visit(tb, srv.URL, query)
+		everyLook(tb, s.artefacts, name, checkPoolPage)
+	}
+	tb.stayedAt(srv.URL)
+}
+
+// everyLook checks the page of a tab on a phone and at two desks, by night and by day, and keeps the pictures in dir.
+func everyLook(tb *tab, dir, name string, check func(tb *tab, width float64) layout) {
+	tb.t.Helper()
+	for _, width := range []float64{phoneWidth, 1024, 1440} {
 		if width == phoneWidth {
-			tb.do("be a phone", chromedp.EmulateViewport(phoneWidth, phoneHeight, chromedp.EmulateMobile, chromedp.EmulateTouch, chromedp.EmulatePortrait, chromedp.EmulateScale(2)))
+			tb.do("be a phone", chromedp.EmulateViewport(phoneWidth, phoneHeight, chromedp.EmulateMobile, chromedp.EmulateTouch, chromedp.EmulatePortrait))
 		} else {
 			tb.do("be a desk", chromedp.EmulateViewport(int64(width), 900))
 		}
-		for _, light := range []string{"light", "dark"} {
-			if light == "dark" {
-				tb.dark()
+		for _, scheme := range []string{"dark", "light"} {
+			tb.prefer(scheme)
+			if l := check(tb, width); (l.Light <= 0.1) != (scheme == "dark") {
+				tb.t.Errorf("%s, %s: luminance %.2f", name, scheme, l.Light)
 			}
-			for _, query := range []string{"", "?publisher=" + d.ID.String()} {
-				if query != "" && (light == "dark") != (width == phoneWidth) {
-					continue // once at each width is enough
-				}
-				s.visit(tb, srv.URL, query)
-				name := fmt.Sprintf("pool-%s-%.0f", light, width)
-				if query != "" {
-					name += "-publisher"
-				}
-				l := checkLayout(tb, width)
-				if light == "dark" && l.Light > 0.1 {
-					t.Errorf("%s: the page is light in the dark: luminance %.2f", name, l.Light)
-				}
-				checkReading(tb, name)
-				tb.screenshot(s.artefacts, name)
-			}
+			tb.screenshot(dir, fmt.Sprintf("%s-%s-%.0f", name, scheme, width))
 		}
-		tb.stayedAt(srv.URL)
 	}
+}
+
+func checkPoolPage(tb *tab, width float64) layout {
+	tb.t.Helper()
+	checkReading(tb, fmt.Sprintf("%.0f pixels wide", width))
+	return checkLayout(tb, width)
 }
 
 // reading is what keeps people from reading a page.

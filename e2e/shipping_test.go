@@ -154,6 +154,11 @@ func mustBePackage(t *testing.T, file, arch string, binary []byte) {
 			t.Errorf("%s: %s has mode %o and %d bytes", file, path, p.mode, len(p.body))
 		}
 	}
+	for _, path := range []string{"man/man1/signpost.1.gz", "bash-completion/completions/signpost", "zsh/vendor-completions/_signpost", "fish/vendor_completions.d/signpost.fish"} {
+		if len(data["./usr/share/"+path].body) == 0 {
+			t.Errorf("%s lacks %s", file, path)
+		}
+	}
 	for _, role := range []string{"indexer", "assigner", "frontend", "publisher"} {
 		unit := "./usr/lib/systemd/system/signpost-" + role + ".service"
 		if p := data[unit]; p.mode != 0o644 || !strings.Contains(string(p.body), "ExecStart=/usr/bin/signpost "+strings.Replace(role, "publisher", "publish", 1)) {

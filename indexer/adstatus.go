@@ -88,7 +88,7 @@ func (s localStatus) Publisher(_ context.Context, id peer.ID) (json.RawMessage, 
 	return json.Marshal(struct {
 		ingest.SyncStatus
 		Readings []judge.Reading
-	}{st, []judge.Reading{{Indexer: s.ix.id, Frozen: s.ix.store.Frozen(), PublisherRole: publisherRole(role)}}})
+	}{st, []judge.Reading{{Indexer: s.ix.id, Frozen: s.ix.store.Frozen(), PublisherRole: s.ix.publisherRole(role)}}})
 }
 
 // The indexer tries a publisher for a page once in triedFor, and takes probeWithin at

@@ -289,7 +289,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.book.syncs = ix.ingester
-	ix.lag = newLagWatch(st.Publishers, st.Progress, ix.registry)
+	ix.lag = newLagWatch(st.Publishers, st.Progress, ix.ingester.Awaited, ix.registry)
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry

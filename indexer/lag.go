@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -29,14 +29,17 @@ const (
 // behind is a publisher of which something is known and not applied.
 type behind struct {
 	publisher peer.ID
-	lag       time.Duration // the mark has not moved meanwhile
-	pending   int           // ads
-	gap       cid.Cid       // where its chain breaks off, if it does
-	why       string        // there
+	since     time.Time     // the mark has not moved since
+	lag       time.Duration // from then to the report
+	mark      cid.Cid
+	pending   int     // ads
+	gap       cid.Cid // where its chain breaks off, if it does
+	why       string  // there
 }
 
 // lagReport is how far behind publishers are, at some time. It is not changed.
 type lagReport struct {
+	of         map[peer.ID]behind
 	publishers int
 	behind     []behind // the longest lag first
 	pending    int      // ads of all
@@ -49,35 +52,30 @@ type lagReport struct {
 type lagWatch struct {
 	list     func() []peer.ID
 	progress func(peer.ID) store.Progress
+	awaited  func(peer.ID) bool // an announced ad waits, of which the store knows nothing yet
 	metrics  *lagMetrics
 	now      func() time.Time
-
-	mu    sync.Mutex
-	marks map[peer.ID]markTime // of those behind
-	first bool                 // nothing was looked at yet
-	last  lagReport
+	last     atomic.Pointer[lagReport] // nil: nothing was looked at yet
 }
 
-type markTime struct {
-	mark  cid.Cid
-	since time.Time
-}
-
-func newLagWatch(list func() []peer.ID, progress func(peer.ID) store.Progress, r prometheus.Registerer) *lagWatch {
-	return &lagWatch{list: list, progress: progress, metrics: metrics.New[lagMetrics](r), now: time.Now, marks: make(map[peer.ID]markTime), first: true}
+func newLagWatch(list func() []peer.ID, progress func(peer.ID) store.Progress, awaited func(peer.ID) bool, r prometheus.Registerer) *lagWatch {
+	return &lagWatch{list: list, progress: progress, awaited: awaited, metrics: metrics.New[lagMetrics](r), now: time.Now}
 }
 
 // measure makes a new report. One goroutine calls it.
 func (s *lagWatch) measure(ctx context.Context) {
-	now, next := s.now(), make(map[peer.ID]markTime)
-	var v lagReport
+	now, before := s.now(), s.result()
+	v := lagReport{of: make(map[peer.ID]behind)}
 	for _, id := range s.list() {
 		if ctx.Err() != nil {
 			return
 		}
 		v.publishers++
 		p := s.progress(id)
-		b := behind{publisher: id, pending: p.Pending}
+		b := behind{publisher: id, since: now, mark: p.Mark.Ad, pending: p.Pending}
+		if s.awaited(id) {
+			b.pending++
+		}
 		for _, sc := range p.Scans {
 			if sc.Trouble.Attempts > 0 {
 				b.gap, b.why = sc.Next, sc.Trouble.Reason
@@ -88,46 +86,29 @@ func (s *lagWatch) measure(ctx context.Context) {
 		if b.gap.Defined() {
 			v.gaps++
 		}
-		if p.Pending == 0 && len(p.Scans) == 0 {
+		if b.pending == 0 && len(p.Scans) == 0 {
 			continue
 		}
-		st, known := s.marks[id]
-		switch {
-		case known && st.mark == p.Mark.Ad:
-		case s.first && !p.MarkTime.IsZero():
-			st = markTime{p.Mark.Ad, p.MarkTime}
-		default:
-			st = markTime{p.Mark.Ad, now}
+		if old, known := before.of[id]; known && old.mark == b.mark {
+			b.since = old.since
+		} else if before.of == nil && !s.awaited(id) && !p.MarkTime.IsZero() {
+			b.since = p.MarkTime
 		}
-		next[id] = st
-		b.lag = max(now.Sub(st.since), 0)
-		v.behind = append(v.behind, b)
+		b.lag = max(now.Sub(b.since), 0)
+		v.of[id], v.behind = b, append(v.behind, b)
 	}
 	slices.SortFunc(v.behind, func(x, y behind) int {
 		return cmp.Or(cmp.Compare(y.lag, x.lag), cmp.Compare(x.publisher, y.publisher))
 	})
 	s.metrics.show(v)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.marks, s.first, s.last = next, false, v
+	s.last.Store(&v)
 }
 
 // result is the last report.
-func (s *lagWatch) result() lagReport {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.last
-}
+func (s *lagWatch) result() lagReport { return *cmp.Or(s.last.Load(), new(lagReport)) }
 
 // of is how long the mark of a publisher has stood while ads wait, at the last look.
-func (s *lagWatch) of(publisher peer.ID) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if m, ok := s.marks[publisher]; ok {
-		return max(s.now().Sub(m.since), 0)
-	}
-	return 0
-}
+func (s *lagWatch) of(publisher peer.ID) time.Duration { return s.result().of[publisher].lag }
 
 // lagging names the publishers that lag for too long, in words.
 func (v lagReport) lagging() string {

@@ -25,7 +25,7 @@ func (l lagBook) watch(now *time.Time) *lagWatch {
 			ids = append(ids, id)
 		}
 		return ids
-	}, func(id peer.ID) store.Progress { return l[id] }, nil)
+	}, func(id peer.ID) store.Progress { return l[id] }, func(id peer.ID) bool { return id == "awaited" }, nil)
 	s.now = func() time.Time { return *now }
 	return s
 }
@@ -95,6 +95,18 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 	s.measure(context.Background())
 	if v := s.result(); len(v.behind) != 0 || v.lagging() != "" {
 		t.Errorf("still behind when it is applied: %+v", v.behind)
+	}
+}
+
+// TestAnAnnouncedAdThatCannotBeFetchedLags from when the indexer sees that, however old the mark is.
+func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
+	now := time.Now()
+	s := lagBook{"awaited": {MarkTime: now.Add(-24 * time.Hour)}, "idle": {}}.watch(&now)
+	s.measure(t.Context())
+	now = now.Add(laggingAfter)
+	s.measure(t.Context())
+	if said := s.result().lagging(); s.of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") || !strings.Contains(said, "1 advertisement waiting") {
+		t.Errorf("lag %s: %q", s.of("awaited"), said)
 	}
 }
 

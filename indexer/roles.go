@@ -29,7 +29,7 @@ func (r local) Roles(_ context.Context, version string) (*admin.Roles, error) {
 	}
 	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
 	for _, st := range states {
-		role := publisherRole(st)
+		role := r.ix.publisherRole(st)
 		role.MultihashesPerSecond, role.RateWeight = r.ix.rates.rate(st.Publisher)
 		role.IndexSeconds = max(r.ix.lag.of(st.Publisher).Seconds(), r.ix.ingester.IndexSeconds(st.Publisher))
 		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
@@ -41,12 +41,13 @@ func (r local) Roles(_ context.Context, version string) (*admin.Roles, error) {
 }
 
 // publisherRole is a role as the API has it.
-func publisherRole(st store.RoleState) admin.PublisherRole {
+func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 	role := admin.PublisherRole{
 		Publisher: st.Publisher, Role: roleOf(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
 		Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
 		LeftOut: int(st.LeftOut), Passed: cidText(st.Passed.Ad), PassedHeight: st.Passed.Height,
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps, Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
+		Awaited: ix.ingester.Awaited(st.Publisher),
 	}
 	if len(st.Addrs) > 0 {
 		role.Addr = st.Addrs[0]

@@ -153,6 +153,7 @@ func (s *session) reach(ctx context.Context, t *target) error {
 	if s.i.cfg.Reached != nil && ctx.Err() == nil {
 		s.i.cfg.Reached(s.publisher, err)
 	}
+	s.st.awaited.Store(err != nil && !errors.Is(err, ipnihttp.ErrNoHead) && len(known) > 0 && slices.ContainsFunc(t.notices, s.isNews))
 	if errors.Is(err, ipnihttp.ErrNoHead) {
 		return s.checkAnnounced(t, cid.Undef)
 	}
@@ -228,4 +229,10 @@ func (s *session) isKnown(ad cid.Cid) (bool, error) {
 	}
 	st, ok, err := s.i.cfg.Store.AdState(ad)
 	return err == nil && ok && st.Publisher == s.publisher, err
+}
+
+// isNews reports whether an announce is of an ad that the indexer has not seen.
+func (s *session) isNews(n notice) bool {
+	known, err := s.isKnown(n.head)
+	return err == nil && !known && n.head != s.i.cfg.Store.Progress(s.publisher).Mark.Ad
 }

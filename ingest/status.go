@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -144,6 +145,13 @@ func (i *Ingester) IndexSeconds(publisher peer.ID) (seconds float64) {
 	return seconds
 }
 
+// Awaited reports whether a known publisher has announced a new ad, and its head could not be fetched since.
+// An announce that the signed head contradicts does not count, as anybody can forge one.
+func (i *Ingester) Awaited(publisher peer.ID) bool {
+	e, ok := i.status.Get(publisher)
+	return ok && e.awaited.Load()
+}
+
 // Statuses returns the status of every publisher synced since this node started.
 func (i *Ingester) Statuses() map[peer.ID]SyncStatus {
 	out := make(map[peer.ID]SyncStatus)
@@ -163,6 +171,8 @@ func newStatusBook() *memo.Memo[peer.ID, *statusEntry] {
 
 // statusEntry is written by one sync and read by any number of requests.
 type statusEntry struct {
+	awaited atomic.Bool // see Ingester.Awaited
+
 	mu sync.Mutex
 	s  SyncStatus
 }

@@ -1,8 +1,14 @@
 package ingest
 
 import (
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 )
 
 // TestIndexTimesAreBounded: however often a publisher announces, its status has a week at
@@ -40,5 +46,45 @@ func TestAStatusIsReadWithoutACopy(t *testing.T) {
 	e.end(nil)
 	if got := before.IndexTimes[0]; got.Ads != 2*historyLength || len(before.ScanHistory) != historyLength {
 		t.Errorf("a status has changed after it was read: %+v", got)
+	}
+}
+
+// TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited: neither a repeated announce counts, nor one that the
+// signed head contradicts.
+func TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited(t *testing.T) {
+	c := newTestChain(t)
+	old := c.put("old", testMultihashes(t, "old", 3))
+	n := openNode(t, vfs.NewMem(), c)
+	var away atomic.Bool
+	dial := n.i.cfg.Dial
+	n.i.cfg.Dial = func(ai peer.AddrInfo) (Publisher, error) {
+		pub, err := dial(ai)
+		if away.Load() {
+			pub = silent{pub}
+		}
+		return pub, err
+	}
+	awaited := func(head cid.Cid, failure string) bool {
+		t.Helper()
+		n.notify(c, head)
+		n.until(failure, func() bool {
+			said, _ := n.store.PublisherError(c.id())
+			return strings.Contains(said, failure)
+		})
+		return n.i.Awaited(c.id())
+	}
+	n.notify(c, old)
+	n.untilApplied(c, old)
+	n.idle()
+	away.Store(true)
+	if awaited(old, "timed out") {
+		t.Error("an ad that is indexed is awaited")
+	}
+	head := c.put("new", testMultihashes(t, "new", 3))
+	n.notify(c, head)
+	n.until("the new ad is awaited", func() bool { return n.i.Awaited(c.id()) })
+	away.Store(false)
+	if awaited(testCID(t, "forged"), ErrNotInChain.Error()) {
+		t.Error("a forged ad is awaited")
 	}
 }

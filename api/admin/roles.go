@@ -96,6 +96,8 @@ type PublisherRole struct {
 	// why.
 	NeverFetched bool   `json:",omitzero"`
 	LastError    string `json:",omitempty"`
+	// Awaited is true if the publisher has announced a new ad, and the indexer cannot fetch its head.
+	Awaited bool `json:",omitzero"`
 	// IndexSeconds is how long the newest announced ad took until it was indexed, or how long ads
 	// have waited by now if that is longer; absent if the indexer does not know.
 	IndexSeconds float64 `json:",omitzero"`

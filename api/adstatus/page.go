@@ -154,23 +154,21 @@ type indexTime struct {
 	Last, Longest float64
 }
 
-func took(seconds float64) string { return text.Took(time.Duration(seconds * float64(time.Second))) }
-
-// tellIndexTimes says how long the newest advertisement took, and the longest time of the
+// tellIndexTimes says how long the newest advertisement text.Seconds, and the longest time of the
 // last week. times are newest first.
 func (r *Report) tellIndexTimes(times []indexTime) {
 	if len(times) == 0 {
 		return
 	}
 	r.indexTimes = times
-	said, longest := took(times[0].Last), 0.0
+	said, longest := text.Seconds(times[0].Last), 0.0
 	for _, t := range times {
 		if time.Since(t.Start) < indexPeriods*indexPeriod {
 			longest = max(longest, t.Longest)
 		}
 	}
 	if longest > times[0].Last {
-		said += "; at most " + took(longest) + " in the last week"
+		said += "; at most " + text.Seconds(longest) + " in the last week"
 	}
 	r.fact("from announce to indexed", said)
 }
@@ -186,5 +184,5 @@ func drawIndexTimes(times []indexTime, now time.Time) template.HTML {
 		}
 		longest[n] = t.Longest
 	}
-	return look.Spark("from announce to indexed, longest time in each six hours of the last week", "s", indexPeriods*indexPeriod, 0, took, longest)
+	return look.Spark("from announce to indexed, longest time in each six hours of the last week", "s", indexPeriods*indexPeriod, 0, text.Seconds, longest)
 }

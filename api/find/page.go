@@ -326,7 +326,7 @@ func askSize(ctx context.Context, f Finder) *pageSize {
 		Partial: partial != nil, advertised: make(map[peer.ID]time.Time, len(infos)),
 	}
 	if stats.IndexSeconds > 0 {
-		size.IndexTime = text.Took(time.Duration(stats.IndexSeconds * float64(time.Second)))
+		size.IndexTime = text.Seconds(stats.IndexSeconds)
 	}
 	var newest time.Time
 	for _, info := range infos {

@@ -60,16 +60,27 @@ type Condition struct {
 	From string `json:",omitempty"`
 }
 
+// Since is the condition with this code that began at a time.
+func (c Code) Since(t time.Time) Condition {
+	d, _ := Of(c)
+	return Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
+}
+
 // Report is the answer of GET Path. Conditions are the worst first.
 type Report struct {
 	Severity   Severity `json:",omitempty"` // of the worst; empty: there are none
 	Conditions []Condition
+	// Doubt says why an assigner does not call its pool well even if no condition needs action, such as
+	// "Waiting for 3 indexers".
+	Doubt string `json:",omitempty"`
 }
 
 // Config is what a Board is made of. Logger and Registerer may be nil.
 type Config struct {
 	Checks []Check
-	// Reported returns the conditions of other daemons, which this one serves beside its own. It may be nil.
+	// Served returns the Report that is served in place of the Board's own. It may be nil.
+	Served func(now time.Time) Report
+	// Deprecated: use Served.
 	Reported   func(now time.Time) []Condition
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -77,10 +88,8 @@ type Config struct {
 
 // Board keeps the conditions that are present. It is safe for concurrent use.
 type Board struct {
-	checks   []Check
-	reported func(now time.Time) []Condition
-	log      *slog.Logger
-	now      func() time.Time
+	cfg Config
+	now func() time.Time
 
 	mu      sync.Mutex // guards what is below, and Look is called under it
 	looked  time.Time
@@ -90,9 +99,10 @@ type Board struct {
 // New returns a Board. It panics if a check has a code that is not defined, or one
 // that another has.
 func New(cfg Config) *Board {
-	b := &Board{checks: cfg.Checks, reported: cfg.Reported, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), now: time.Now, present: make(map[Code]Condition)}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	b := &Board{cfg: cfg, now: time.Now, present: make(map[Code]Condition)}
 	seen := make(map[Code]bool)
-	for _, c := range b.checks {
+	for _, c := range b.cfg.Checks {
 		if _, ok := Of(c.Code); !ok || seen[c.Code] {
 			panic("health: code " + c.Code + " is not defined, or checked twice")
 		}
@@ -126,11 +136,12 @@ func (b *Board) Report() Report {
 	if now := b.now(); b.looked.IsZero() || now.Sub(b.looked) >= freshFor {
 		b.look(now)
 	}
-	return reportOf(slices.AppendSeq(make([]Condition, 0, len(b.present)), maps.Values(b.present)))
+	return ReportOf(slices.AppendSeq(make([]Condition, 0, len(b.present)), maps.Values(b.present)))
 }
 
-func reportOf(conditions []Condition) Report {
-	slices.SortFunc(conditions, worseFirst)
+// ReportOf sorts conditions, the worst first.
+func ReportOf(conditions []Condition) Report {
+	slices.SortStableFunc(conditions, worseFirst)
 	r := Report{Conditions: conditions}
 	if len(conditions) > 0 {
 		r.Severity = conditions[0].Severity
@@ -151,17 +162,16 @@ func worseFirst(x, y Condition) int {
 // look calls the checks. The caller holds mu.
 func (b *Board) look(now time.Time) {
 	b.looked = now
-	for _, check := range b.checks {
+	for _, check := range b.cfg.Checks {
 		detail := check.Look(now)
 		c, was := b.present[check.Code]
 		switch {
 		case detail != "" && !was:
-			d, _ := Of(check.Code)
-			c = Condition{Code: d.Code, Severity: d.Severity, Since: now.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
-			b.log.Log(context.Background(), levels[d.Severity], "condition begins", "code", d.Code, "severity", d.Severity, "detail", detail, "remedy", d.Remedy)
+			c = check.Code.Since(now)
+			b.cfg.Logger.Log(context.Background(), levels[c.Severity], "condition begins", "code", c.Code, "severity", c.Severity, "detail", detail, "remedy", c.Remedy)
 		case detail == "" && was:
 			delete(b.present, check.Code)
-			b.log.Info("condition is over", "code", check.Code, "elapsed", now.Sub(c.Since).Round(time.Second))
+			b.cfg.Logger.Info("condition is over", "code", check.Code, "elapsed", now.Sub(c.Since).Round(time.Second))
 			continue
 		case detail == "":
 			continue
@@ -181,8 +191,10 @@ func (b *Board) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	said := b.Report()
-	if b.reported != nil {
-		said = reportOf(append(said.Conditions, b.reported(b.now())...))
+	if b.cfg.Served != nil {
+		said = b.cfg.Served(b.now())
+	} else if b.cfg.Reported != nil {
+		said = ReportOf(append(said.Conditions, b.cfg.Reported(b.now())...))
 	}
 	api.JSON(w, http.StatusOK, said)
 }
@@ -221,14 +233,11 @@ func (b *Board) Describe(ch chan<- *prometheus.Desc) { ch <- conditionDesc }
 
 // Collect gives the conditions as they are now.
 func (b *Board) Collect(ch chan<- prometheus.Metric) {
-	present := make(map[Code]bool)
-	for _, c := range b.Report().Conditions {
-		present[c.Code] = true
-	}
-	for _, check := range b.checks {
+	present := b.Report().Conditions
+	for _, check := range b.cfg.Checks {
 		d, _ := Of(check.Code)
 		v := 0.0
-		if present[d.Code] {
+		if slices.ContainsFunc(present, func(c Condition) bool { return c.Code == d.Code }) {
 			v = 1
 		}
 		ch <- prometheus.MustNewConstMetric(conditionDesc, prometheus.GaugeValue, v, string(d.Code), string(d.Severity))

@@ -54,13 +54,16 @@ type Vitals struct {
 	// indexer, SlowIndexer.
 	Lookups, LookupSeconds float64
 	SlowIndexer            peer.ID `json:",omitempty"`
+	// NoAnswer names indexers that do not answer. Lookups of their content wait for them, and fail.
+	NoAnswer string `json:",omitempty"`
 	// Asked and AskedSeconds are the lookups a second and the p99 that frontends report; 0: no frontend
 	// reports. Anybody can send such a report, so only operators see them.
 	Asked, AskedSeconds float64
 	// IndexSeconds is how long publishers wait from an announce until its content is found: the
-	// median. LongestIndex is that of the slowest one, SlowPublisher.
+	// median. LongestIndex is that of the slowest one, SlowPublisher; if it StillWaits, the time so far.
 	IndexSeconds, LongestIndex float64
 	SlowPublisher              peer.ID `json:",omitempty"`
+	StillWaits                 bool    `json:",omitzero"`
 	// FirstFull is the indexer that freezes first if all go on growing as now, and FirstFullIn the
 	// time until then; 0: none grows.
 	FirstFull   peer.ID `json:",omitempty"`

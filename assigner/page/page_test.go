@@ -279,6 +279,15 @@ func TestEventsAreInPlainWords(t *testing.T) {
 	}
 }
 
+// TestAnEventNamesItsPublisherOnce, also if its text has it.
+func TestAnEventNamesItsPublisherOnce(t *testing.T) {
+	id := newID(t)
+	p := &Pool{Called: map[peer.ID]string{id: "Example"}}
+	if l := p.Tell([]Event{{Kind: "operator", Publisher: id, Text: "publisher " + id.String() + " is refused"}}, 1)[0]; l.Publisher != "" || l.Text != "Operator: publisher Example is refused" {
+		t.Errorf("%+v", l)
+	}
+}
+
 // TestOnlySoManyPagesAreMadeAtOnce: the others wait, and are told to come again.
 func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
@@ -317,9 +326,9 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 // TestFiguresSayWhatTheyAreOf: a usage is that of a disk or a quota, a small rate has no
 // prefix that could be read as another one, and an error begins with its cause.
 func TestFiguresSayWhatTheyAreOf(t *testing.T) {
-	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
+	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "10.0.0.7:3", State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
 		Error: `read status: Get "http://a:3/status": dial tcp 10.0.0.7:3: connect: connection refused`}}}, nil, "part=live"))
-	for _, want := range []string{">disk 12.5 %, 1.0 GiB free<", ">quota 50 % of 1.0 GiB<", ">0.57/s<", "<small>connection refused (http://<wbr>a:3/<wbr>status)<"} {
+	for _, want := range []string{">disk 12.5 %, <", ">1.0 GiB free<", ">quota 50 % <", ">of 1.0 GiB<", ">10.0.0.7:3<", ">0.57/s<", "<small>connection refused (http://<wbr>a:3/<wbr>status)<"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)
 		}

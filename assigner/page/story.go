@@ -68,6 +68,9 @@ func (p *Pool) Tell(events []Event, most int) []*Line {
 	known := make(map[Event]*Line) // by what they have in common
 	seen := make(map[*Line]map[peer.ID]bool)
 	for _, e := range events {
+		if strings.Contains(e.Text, e.Publisher.String()) {
+			e.Publisher = "" // the text names it
+		}
 		k := e
 		if k.Time = (time.Time{}); k.Publisher != "" {
 			k.Publisher = "any"

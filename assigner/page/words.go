@@ -3,6 +3,7 @@ package page
 import (
 	"cmp"
 	"html/template"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/look"
 	"github.com/signpost-index/signpost/internal/text"
@@ -22,31 +24,32 @@ const maxText = 300
 
 // words are the functions of the template.
 var words = template.FuncMap{
-	"comma":  func(n int) string { return humanize.Comma(int64(n)) },
-	"count":  text.Count,
-	"bytes":  func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
-	"rate":   text.Rate,
-	"cut":    cut,
-	"cause":  func(err string) string { return cut(text.Cause(err)) },
-	"short":  short,
-	"span":   span,
-	"soon":   soon,
-	"ago":    ago,
-	"clock":  clock,
-	"int":    func(n uint64) int { return int(n) },
-	"states": countStates,
-	"state":  stateOf,
-	"next":   func(n int) int { return n + 1 },
-	"before": func(n int) int { return n - 1 },
-	"name":   (*Pool).name,
-	"plain":  (*Pool).plain,
-	"step":   (*Pool).step,
-	"tell":   func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
-	"soft":   soft,
-	"stands": judge.Count,
-	"grave":  func(s string) grave { return severities[s] },
-	"gauge":  gauge,
-	"figure": figure,
+	"comma":   func(n int) string { return humanize.Comma(int64(n)) },
+	"count":   text.Count,
+	"bytes":   func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
+	"rate":    text.Rate,
+	"cut":     cut,
+	"cause":   func(err string) string { return cut(text.Cause(err)) },
+	"short":   short,
+	"span":    span,
+	"soon":    soon,
+	"ago":     ago,
+	"clock":   clock,
+	"int":     func(n uint64) int { return int(n) },
+	"states":  func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
+	"state":   stateOf,
+	"verdict": verdict,
+	"next":    func(n int) int { return n + 1 },
+	"before":  func(n int) int { return n - 1 },
+	"name":    (*Pool).name,
+	"plain":   (*Pool).plain,
+	"step":    (*Pool).step,
+	"tell":    func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
+	"soft":    soft,
+	"stands":  judge.Count,
+	"grave":   func(s string) grave { return severities[s] },
+	"gauge":   gauge,
+	"figure":  figure,
 }
 
 // state is how an indexer's state is shown. Indexers with a smaller need come first.
@@ -92,23 +95,50 @@ type grave struct{ Class, Word string }
 
 var severities = map[string]grave{"critical": {"bad", "Critical"}, "warning": {"warn", "Warning"}, "info": {"calm", "Note"}}
 
+// Doubt says why a pool is not called well even without a problem; empty: it is.
+func (p *Pool) Doubt() string {
+	switch {
+	case p.Unread > 0:
+		return "Waiting for " + text.Count(p.Unread, "indexer")
+	case len(p.Nodes) == 0:
+		return "No indexers yet"
+	case p.Lagging > 0:
+		return text.Count(p.Lagging, "publisher") + " not findable yet"
+	case p.FirstFullIn > 0 && p.FirstFullIn < 24*time.Hour:
+		return "First indexer full " + soon(p.FirstFullIn)
+	}
+	return ""
+}
+
+// Severities counts the problems.
+func (p *Pool) Severities() map[health.Severity]int {
+	count := make(map[health.Severity]int)
+	for _, problem := range p.Problems {
+		count[health.Severity(problem.Severity)]++
+	}
+	return count
+}
+
+// verdict is the headline of the page.
+func verdict(p *Pool) grave {
+	if said := health.Tally(p.Severities()); said != "" {
+		return grave{severities[p.Problems[0].Severity].Class, said}
+	}
+	if said := p.Doubt(); said != "" {
+		return grave{"warn", said}
+	}
+	return grave{"ok", "All is well"}
+}
+
 // cut is a text from elsewhere, which may be of any length, in one line.
 func cut(s string) string { return api.PlainText(s[:min(len(s), utf8.UTFMax*maxText)], maxText) }
 
-// soft is a text from elsewhere whose URLs, hosts and paths may break after a dot or slash.
+// breaks are where URLs, hosts and paths may go on in the next line. Numbers and IP addresses stay whole.
+var breaks = regexp.MustCompile(`([./]+)([^./ 0-9])`)
+
+// soft is a text from elsewhere that may break after a dot or slash.
 func soft(s string) template.HTML {
-	s = strings.ReplaceAll(cut(s), " %", "\u00a0%")
-	var out strings.Builder
-	begin := 0
-	for i := range len(s) - 1 {
-		if (s[i] == '.' || s[i] == '/') && s[i+1] != '/' && s[i+1] != ' ' {
-			template.HTMLEscape(&out, []byte(s[begin:i+1]))
-			out.WriteString("<wbr>")
-			begin = i + 1
-		}
-	}
-	template.HTMLEscape(&out, []byte(s[begin:]))
-	return template.HTML(out.String())
+	return template.HTML(breaks.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(cut(s), " %", "\u00a0%")), "$1<wbr>$2"))
 }
 
 // short is a peer ID that people can tell from others, as it is in running text.
@@ -144,22 +174,6 @@ func clock(t, now time.Time) string {
 	return t.Format("2 Jan 15:04 UTC")
 }
 
-// countStates counts nodes by state, in the order in which states come.
-func countStates(nodes []Node) string {
-	var order []string
-	count := make(map[string]int)
-	for _, n := range nodes {
-		word := stateOf(n).Word
-		if count[word]++; count[word] == 1 {
-			order = append(order, word)
-		}
-	}
-	for i, word := range order {
-		order[i] = humanize.Comma(int64(count[word])) + " " + word
-	}
-	return strings.Join(order, ", ")
-}
-
 // gauge draws how full a disk or a quota is, of an indexer that freezes at a limit and may be near it.
 func gauge(of string, percent, limit float64, near bool) template.HTML {
 	status := "ok"
@@ -176,7 +190,7 @@ func gauge(of string, percent, limit float64, near bool) template.HTML {
 func figure(n float64, unit string) string {
 	switch unit {
 	case "s":
-		return text.Took(time.Duration(n * float64(time.Second)))
+		return text.Seconds(n)
 	case "%":
 		return humanize.FtoaWithDigits(n, 1) + " %"
 	}

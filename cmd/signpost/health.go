@@ -111,8 +111,7 @@ func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 		}
 	}
 	return cmp.Or(show(c, answer, func(s screen.Layout) string {
-		found := problemsOf(daemons)
-		text := summary(found, daemons) + "\n" + problemLines(s, found)
+		text := summary(daemons) + "\n" + problemLines(s, problemsOf(daemons))
 		if daemons[0].PID == 0 {
 			return text
 		}
@@ -124,58 +123,52 @@ func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 	}), error(cli.Exit("", code)))
 }
 
-// problem is a condition, and what is said of it by each daemon that has it.
-type problem struct {
-	health.Condition
-	said []string
-}
-
-// problemsOf are the conditions of daemons, each once, the worst first.
-func problemsOf(daemons []daemon) (found []problem) {
+// problemsOf are the problems of daemons together.
+func problemsOf(daemons []daemon) []health.Problem {
+	var all []health.Condition
 	for _, d := range daemons {
-		for _, h := range d.Conditions {
-			n := slices.IndexFunc(found, func(p problem) bool { return p.Code == h.Code })
-			if n < 0 {
-				n, found = len(found), append(found, problem{Condition: h})
-			}
-			at := cmp.Or(h.From, text.Host(d.URL)) + ": "
-			if !slices.ContainsFunc(found[n].said, func(s string) bool { return strings.HasPrefix(s+": ", at) }) { // by an indexer and its assigner
-				found[n].said = append(found[n].said, strings.Trim(at+h.Detail, ": "))
+		earlier := all
+		for _, h := range d.Conditions { // an indexer and its assigner may both report one
+			h.From = cmp.Or(h.From, text.Host(d.URL))
+			if !slices.ContainsFunc(earlier, func(e health.Condition) bool { return e.Code == h.Code && e.From == h.From }) {
+				all = append(all, h)
 			}
 		}
 	}
-	slices.SortStableFunc(found, func(a, b problem) int { return exitCodes[b.Severity] - exitCodes[a.Severity] })
-	return found
+	return health.Problems(all)
 }
 
-// summary counts problems: "1 critical, 2 warnings".
-func summary(found []problem, daemons []daemon) string {
-	count := make(map[health.Severity]int)
-	for _, p := range found {
+// summary is the headline of the pool page, such as "1 critical, 2 warnings".
+func summary(daemons []daemon) string {
+	count, doubt, unknown := make(map[health.Severity]int), "", 0
+	for _, p := range problemsOf(daemons) {
 		count[p.Severity]++
 	}
 	for _, d := range daemons {
-		if d.Error != "" {
-			count[""]++
+		if doubt = cmp.Or(doubt, api.PlainText(d.Doubt, 0)); d.Error != "" {
+			unknown++
 		}
 	}
-	var parts []string
-	for _, part := range []string{fmt.Sprintf("%d critical", count[health.Critical]), text.Count(count[health.Warning], "warning"), text.Count(count[""], "daemon") + " not known"} {
-		if part[0] != '0' {
-			parts = append(parts, part)
-		}
+	said := cmp.Or(health.Tally(count), doubt)
+	if unknown > 0 {
+		return strings.TrimPrefix(said+", "+text.Count(unknown, "daemon")+" not known", ", ")
 	}
-	return cmp.Or(strings.Join(parts, ", "), "ok")
+	return cmp.Or(said, "ok")
 }
 
-func problemLines(s screen.Layout, found []problem) string {
+func problemLines(s screen.Layout, found []health.Problem) string {
 	var t screen.Text
 	for _, p := range found {
 		t.WriteString("\n" + s.Paint(api.PlainText(string(p.Severity), maxStateShown)))
 		t.Line("%*s%s  since %s", 10-len(p.Severity), "", p.Code, p.Since.Format(time.RFC3339))
 		t.Line("          %s", p.Meaning)
-		for _, said := range p.said {
-			t.Line("          %s", said)
+		for _, c := range p.At {
+			if c.Code != p.Code {
+				c.Detail = string(c.Code) + ": " + cmp.Or(c.Detail, c.Meaning)
+			} else if strings.Contains(c.Detail, c.From) {
+				c.From = ""
+			}
+			t.Line("          %s", strings.Trim(c.From+": "+c.Detail, ": "))
 		}
 		t.Line("          do: %s", p.Remedy)
 	}

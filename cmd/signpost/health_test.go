@@ -33,15 +33,17 @@ func TestHealthBeginsWithHowManyThingsAreWrong(t *testing.T) {
 		{Role: "indexer", PID: 3, Error: "does not answer"},
 	}
 	found := problemsOf(daemons)
-	if got := summary(found, daemons); got != "1 critical, 1 warning, 1 daemon not known" {
+	if got := summary(daemons); got != "1 critical, 1 warning, 1 daemon not known" {
 		t.Error(got)
 	}
 	text := problemLines(screen.Layout{}, found)
 	if strings.Count(text, "10.0.0.1:3002: ") != 1 || strings.Index(text, "no-space") > strings.Index(text, "frozen") {
 		t.Error(text)
 	}
-	if got := summary(nil, daemons[:2]); got != "ok" {
-		t.Error(got)
+	for want, said := range map[string]health.Report{"ok": {}, "Waiting for 3 indexers": {Doubt: "Waiting for 3 indexers"}} {
+		if got := summary([]daemon{{Report: said}}); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
 	}
 }
 

@@ -100,8 +100,8 @@ func TestPoolListShowsMembersAndWishes(t *testing.T) {
 			"Pins":[{"Publisher":%q,"Indexers":[%q]}],"Policy":{"Deny":true,"Except":[%q]},"NoRebalance":true,
 			"Proposals":[{"ID":"k3jf7a","Ask":"PUT x","Text":"it is drained","By":"alice"}]}}`, idA, stamp(time.Hour), idB, idB, idA, idB),
 		"/signpost/v1/health": `{"Conditions":[{"Code":"pool-file-stale","Severity":"warning","Detail":"line 1: ingst","Remedy":"correct it"},
-			{"Code":"pool-node-silent","Severity":"warning","Detail":"in the table already"},
-			{"Code":"frozen","Severity":"warning","From":"a:3","Detail":"in the table already"},
+			{"Code":"store-failed","Severity":"critical","From":"a:3","Detail":"input/output error"},
+			{"Code":"gossip-alone","Severity":"info","Detail":"needs no action"},
 			{"Code":"no-quorum","Severity":"critical","From":"fe-1:3000","Detail":"2 of 3 are down"}]}`,
 	})
 	var out, errs bytes.Buffer
@@ -118,13 +118,14 @@ func TestPoolListShowsMembersAndWishes(t *testing.T) {
 		{"copies", idB + " has 3"}, {"assigned", idB + " to " + idA}, {"policy", "refused"}, {"policy", "but not " + idB}, {"rebalance", "off"},
 		{"waiting", "confirm with signpost pool confirm k3jf7a: it is drained, by alice"}, {"no --intents file"},
 		{"warning", "pool-file-stale"}, {"line 1: ingst"}, {"do: correct it"}, {"fe-1:3000: 2 of 3 are down"},
+		{"health", "2 critical, 1 warning"}, {"a:3: input/output error"},
 	} {
 		if !hasLine(lines, want) {
 			t.Errorf("no line with %q in\n%s", want, out.String())
 		}
 	}
-	if strings.Contains(out.String(), "in the table already") {
-		t.Errorf("an indexer's trouble is said twice:\n%s", out.String())
+	if strings.Contains(out.String(), "needs no action") {
+		t.Errorf("a note is among the problems:\n%s", out.String())
 	}
 	if strings.ContainsRune(out.String(), 0x1b) {
 		t.Error("an escape is printed")
@@ -136,7 +137,7 @@ func TestPoolListShowsMembersAndWishes(t *testing.T) {
 func TestPoolListAnswersFirstHowThePoolIs(t *testing.T) {
 	url, _ := servePool(t, map[string]string{"/signpost/v1/intents": `{}`, "/signpost/v1/pool": fmt.Sprintf(`{"Members":[
 		{"ID":%q,"Admin":"http://a:3","State":"down","Usage":-1},{"ID":%q,"Admin":"http://b:3","State":"active","Usage":1}],
-		"Vitals":{"Asked":12,"AskedSeconds":0.9,"LookupSeconds":0.042,"SlowIndexer":%[2]q,"IndexSeconds":0.5,"LongestIndex":12,"SlowPublisher":%[1]q,"FirstFull":%[2]q,"FirstFullIn":7200000000000},
+		"Vitals":{"Asked":12,"AskedSeconds":0.9,"LookupSeconds":0.042,"SlowIndexer":%[2]q,"NoAnswer":"a:3","StillWaits":true,"IndexSeconds":0.5,"LongestIndex":12,"SlowPublisher":%[1]q,"FirstFull":%[2]q,"FirstFullIn":7200000000000},
 		"Worst":[{"ID":%[1]q,"Node":%[1]q,"Standing":{"State":"silent"},"Lag":3},{"ID":%[2]q,"Standing":{"State":"indexed"}}]}`, idA, idB)})
 	var out, errs bytes.Buffer
 	if code := run([]string{"signpost", "pool", "list", "--admin", url}, &out, &errs); code != 0 {
@@ -144,7 +145,7 @@ func TestPoolListAnswersFirstHowThePoolIs(t *testing.T) {
 	}
 	lines := strings.Split(out.String(), "\n")
 	for _, want := range [][]string{
-		{"lookups", "12/s", "at most 900 ms; at most 42 ms at the slowest indexer, " + idB + "; no answer from a:3"}, {"slowest publisher is " + idA + ", after 12 s"},
+		{"lookups", "12/s", "at most 900 ms; no answer from a:3: they wait, or fail"}, {"slowest publisher is " + idA + ", waiting for 12 s"}, {"health", "not known"},
 		{"first full: " + idB + ", in 2 h"}, {idA, "not findable", idA, "3"},
 	} {
 		if !hasLine(lines, want) {

@@ -37,38 +37,22 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 	if l.Wishes, err = client.Intents(c.Context); err != nil {
 		return err
 	}
-	err = show(c, l, func(s screen.Layout) string {
+	return show(c, l, func(s screen.Layout) string {
 		l.Wishes.Intents.Drains = slices.DeleteFunc(l.Wishes.Intents.Drains, func(d assigner.Drain) bool {
 			return slices.ContainsFunc(l.Pool.Members, func(m assigner.Member) bool { return m.ID == d.Indexer && m.State == assigner.StateDrained })
 		})
-		return memberTable(s, l.Pool) + wishLines(l.Wishes, time.Now())
+		verdict, problems := "not known: run signpost health", []health.Problem(nil)
+		token, _ := readToken(c.String(flagAdminToken)) // the client has read it
+		if r, err := health.Ask(c.Context, askingClient(c), c.String(flagAdmin), token); err == nil {
+			verdict = summary([]daemon{{Report: r}})
+			problems = slices.DeleteFunc(health.Problems(r.Conditions), func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
+		}
+		return memberTable(s, l.Pool, verdict) + wishLines(l.Wishes, time.Now()) + problemLines(s, problems)
 	})
-	if !c.Bool(flagJSON) {
-		printProblems(c, l.Pool.Members)
-	}
-	return err
-}
-
-// printProblems prints what is wrong with the assigner and the frontends: the table has the indexers. An
-// assigner that does not tell says so to signpost health.
-func printProblems(c *cli.Context, indexers []assigner.Member) {
-	token, err := readToken(c.String(flagAdminToken))
-	if err != nil {
-		return
-	}
-	r, err := health.Ask(c.Context, askingClient(c), c.String(flagAdmin), token)
-	if err != nil {
-		return
-	}
-	r.Conditions = slices.DeleteFunc(r.Conditions, func(h health.Condition) bool {
-		return h.Severity == health.Info && h.Code != health.FilterBehind || h.Code == health.PoolNodeSilent || slices.ContainsFunc(indexers, func(m assigner.Member) bool { return text.Host(m.Admin) == h.From })
-	})
-	s := layoutFor(c, c.App.Writer)
-	fmt.Fprint(c.App.Writer, s.Lines(problemLines(s, problemsOf([]daemon{{Report: r}}))))
 }
 
 // memberTable lists the indexers below a line that counts publishers.
-func memberTable(s screen.Layout, p assigner.PoolPage) string {
+func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	var rows [][]any
 	copies := ""
 	for _, m := range p.Members {
@@ -78,9 +62,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage) string {
 			usage = fmt.Sprintf("%.1f %% %s", m.Usage, m.UsageOf)
 		}
 		problem := cmp.Or(m.Error, m.FrozenWhy)
-		switch {
-		case m.Error != "":
-		case m.LostShare > 0:
+		if m.Error == "" && m.LostShare > 0 {
 			problem = fmt.Sprintf("%.2g %% of its postings may be lost: signpost pool reindex", 100*m.LostShare)
 		}
 		rate, lag := text.Rate(m.MultihashesPerSecond), humanize.Comma(int64(m.PendingAds))
@@ -99,37 +81,29 @@ func memberTable(s screen.Layout, p assigner.PoolPage) string {
 	}
 	head := []string{"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag", "used", "full in", screen.Below + "last error"}
 	return fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
-		vitalLines(p) + s.Table(head, rows) + copies + worstTable(s, p.Worst)
+		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies + worstTable(s, p.Worst)
 }
 
-func seconds(n float64) string { return text.Took(time.Duration(n * float64(time.Second))) }
-
-// vitalLines say what lookups wait for, which publisher waits longest until its content is found, and which
-// indexer will be full first.
-func vitalLines(p assigner.PoolPage) string {
+// vitalLines say whether all is well, what lookups wait for, which publisher waits longest until its content
+// is found, and which indexer will be full first.
+func vitalLines(v page.Vitals, verdict string) string {
 	var t screen.Text
-	var silent []string
-	for _, m := range p.Members {
-		if slices.Contains([]assigner.State{assigner.StateDown, assigner.StateLost, assigner.StateCrashing, assigner.StateUnknown}, m.State) {
-			silent = append(silent, text.Host(m.Admin))
-		}
-	}
-	v := p.Vitals
+	t.Line("health     %s", verdict)
 	var lookups []string
 	if v.Asked > 0 {
-		lookups = append(lookups, fmt.Sprintf("%s/s, of which 99 of 100 take at most %s", text.Rate(v.Asked), seconds(v.AskedSeconds)))
+		lookups = append(lookups, fmt.Sprintf("%s/s, of which 99 of 100 take at most %s", text.Rate(v.Asked), text.Seconds(v.AskedSeconds)))
 	}
-	if v.LookupSeconds > 0 {
-		lookups = append(lookups, fmt.Sprintf("at most %s at the slowest indexer, %s", seconds(v.LookupSeconds), v.SlowIndexer))
-	}
-	if len(silent) > 0 {
-		lookups = append(lookups, "no answer from "+text.Some(silent, 3, ", "))
+	if v.NoAnswer != "" {
+		lookups = append(lookups, "no answer from "+v.NoAnswer+": they wait, or fail")
+	} else if v.LookupSeconds > 0 {
+		lookups = append(lookups, fmt.Sprintf("at most %s at the slowest indexer, %s", text.Seconds(v.LookupSeconds), v.SlowIndexer))
 	}
 	if len(lookups) > 0 {
 		t.Line("lookups    %s", strings.Join(lookups, "; "))
 	}
 	if v.LongestIndex > 0 {
-		t.Line("announces  found after %s, the median; the slowest publisher is %s, after %s", seconds(v.IndexSeconds), v.SlowPublisher, seconds(v.LongestIndex))
+		how := map[bool]string{false: "after", true: "waiting for"}[v.StillWaits]
+		t.Line("announces  found after %s, the median; the slowest publisher is %s, %s %s", text.Seconds(v.IndexSeconds), v.SlowPublisher, how, text.Seconds(v.LongestIndex))
 	}
 	if v.FirstFullIn > 0 {
 		t.Line("disks      first full: %s, in %s if it goes on growing as now", v.FirstFull, text.Took(v.FirstFullIn))
@@ -164,7 +138,7 @@ func fullIn(seconds *float64) string {
 	if seconds == nil || *seconds > 10*365*24*3600 {
 		return ""
 	}
-	return text.Took(time.Duration(*seconds * float64(time.Second)))
+	return text.Seconds(*seconds)
 }
 
 // copyLines tells of content that indexers copy from one another.
@@ -287,7 +261,7 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 		said := l.Text
 		if l.Publishers > 1 {
 			said = text.Count(l.Publishers, "publisher") + " " + said
-		} else if l.Publisher != "" && !strings.Contains(said, l.Publisher.String()) {
+		} else if l.Publisher != "" {
 			said = l.Publisher.String() + " " + said
 		}
 		if l.Error != "" {

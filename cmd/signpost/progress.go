@@ -122,6 +122,8 @@ func progressStory(p admin.Progress, now time.Time) string {
 		if len(p.Gaps) > 0 {
 			state += fmt.Sprintf(", the chain has %d gaps", len(p.Gaps))
 		}
+	} else if !p.NextTry.IsZero() {
+		state += ", but the last visit to the publisher failed"
 	}
 	t.Line("publisher %s: %s", p.Publisher, state)
 	if len(p.Addrs) > 0 {

@@ -34,7 +34,7 @@ func TestTablesFitATerminal(t *testing.T) {
 			{ID: a, Admin: "http://signpost-indexer-0.signpost:3002", State: assigner.StateDraining, Publishers: 123456, Owned: 65432, Usage: 12.5,
 				FreezeSeconds: &full, MultihashesPerSecond: 0.5702, PendingAds: 12345, Error: refused,
 				Copies: []admin.Copy{{From: b, To: a, Publishers: 12345, Done: 0.5, SecondsLeft: full}}},
-			{Admin: "http://b:3002", State: assigner.StateUnknown, Usage: -1, Error: refused}}}),
+			{Admin: "http://b:3002", State: assigner.StateUnknown, Usage: -1, Error: refused}}}, "1 critical, 2 warnings"),
 		"wishes": wishLines(assigner.IntentsPage{Intents: assigner.Intents{Drains: []assigner.Drain{{Indexer: a, Wish: wish}},
 			Pins: []assigner.Pin{{Publisher: a, Indexers: []peer.ID{a, b}}}}}, now),
 		"publishers": publisherTable(s, []admin.Publisher{{ID: a, State: "inactive", LastContact: now.Add(-50 * time.Minute), LastAd: ad.String(), Pending: 12345,
@@ -155,5 +155,13 @@ func TestWhatWasDoneIsToldInSentences(t *testing.T) {
 	var errs strings.Builder
 	if code := run([]string{"signpost", "store", "reindex", "--admin", url}, io.Discard, &errs); code != 0 || !strings.Contains(errs.String(), "mark-whole. Passed over") {
 		t.Errorf("status %d: %s", code, errs.String())
+	}
+}
+
+// TestAPublisherThatIsOutOfReachIsNotJustDone in the story that the alarm about its lag leads to.
+func TestAPublisherThatIsOutOfReachIsNotJustDone(t *testing.T) {
+	now := time.Now()
+	if first, _, _ := strings.Cut(progressStory(admin.Progress{NextTry: now.Add(time.Minute)}, now), "\n"); !strings.HasSuffix(first, "the last visit to the publisher failed") {
+		t.Error(first)
 	}
 }

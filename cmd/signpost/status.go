@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -251,20 +250,8 @@ func publisherTable(s screen.Layout, all []admin.Publisher, now time.Time) strin
 		})
 	}
 	head := []string{"publisher", "state", "heard from", screen.WideOnly + "last ad", screen.WideOnly + "last done", "pending", "lag", screen.Below + "last error"}
-	return publisherCounts(all) + "\n" + s.Table(head, rows)
-}
-
-// publisherCounts says how many publishers are in which state.
-func publisherCounts(all []admin.Publisher) string {
-	count := make(map[string]int)
-	for _, p := range all {
-		count[publisherState(p)]++
-	}
-	var parts []string
-	for _, state := range slices.Sorted(maps.Keys(count)) {
-		parts = append(parts, fmt.Sprintf("%s %s", humanize.Comma(int64(count[state])), state))
-	}
-	return strings.TrimSuffix(text.Count(len(all), "publisher")+": "+strings.Join(parts, ", "), ": ")
+	counts := text.Tally(slices.SortedFunc(slices.Values(all), func(a, b admin.Publisher) int { return cmp.Compare(publisherState(a), publisherState(b)) }), publisherState)
+	return strings.TrimSuffix(text.Count(len(all), "publisher")+": "+counts, ": ") + "\n" + s.Table(head, rows)
 }
 
 // publisherState is the state the node says; one that it may not follow, by

@@ -71,11 +71,11 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 		if !ok || !strings.Contains(d.Roles, "frontend") || code == health.AssignerSilent { // it just asked
 			continue
 		}
-		if d.Severity == health.Critical {
-			d.Severity = health.Warning // anybody can say so
+		c := code.Since(cmp.Or(old.conditions[code].Since, now))
+		if c.From = "frontend " + name; c.Severity == health.Critical {
+			c.Severity = health.Warning // anybody can say so
 		}
-		since := cmp.Or(old.conditions[code].Since, now)
-		said.conditions[code] = health.Condition{Code: code, Severity: d.Severity, Since: since, Meaning: d.Meaning, Remedy: d.Remedy, From: "frontend " + name}
+		said.conditions[code] = c
 	}
 	if len(said.conditions) == 0 && said.lookups == 0 {
 		delete(rs.known, name)
@@ -90,11 +90,7 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 }
 
 func (rs *Reports) forget(now time.Time) {
-	for name, r := range rs.known {
-		if now.Sub(r.at) > validFor {
-			delete(rs.known, name)
-		}
-	}
+	maps.DeleteFunc(rs.known, func(_ string, r report) bool { return now.Sub(r.at) > validFor })
 }
 
 // Conditions are those of all frontends, warnings at most.

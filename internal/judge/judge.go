@@ -158,6 +158,9 @@ func Publisher(readings []Reading, unread int) Judgement {
 	case j.Whole > 0 && len(takers) > 0:
 		if j.State, j.Cause = Indexed, blame(readings, takers); j.Cause != "" {
 			j.State, j.At = Unreached, takers
+			if len(among(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
+				j.Missing = 1 // at least; the state stays, as no signature stands behind an announce
+			}
 		}
 		return j
 	case j.Whole > 0:

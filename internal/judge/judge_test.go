@@ -28,6 +28,7 @@ func (r Reading) with(change func(*Reading)) Reading {
 }
 
 func silent(r *Reading)  { r.Silent = true }
+func awaited(r *Reading) { r.Awaited = true }
 func failing(r *Reading) { r.LastError = "refused" }
 
 // frozen at its height, after which more ads came.
@@ -65,6 +66,8 @@ func TestWhatClientsDoNotFindIsNeverIndexed(t *testing.T) {
 	}{
 		{"one owner has all", []Reading{owner("x", 3)}, 0, Indexed, 0, 1},
 		{"one owner has all, and its publisher sleeps", []Reading{owner("x", 3).with(failing)}, 0, Unreached, 0, 1},
+		{"a new head is announced, and cannot be fetched", []Reading{owner("x", 3).with(failing).with(awaited)}, 0, Unreached, 1, 1},
+		{"another owner knows the announced head", []Reading{owner("x", 3).with(failing).with(awaited), owner("y", 3).with(failing)}, 0, Unreached, 0, 2},
 		{"two copies", []Reading{owner("x", 3), owner("y", 3)}, 0, Indexed, 0, 2},
 		{"the second copy is behind", []Reading{owner("x", 3), owner("y", 1).with(pending(2))}, 0, Indexed, 0, 1},
 		{"a second copy does not answer", []Reading{owner("x", 3), owner("y", 3).with(silent)}, 0, Indexed, 0, 1},

@@ -66,6 +66,9 @@ func (j Judgement) Sentence() string {
 	case Indexed:
 		return "Clients find all of its content."
 	case Unreached:
+		if j.Missing > 0 {
+			return "It has announced new content, which cannot be fetched. Clients find the older content."
+		}
 		return "Clients find all content that is known of it, but the last visit to the publisher failed."
 	case Stopped:
 		return "Clients find all of its content, but no indexer takes what comes next."

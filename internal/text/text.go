@@ -176,3 +176,21 @@ func Took(d time.Duration) string {
 	}
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
+
+// Tally counts the words for a list, in the order in which they come first: "1 down, 12 active".
+func Tally[T any](list []T, word func(T) string) string {
+	var order []string
+	count := make(map[string]int64)
+	for _, it := range list {
+		if count[word(it)]++; count[word(it)] == 1 {
+			order = append(order, word(it))
+		}
+	}
+	for n, w := range order {
+		order[n] = humanize.Comma(count[w]) + " " + w
+	}
+	return strings.Join(order, ", ")
+}
+
+// Seconds is Took of a number of seconds.
+func Seconds(n float64) string { return Took(time.Duration(n * float64(time.Second))) }

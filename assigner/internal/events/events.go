@@ -163,21 +163,31 @@ type Query struct {
 }
 
 // Find returns the events that q wants, the oldest first, and the number of the newest event
-// there is. A Since that is still to come is from before a restart, and counts as 0.
+// there is. A Since that is still to come is from before a restart, and counts as 0. States of a member
+// from before its peer ID was known count as the indexer's.
 func (l *Log) Find(q Query) (found []Event, newest uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if q.Since > l.seq {
 		q.Since = 0
 	}
+	all, at := l.events, "" // at is the admin URL of q.Indexer at the time looked at
 	if q.States {
-		return statesOf(l.states, q), l.seq
+		all = l.states
 	}
-	for _, e := range slices.Backward(l.events) {
+	for _, e := range slices.Backward(all) {
 		if e.Seq <= q.Since || q.Limit > 0 && len(found) == q.Limit {
 			break
 		}
-		if (q.Publisher == "" || q.Publisher == e.Publisher) && (q.Indexer == "" || q.Indexer == e.Indexer || q.Indexer == e.From) {
+		about := q.Indexer == "" || q.Indexer == e.Indexer || !q.States && q.Indexer == e.From
+		if about {
+			at = e.Admin
+		} else if q.States && e.Admin == at {
+			if about = e.Indexer == ""; !about { // it was not read yet, or another indexer was there before
+				at = ""
+			}
+		}
+		if about && (q.States || q.Publisher == "" || q.Publisher == e.Publisher) {
 			found = append(found, e)
 		}
 	}
@@ -196,27 +206,4 @@ func (l *Log) LastState(adminURL string) State {
 		}
 	}
 	return ""
-}
-
-// statesOf are the changes of state that q wants. Those of a member from before it was
-// first read, when its peer ID was not known, count as the indexer's.
-func statesOf(states []Event, q Query) (found []Event) {
-	at := "" // admin URL of the indexer at the time looked at
-	for _, e := range slices.Backward(states) {
-		if e.Seq <= q.Since || q.Limit > 0 && len(found) == q.Limit {
-			break
-		}
-		switch {
-		case q.Indexer == "" || e.Indexer == q.Indexer:
-			at = e.Admin
-		case e.Admin != at:
-			continue
-		case e.Indexer != "": // another indexer was there before
-			at = ""
-			continue
-		}
-		found = append(found, e)
-	}
-	slices.Reverse(found)
-	return found
 }

@@ -74,20 +74,24 @@ func (ps *Pages) Handler(access page.Access) http.Handler {
 
 // Page is the pool as its page shows it to operators or to strangers.
 func (ps *Pages) Page(operate bool) *page.Pool {
-	if operate && ps.Active() {
+	if !operate {
+		return ps.current().open
+	}
+	if ps.Active() {
 		ps.next.Get(struct{}{}, ps.preview)
 	}
+	return ps.current().full
+}
+
+// current are the views, with the last preview.
+func (ps *Pages) current() views {
 	next, made := ps.next.Kept()
-	v := ps.data.Get(made, func(now time.Time) (v views) {
+	return ps.data.Get(made, func(now time.Time) (v views) {
 		v.full, v.open = ps.Make(now)
 		v.full.Planned, v.full.Next, v.full.MoreNext = !made.IsZero() && !v.full.Passive, next.steps, next.more
 		v.full.Spare = spareOf(next.advice)
 		return v
 	})
-	if operate {
-		return v.full
-	}
-	return v.open
 }
 
 // preview finds out what moves next.

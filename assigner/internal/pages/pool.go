@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/text"
 )
 
 // EventsShown is how many events are put into words and folded, whatever the size of the pool.
@@ -28,6 +29,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	for _, n := range requests.Names {
 		p.Called[n.Publisher] = n.Name
 	}
+	var unanswered []string
 	for _, m := range known {
 		p.Nodes = append(p.Nodes, nodeOf(m))
 		if l := leavingOf(m, requests); l != nil {
@@ -36,8 +38,11 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 		if m.Facts != nil {
 			p.Names[m.ID()] = m.Host()
 		}
-		if m.Joins && stateProblems[m.State].Text != "" {
+		if m.Joins && stateProblems[m.State].One != "" {
 			p.Unread++
+		}
+		if silent(m) {
+			unanswered = append(unanswered, m.Host())
 		}
 	}
 	groups, underway := make(stepGroups), ps.Pool.Steps()
@@ -54,13 +59,9 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
 	stand := stand(known, func(peer.ID, string) bool { return true })
 	p.Vitals = vitals(p.Nodes, stand)
+	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	p.Asked, p.AskedSeconds = ps.Frontends.Lookups(now)
-	p.Worst, p.Standings, p.Failing = stand.Worst, stand.Publishers, stand.Publishers[judge.Failing]
-	for state, n := range stand.Publishers {
-		if !state.Found() {
-			p.Lagging += n
-		}
-	}
+	p.Worst, p.Standings, p.Lagging, p.Failing = stand.Worst, stand.Publishers, stand.Lagging, stand.Publishers[judge.Failing]
 	happened, _ := ps.Events.Find(events.Query{Limit: EventsShown})
 	slices.Reverse(happened)
 	for _, e := range happened {
@@ -151,7 +152,7 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 
 // vitals sums up the indexers that answer, and how the publishers stand.
 func vitals(nodes []page.Node, s standings) page.Vitals {
-	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID}
+	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID, StillWaits: s.Slowest.Lag > 0}
 	for _, n := range nodes {
 		if n.Lookups >= 0 {
 			v.Lookups = max(v.Lookups, 0) + n.Lookups

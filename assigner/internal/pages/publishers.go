@@ -19,8 +19,9 @@ const WorstShown = 50
 type standings struct {
 	Publishers map[judge.State]int
 	Worst      []page.Publisher
-	// Missing are how many cannot be found by the indexer that does not answer.
-	Missing map[peer.ID]int
+	Lagging    int // publishers of which clients do not find everything
+	// Missing are how many cannot be found by the name of the indexer that does not answer.
+	Missing map[string]int
 	Slowest page.Publisher
 	seconds []float64 // of those that are known, from announce to indexed
 }
@@ -38,7 +39,7 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 			all[id] = append(all[id], place{int32(m), int32(r)})
 		}
 	}
-	s := standings{Publishers: make(map[judge.State]int), Missing: make(map[peer.ID]int)}
+	s := standings{Publishers: make(map[judge.State]int), Missing: make(map[string]int)}
 	var readings []judge.Reading
 	unread := pool.Unread(members)
 	for id, places := range all {
@@ -52,9 +53,12 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 		}
 		p := publisherOf(id, readings, unread)
 		s.Publishers[p.Standing.State]++
-		if p.Standing.State == judge.Silent {
-			for _, at := range p.Standing.At {
-				s.Missing[at]++
+		if !p.Standing.State.Found() || p.Lag > 0 {
+			s.Lagging++
+		}
+		for _, at := range places {
+			if m := &members[at.member]; p.Standing.State == judge.Silent && slices.Contains(p.Standing.At, m.ID()) {
+				s.Missing[m.Host()]++
 			}
 		}
 		if p.IndexSeconds > 0 {

@@ -1,0 +1,37 @@
+package health
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestOneCauseIsOneProblem, however many daemons report it, and whatever follows from it.
+func TestOneCauseIsOneProblem(t *testing.T) {
+	of := func(code Code) Condition { return code.Since(time.Now()) }
+	starting, refusing := of(PoolNodeSilent), of(PoolNodeSilent)
+	starting.Severity, starting.Remedy, refusing.Remedy = Info, "wait", "give it a token"
+	for _, c := range []struct {
+		conditions   []Condition
+		tally, codes string
+	}{
+		{nil, "", ""},
+		{[]Condition{of(GossipAlone)}, "", "gossip-alone"},
+		{[]Condition{of(Frozen), of(DiskFilling), of(Frozen), of(NoSpace)}, "1 critical, 2 warnings", "no-space disk-filling frozen"},
+		{[]Condition{of(BackendDown), of(BackendDown), of(PoolNodeSilent)}, "1 warning", "pool-node-silent"},
+		{[]Condition{of(BackendDown), of(NoQuorum), of(PoolNodeSilent)}, "1 critical", "pool-node-silent"},
+		{[]Condition{of(BackendDown), of(NoQuorum)}, "1 critical", "no-quorum"},
+		{[]Condition{of(BackendDown), starting}, "1 warning", "backend-down pool-node-silent"},
+		{[]Condition{of(PoolNodeSilent), refusing}, "2 warnings", "pool-node-silent pool-node-silent"},
+	} {
+		count, told := make(map[Severity]int), 0
+		var codes []string
+		for _, p := range Problems(c.conditions) {
+			count[p.Severity]++
+			codes, told = append(codes, string(p.Code)), told+len(p.At)
+		}
+		if Tally(count) != c.tally || strings.Join(codes, " ") != c.codes || told != len(c.conditions) {
+			t.Errorf("%v: %q, %v with %d conditions; want %q, %s", c.conditions, Tally(count), codes, told, c.tally, c.codes)
+		}
+	}
+}

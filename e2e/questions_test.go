@@ -1,0 +1,208 @@
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/assigner"
+)
+
+// troubledPool is a pool of three indexers that Prometheus scrapes, and that gets lookups and content
+// all the time. One indexer has a quota.
+type troubledPool struct {
+	*pool
+	filling, hung *indexer
+	chains        []*chain
+	prometheus    string // URL
+}
+
+func startTroubledPool(t *testing.T) *troubledPool {
+	dir := workDir(t)
+	p := &troubledPool{pool: &pool{dir: dir}}
+	p.filling = startIndexer(t, dir, "filling", "--assigned-only", "--disk-quota", "32MiB", "--freeze-at", "99")
+	p.hung = startIndexer(t, dir, "hung", "--assigned-only")
+	p.indexers = []*indexer{startIndexer(t, dir, "plain", "--assigned-only"), p.filling, p.hung}
+	p.file = writePool(t, dir, p.indexers...)
+	p.startAssigner(t, freeAddr(t), "--listen-metrics", anyPort)
+	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", p.announce, "--listen-metrics", anyPort).ready()
+	p.frontend = fe.HTTP
+	p.prometheus = startPrometheus(t, dir, fe.Metrics, p.assigner.ready().Metrics, p.indexers[0].Admin, p.filling.Admin, p.hung.Admin)
+	return p
+}
+
+// work gives each indexer two publishers, and begins lookups.
+func (p *troubledPool) work(t *testing.T) {
+	var keys []string
+	for n := range 6 {
+		c := newChain(t, fmt.Sprint("questions ", n))
+		mhs := multihashes(c.id.String(), 50)
+		c.add("first", mhs)
+		ix := p.indexers[n%3]
+		commandOK(t, "pool", "assign", "--admin", p.admin, c.id.String(), ix.ID)
+		c.announce(p.announce)
+		untilDone(t, ix.Ingest, c)
+		p.chains, keys = append(p.chains, c), append(keys, raw(mhs[0]).String())
+	}
+	for _, key := range keys {
+		repeat(t, 250*time.Millisecond, func(int) { _, _ = get(p.frontend+"/cid/"+key, "") }) // some are to fail
+	}
+}
+
+// repeat calls do again and again until the test ends.
+func repeat(t *testing.T, every time.Duration, do func(n int)) {
+	var running sync.WaitGroup
+	running.Go(func() {
+		for n, tick := 0, time.Tick(every); t.Context().Err() == nil; n++ {
+			do(n)
+			<-tick
+		}
+	})
+	t.Cleanup(running.Wait)
+}
+
+// trouble has one indexer fill up, and a publisher with a name announce an ad that cannot be fetched.
+func (p *troubledPool) trouble(t *testing.T, name string) {
+	busy, gone := p.chains[1], p.chains[0]
+	repeat(t, time.Second, func(n int) {
+		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("more ", n), 1000))
+		_ = announce.NewSender(client).Send(t.Context(), p.announce, busy.announced()) // the next one makes up for it
+	})
+	commandOK(t, "pool", "name", "--admin", p.admin, gone.id.String(), name)
+	gone.add("second", multihashes("never fetched", 50))
+	gone.leave()
+	gone.announce(p.announce)
+}
+
+// startPrometheus has the real Prometheus scrape daemons each second, and returns its URL.
+func startPrometheus(t *testing.T, dir string, daemons ...string) string {
+	var targets []string
+	for _, d := range daemons {
+		targets = append(targets, hostport(d))
+	}
+	file, at := filepath.Join(dir, "prometheus.yml"), freeAddr(t)
+	config := fmt.Sprintf("scrape_configs: [{job_name: signpost, scrape_interval: 1s, static_configs: [{targets: ['%s']}]}]", strings.Join(targets, "', '"))
+	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), filepath.Join(filepath.Dir(promtool(t)), "prometheus"),
+		"--config.file", file, "--storage.tsdb.path", filepath.Join(dir, "prometheus"), "--web.listen-address", at)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	return "http://" + at
+}
+
+// dashboard evaluates each query of the dashboard, and returns a line for each series, as
+// "title | legend | value".
+func (p *troubledPool) dashboard() (string, error) {
+	var board struct {
+		Panels []struct {
+			Title   string
+			Targets []struct{ Expr, LegendFormat string }
+		}
+	}
+	b, err := os.ReadFile("../doc/reference/dashboard.json")
+	if err = errors.Join(err, json.Unmarshal(b, &board)); err != nil {
+		return "", err
+	}
+	var lines strings.Builder
+	for _, panel := range board.Panels {
+		for _, q := range panel.Targets {
+			expr := strings.NewReplacer("$instance", ".*", "$__rate_interval", "20s").Replace(q.Expr)
+			a, err := get(p.prometheus+"/api/v1/query?query="+url.QueryEscape(expr), "")
+			var answer struct {
+				Data struct {
+					Result []struct {
+						Metric map[string]string
+						Value  [2]any
+					}
+				}
+			}
+			if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &answer) != nil {
+				return "", fmt.Errorf("%s: %s: %v", expr, a.body, err)
+			}
+			for _, series := range answer.Data.Result {
+				legend := q.LegendFormat
+				if legend == "" {
+					legend = fmt.Sprint(series.Metric)
+				}
+				for label, value := range series.Metric {
+					legend = strings.ReplaceAll(legend, "{{"+label+"}}", value)
+				}
+				fmt.Fprintf(&lines, "%s | %s | %s\n", panel.Title, legend, series.Value[1])
+			}
+		}
+	}
+	return lines.String(), nil
+}
+
+// TestEachScreenAnswersTheFourQuestions: is all well, when is the pool full, who is the slowest publisher,
+// and why are lookups slow? Page, terminal and dashboard each give the same answers. On the way the page
+// is looked at in each state of the pool.
+func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
+	t.Parallel()
+	p, keep := startTroubledPool(t), artefacts(t)
+	tb := startBrowser(t, p.dir).open(t)
+	visit := func() { (&poolPageStory{}).visit(tb, p.admin, "") }
+	visit()
+	tells(tb, `3 active\. 0 publishers`)
+	everyLook(tb, keep, "pool-empty", checkPoolPage)
+	p.work(t)
+	tells(tb, `(?s)6 publishers: 6 indexed.*Lookups\s+[0-9.]+/s`)
+	everyLook(tb, keep, "pool-healthy", checkPoolPage)
+
+	p.trouble(t, "Example Storage")
+	p.hung.hang()
+	hung, filling, gone := hostport(p.hung.Admin), hostport(p.filling.Admin), p.chains[0].id.String()
+	began := time.Now()
+	const slow = `(\d\d\d ms|[0-9.]+ s)`
+	eventually(t, "all screens answer", func() error {
+		var errs []error
+		says := func(screen, text string, patterns ...string) {
+			missing := slices.DeleteFunc(patterns, func(want string) bool { return regexp.MustCompile(want).MatchString(text) })
+			if len(missing) > 0 {
+				errs = append(errs, fmt.Errorf("%s lacks %q:\n%s", screen, missing, text))
+			}
+		}
+		told := command(t, "health", p.admin).stdout
+		verdict, _, _ := strings.Cut(told, "\n") // a second warning if the quota is near
+		warnings, _, _ := strings.Cut(verdict, " ")
+		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`, `First full indexer\s+in .*\s+`+filling,
+			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+No answer from `+hung, `(?s)Example Storage\s+Not reached.*?1 ad\b`,
+			`(?s)`+hung+` is down.*2 publishers cannot be found.*Show them`, `Old figures`)
+		says("signpost health", told, `^(1 warning|2 warnings)\n`, hung+` is down`, `backend-down`)
+		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `,
+			`slowest publisher is `+gone+`, waiting for `, `at most `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
+		panels, err := p.dashboard()
+		says("the dashboard", panels, `Is all well\? \| critical \| 0\n`, `Is all well\? \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
+			`Slowest publisher \| Example Storage \| [1-9]`, `Why are lookups slow\? \| `+p.hung.Find+` does not answer \| [0-9]`,
+			`Publishers that lag for more than half an hour \| `+filling+` \| 0\n`)
+		return errors.Join(append(errs, err)...)
+	})
+	t.Logf("all screens answer after %v", time.Since(began).Round(time.Second))
+	everyLook(tb, keep, "pool-hung", checkPoolPage)
+
+	p.assigner.kill()
+	p.hung.kill()
+	p.startAssigner(t, hostport(p.announce), "--grace", "1s")
+	eventually(t, "the indexer is lost", func() error { return p.stateIs(p.hung, assigner.StateLost) })
+	visit()
+	tells(tb, hung+` is lost`)
+	everyLook(tb, keep, "pool-lost", checkPoolPage)
+}
