@@ -212,3 +212,44 @@ func TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary(t *testing.T) {
 		}
 	})
 }
+
+// TestWhatAStandbyTookReachesThePrimary, which came back before an indexer had it: so soon that the standby
+// never acted, or after the standby has restarted too.
+func TestWhatAStandbyTookReachesThePrimary(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		inBubble(t, "A", func(t *testing.T, s *story) {
+			var gone atomic.Bool
+			var reached atomic.Int64
+			s.announces.StandbyFor, s.announces.Journal = "http://primary.example", t.TempDir()
+			s.primary = func(context.Context, string) error {
+				if gone.Load() {
+					return errors.New("connection refused")
+				}
+				return nil
+			}
+			s.other = func(ctx context.Context, u string, _ announce.Announce) error {
+				err := s.primary(ctx, u)
+				if err == nil {
+					reached.Add(1)
+				}
+				return err
+			}
+			s.mustStart()
+			for n, away := range []bool{false, true} {
+				gone.Store(away)
+				if w := putAnnounce(s.assigner, announceOf(realID(t, int64(n+1)), "1"), false); w.Code != http.StatusNoContent {
+					t.Fatalf("%d %s", w.Code, w.Body)
+				}
+			}
+			if time.Sleep(time.Second); restarts {
+				s.stop()
+				s.mustStart()
+			}
+			gone.Store(false)
+			time.Sleep(time.Minute)
+			if got := s.calls(); reached.Load() != 2 || got != "none" {
+				t.Errorf("restarts %v: %d of 2 announces reached the primary; calls %s", restarts, reached.Load(), got)
+			}
+		})
+	}
+}

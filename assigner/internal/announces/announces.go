@@ -122,6 +122,7 @@ func (t *Table) Run(ctx context.Context) error {
 	}
 	if t.cfg.Standby != nil {
 		g.Go(func() error { t.cfg.Standby.run(ctx); return nil })
+		g.Go(func() error { t.primary.run(ctx); return nil })
 	}
 	g.Go(func() error { t.findAddresses(ctx); return nil })
 	return g.Wait()
@@ -139,12 +140,18 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	seq, err := t.receive(an)
 	if !t.cfg.Standby.Active() {
 		if responds, err := t.passToPrimary(ctx, an); responds {
+			if err == nil {
+				t.mu.Lock()
+				defer t.mu.Unlock()
+				t.setTaken(an.Publisher.ID, seq) // else the next start would hand it over again
+			}
 			return err
 		}
 	}
 	if err != nil {
 		return err
 	}
+	t.handOver(an.Publisher.ID)
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	return t.awaitSafe(ctx, an.Publisher.ID, seq)

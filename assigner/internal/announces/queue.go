@@ -76,6 +76,33 @@ func (t *Table) openOutside() {
 	}
 }
 
+// openPrimary makes the queue of announces that a standby has taken while the other assigner did not
+// answer. When that one is back, the standby gives publishers to no indexer, so it has to hand them over.
+func (t *Table) openPrimary() {
+	if t.cfg.Standby == nil {
+		return
+	}
+	u := t.cfg.Standby.cfg.Primary
+	t.primary = t.newQueue(redacted(u))
+	t.primary.results = t.cfg.Metrics.passed.MustCurryWith(prometheus.Labels{"way": "primary"})
+	t.primary.send = func(ctx context.Context, an message.Announce) (bool, error) {
+		err := t.cfg.Links.Send(ctx, URL(u), an)
+		if errors.Is(err, message.ErrNotAllowed) {
+			err = nil // that is its last word
+		}
+		return err == nil, pool.WithCause(err)
+	}
+}
+
+// handOver has a standby send the publisher's announce to the other assigner, unless an owner takes it first.
+func (t *Table) handOver(publisher peer.ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.primary != nil {
+		t.primary.add(publisher, true)
+	}
+}
+
 // Send has the publisher's announce sent to an indexer that gets the publisher, if there is one.
 func (t *Table) Send(ix Indexer, publisher peer.ID) { t.send(ix, publisher, true) }
 
@@ -170,7 +197,7 @@ func (q *queue) next() (it *item, an message.Announce, seq uint64) {
 		it, q.ready = q.ready[0], q.ready[1:]
 		e := q.t.by[it.publisher]
 		it.poll = it.poll && e == nil
-		it.sending = it.poll || e != nil && (e.Direct || !q.gossip)
+		it.sending = it.poll || e != nil && (e.Direct || !q.gossip) && (q != q.t.primary || e.part != &q.t.taken)
 		switch {
 		case it.poll:
 			return it, message.Announce{Publisher: peer.AddrInfo{ID: it.publisher, Addrs: []multiaddr.Multiaddr{it.addr}}}, 0
@@ -192,7 +219,7 @@ func (q *queue) run(ctx context.Context) {
 }
 
 func (q *queue) work(ctx context.Context) {
-	for q.t.cfg.Standby.Wait(ctx) {
+	for q == q.t.primary && ctx.Err() == nil || q.t.cfg.Standby.Wait(ctx) {
 		it, an, seq := q.next()
 		if it == nil {
 			select {

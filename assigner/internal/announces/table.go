@@ -39,6 +39,7 @@ type Table struct {
 	cfg     Config
 	log     *slog.Logger
 	outside []*queue           // to receivers outside the pool
+	primary *queue             // to the assigner that this one stands by for; nil: there is none
 	passing singleflight.Group // announces on their way to the other assigner
 	probes  chan struct{}      // one element each that is running
 	seen    *message.Seen
@@ -104,6 +105,7 @@ func Open(cfg Config) (*Table, error) {
 		strangers: part{most: room / 3}, waiting: part{most: room - room/3}, taken: part{most: takenBytes},
 	}
 	t.openOutside()
+	t.openPrimary()
 	if cfg.Journal.Dir == "" {
 		return t, nil
 	}
@@ -112,6 +114,7 @@ func Open(cfg Config) (*Table, error) {
 	}
 	for id := range t.by {
 		t.sendOutside(id)
+		t.handOver(id)
 	}
 	return t, nil
 }
