@@ -258,11 +258,12 @@ type newest struct {
 }
 
 // newestOf looks at indexers that follow the chain. A holder keeps what it had, and that
-// is in its ranges.
+// is in its ranges. Between two owners, holders tell what is newest.
 func newestOf(readings []Reading) (n newest) {
+	owned := slices.ContainsFunc(readings, func(r Reading) bool { return r.Role == admin.RoleOwner })
 	for i := range readings {
 		r := &readings[i]
-		if r.Role != admin.RoleOwner {
+		if r.Role != admin.RoleOwner && owned {
 			continue
 		}
 		known := newest{r.Mark, r.Height}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/branch"
 )
 
 // owner has the whole chain of height ads.
@@ -85,6 +86,9 @@ func TestWhatClientsDoNotFindIsNeverIndexed(t *testing.T) {
 		{"bound to a frozen indexer, and more came", []Reading{owner("x", 3).with(frozen(2))}, 0, Waiting, 2, 0},
 		{"frozen with an ad above its mark, which the other lacks", []Reading{owner("x", 3).with(frozen(0)).with(silent).with(func(r *Reading) { r.Top = 5 }), owner("y", 3)}, 0, Silent, 2, 0},
 		{"frozen with an ad above its mark, and nothing left out", []Reading{owner("x", 3).with(frozen(0)).with(func(r *Reading) { r.Top = 5 })}, 0, Stopped, 0, 1},
+		{"closed, and the next owner was not read yet", []Reading{owner("x", 3).with(holder)}, 0, Stopped, 0, 1},
+		{"closed, more came, and there is no next owner", []Reading{owner("x", 5).with(holder).with(func(r *Reading) { r.Ranges[0].To = mark(3) })}, 0, Waiting, 0, 0},
+		{"one that does not answer has another branch", []Reading{owner("x", 3).with(silent), owner("y", 5).with(func(r *Reading) { r.Known = branch.Known{} })}, 0, Silent, 0, 1},
 		{"frozen, and another goes on", []Reading{owner("x", 3).with(holder), owner("y", 5).with(from(3))}, 0, Indexed, 0, 1},
 		{"frozen, and another begins to go on", []Reading{owner("x", 3).with(frozen(2)), owner("y", 3).with(from(3)).with(pending(2))}, 0, Indexing, 2, 0},
 		{"another went on, found nothing new, and does not answer", []Reading{owner("x", 3).with(holder), owner("y", 3).with(from(3)).with(silent)}, 0, Stopped, 0, 1},
