@@ -180,7 +180,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 		return nil, err
 	}
 	a.pool = pool.New(pool.Config{
-		ID: a.id, Replication: cfg.Replication, Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
+		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication, Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
 		RequestsLost: a.intents.Lost() || cfg.Announces.StandbyFor != "", // the other one may have been asked
 		TakeRequests: func(m *admin.PoolMap, tokenFile string) { a.operators.TakeRequests(m, tokenFile) },

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
@@ -41,5 +43,31 @@ func TestCoverageIsThePoolsUnion(t *testing.T) {
 	}
 	if m := c.Members[2]; m.Known || m.State != StateUnknown || len(m.Publishers) != 0 {
 		t.Errorf("one never read: %+v", m)
+	}
+}
+
+// TestAnAssignerThatStartsKnowsWhoRestarts from the pool map, whether the indexer is at its old address, or
+// does not answer at a new one yet.
+func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
+	x, y, now := realID(t, 1), realID(t, 2), time.Now()
+	facts := func(id peer.ID) *pool.Facts {
+		f := &pool.Facts{ID: id}
+		f.SetRoles([]admin.PublisherRole{{Publisher: realID(t, 11), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "m", Height: 1}})
+		return f
+	}
+	for _, left := range []time.Duration{time.Minute, -time.Second} {
+		held := facts(x)
+		held.Frozen, held.HeldUntil, held.Node.FrozenBy = true, now.Add(left), admin.FrozenByMaintenance
+		m := &admin.PoolMap{Version: 1, Members: []admin.MappedMember{held.Mapped(url("admin", "A")), facts(y).Mapped(url("admin", "B"))}}
+		for _, name := range []string{"A", "new"} {
+			a := idleAssigner(t, name, "B")
+			a.pool.Learn(url("admin", "B"), facts(y), nil, now)
+			a.pool.Learn(url("admin", name), nil, admin.ErrUnavailable, now)
+			a.pool.LearnMap(url("admin", "B"), m, now)
+			c := a.coverage(now).Members[0]
+			if spared := c.Known && c.Frozen && c.HeldSeconds == left.Seconds() && a.pool.Complete(); spared != (left > 0) {
+				t.Errorf("at %s, held for %v: frontends hear %+v, complete %v", name, left, c, a.pool.Complete())
+			}
+		}
 	}
 }

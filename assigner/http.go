@@ -151,7 +151,7 @@ type CoveredMember struct {
 	// indexer does not report ranges.
 	Known bool
 	Plain bool `json:",omitzero"`
-	// AsOf is when the indexer last reported this; zero if only a pool map did.
+	// AsOf is when the indexer last reported this; zero if only a pool map did, unless the indexer is held.
 	AsOf time.Time `json:",omitzero"`
 	// Frozen is true if the indexer was frozen at AsOf. It stays so for at least
 	// HeldSeconds from then, whether it answers or not.
@@ -165,9 +165,17 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 	c := PoolCoverage{Version: a.pool.Version(), Members: []CoveredMember{}}
 	for _, s := range a.pool.Members(now) {
 		m := CoveredMember{Find: s.Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
+		if !s.Expected.IsZero() { // nothing more is missing than with that indexer
+			m.Known, m.Frozen, m.AsOf, m.HeldSeconds = true, true, now, s.Expected.Sub(now).Seconds()
+		}
 		if f := s.Facts; f != nil {
+			if s.Hinted && now.Before(f.HeldUntil) { // it has taken nothing since the map was made
+				m.AsOf = now
+			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
-			m.HeldSeconds = max(f.HeldUntil.Sub(s.ReadAt), 0).Seconds()
+			if !m.AsOf.IsZero() {
+				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
+			}
 			if m.HeldSeconds == 0 && f.Node.FrozenBy == admin.FrozenByMaintenance {
 				m.Frozen = false // it takes content again at any moment
 			}

@@ -160,6 +160,11 @@ func TestKubernetes(t *testing.T) {
 		t.Skip("make kubernetes runs it")
 	}
 	kubectl := func(args ...string) string { return run(t, "kubectl", append([]string{"-n", "signpost"}, args...)...) }
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(kubectl("logs", "--prefix", "--ignore-errors", "--tail=100", "-l", "app.kubernetes.io/name=signpost"))
+		}
+	})
 	from := os.Getenv("FROM")
 	for _, tag := range []string{"v1", "v2"} {
 		archive, program := filepath.Join(dir, tag+".tar"), signpost

@@ -165,6 +165,8 @@ type MappedMember struct {
 	Frozen     bool   `json:",omitzero"`
 	Draining   bool   `json:",omitzero"` // an operator wished it empty
 	Publishers []MappedPublisher
+	// HeldUntil is until when the indexer is sure to stay frozen, by the assigner's clock (Node.Hold).
+	HeldUntil time.Time `json:",omitzero"`
 }
 
 // MappedPublisher is what an indexer was to a publisher.
@@ -175,7 +177,9 @@ type MappedPublisher struct {
 	Ranges    []Range
 	Height    uint64    `json:",omitzero"` // as in PublisherRole, when the map was made
 	LeansOn   []peer.ID `json:",omitempty"`
-	// Mark, Addr, OffChain and OffChainParts are those of PublisherRole.
+	// The rest is as in PublisherRole.
+	Top           uint64   `json:",omitzero"`
+	Unsure        bool     `json:",omitzero"`
 	Mark          string   `json:",omitempty"`
 	Addr          string   `json:",omitempty"`
 	OffChain      bool     `json:",omitzero"`

@@ -169,7 +169,7 @@ func (f *Finder) cover() {
 		moved[h.Backend] = newest[h.Coverage.ID].Sub(h.AsOf) >= holdingsEvery
 		return moved[h.Backend] || now.After(h.until())
 	})
-	c := newCoverage(all)
+	c := newCoverage(append(all, expected(links, f.told, now)...))
 	c.moved = moved
 	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
 		f.forget()
@@ -182,4 +182,22 @@ func (f *Finder) cover() {
 		}
 	}
 	f.metrics.spare.Set(float64(spare))
+}
+
+// expected returns empty holdings for backends that DNS has added and that never answered, while another one is
+// held: in Kubernetes a restarted indexer has a new address before it answers there. What that indexer holds
+// counts at its old address.
+func expected(links []*link, all []Holdings, now time.Time) (empty []Holdings) {
+	var held time.Duration
+	for _, h := range all {
+		if h.heldAt(now) && !h.Rough {
+			held = max(held, h.until().Sub(now))
+		}
+	}
+	for _, l := range links {
+		if held > 0 && l.joined && l.heard.Load() == nil && !slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name }) {
+			empty = append(empty, Holdings{Backend: l.Name, AsOf: now, HeldFor: held, Coverage: admin.Coverage{Frozen: true}})
+		}
+	}
+	return empty
 }

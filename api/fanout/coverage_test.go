@@ -240,3 +240,32 @@ func TestANewBackendChangesNothingAboutOthers(t *testing.T) {
 		t.Error("with another backend, what the others said does not count")
 	}
 }
+
+// inDNS is the Teller of a backend that DNS names.
+type inDNS struct{ Teller }
+
+func (inDNS) FromDNS() bool { return true }
+
+// TestANewAddressPassesForTheIndexerThatRestarts until it answers, or the hold ends. A backend that was
+// silent from the start may have anything.
+func TestANewAddressPassesForTheIndexerThatRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends := []Backend{{"a", &actor{}, nil}, {"b", &actor{}, nil}, {"mute", &actor{}, inDNS{}}}
+		f := New(Config{Backends: backends})
+		a := holds("a", time.Now(), "p[..]@5")
+		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@5")})
+		f.SetBackends(append(backends, Backend{"new", &actor{}, inDNS{}}, Backend{"added", &actor{}, nil}))
+		without := func(names ...string) bool { return f.coverage.Load().dispensable(names, time.Now()) }
+		if without("new") {
+			t.Error("done without although no indexer restarts")
+		}
+		a.HeldFor = 8 * time.Second
+		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@5")})
+		if !without("a", "new") || without("mute") || without("added") || without("a", "b", "new") {
+			t.Error("wrong while an indexer restarts")
+		}
+		if time.Sleep(9 * time.Second); without("new") {
+			t.Error("done without after the hold")
+		}
+	})
+}

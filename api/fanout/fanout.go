@@ -169,6 +169,9 @@ func (f *Finder) SetBackends(backends []Backend) {
 	_, looks := f.filters.(Looker)
 	for _, b := range backends {
 		l := newLink(b, f.tripped)
+		if at, ok := b.Teller.(interface{ FromDNS() bool }); ok {
+			l.joined = len(before) > 0 && at.FromDNS()
+		}
 		if f.filters != nil {
 			l.filter = f.filters.Of(b.Name)
 		}

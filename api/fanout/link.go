@@ -33,6 +33,7 @@ type state struct {
 	failure atomic.Pointer[error]     // the last one that the breaker was told of
 	heard   atomic.Pointer[time.Time] // when it last answered anything
 	mean    atomic.Int64              // nanoseconds that an answer takes; 0: not known
+	joined  bool                      // DNS has named it after the start; never changed
 	foreign atomic.Bool               // what runs there answers no lookups
 }
 

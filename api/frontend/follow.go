@@ -180,8 +180,9 @@ func (f *Frontend) ask(indexers []adstatus.Indexer) {
 	f.asked.Store(&indexers)
 	var urls []string
 	var backends []fanout.Backend
+	named := indexersOf(f.names.Members(slices.DeleteFunc(slices.Clone(f.lines), func(l admin.PoolLine) bool { return l.Name() == "" })))
 	for _, ix := range indexers {
-		b, err := f.backendAt(ix.Find)
+		b, err := f.backendAt(ix.Find, slices.Contains(named, ix))
 		if err != nil {
 			f.log.Error("backend left out", "backend", ix.Find, "err", err)
 			continue
@@ -195,7 +196,7 @@ func (f *Frontend) ask(indexers []adstatus.Indexer) {
 }
 
 // backendAt is an indexer or frontend by its find URL.
-func (f *Frontend) backendAt(u string) (fanout.Backend, error) {
+func (f *Frontend) backendAt(u string, fromDNS bool) (fanout.Backend, error) {
 	client, err := find.NewClient(u, f.http)
 	if err != nil {
 		return fanout.Backend{}, err
@@ -208,14 +209,18 @@ func (f *Frontend) backendAt(u string) (fanout.Backend, error) {
 	}
 	coverage, err := admin.NewClient(u, f.http, "")
 	status, statusErr := fetch.At(u, f.http, "")
-	return fanout.Backend{Name: u, Finder: client, Teller: teller{coverage, branch.Client{Server: status}}}, cmp.Or(err, statusErr)
+	return fanout.Backend{Name: u, Finder: client, Teller: teller{coverage, branch.Client{Server: status}, fromDNS}}, cmp.Or(err, statusErr)
 }
 
 // teller asks an indexer what it holds.
 type teller struct {
 	fanout.Teller
 	branch.Witness
+	fromDNS bool
 }
+
+// FromDNS reports whether the indexer's address is one of a name in the pool file.
+func (t teller) FromDNS() bool { return t.fromDNS }
 
 // holdings is what the assigner says of what indexers hold; nothing if there is no assigner, or
 // it does not answer. One goroutine calls it.
@@ -259,7 +264,7 @@ func (f *Frontend) followFrontends(ctx context.Context) error {
 func (f *Frontend) shareKeys(self string, others []string) {
 	var backends []fanout.Backend
 	for _, u := range others {
-		b, err := f.backendAt(u + strings.TrimSuffix(ownPath, "/"))
+		b, err := f.backendAt(u+strings.TrimSuffix(ownPath, "/"), false)
 		if err != nil {
 			f.log.Error("frontend left out", "frontend", u, "err", err)
 			continue

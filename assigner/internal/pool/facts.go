@@ -19,6 +19,9 @@ import (
 // announces would fill the pool with publishers.
 const staleAfter = time.Hour
 
+// holdJitter is by how much two looks may differ about the end of one hold.
+const holdJitter = 5 * time.Second
+
 // What an indexer says is taken within bounds: as many ranges as one of ours has
 // at most, the newest, and a rate that no machine reaches.
 const (
@@ -91,9 +94,9 @@ func (f *Facts) end(r *admin.PublisherRole) branch.End {
 
 // Same reports whether f and g make the same plan, but for loads.
 func (f *Facts) Same(g *Facts) bool {
-	return f.ID == g.ID && f.Frozen == g.Frozen && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
+	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b admin.PublisherRole) bool {
-			return a.Publisher == b.Publisher && a.Role == b.Role && a.Continued == b.Continued &&
+			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn)
 		})
 }
@@ -165,9 +168,12 @@ func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 // FactsOf are what a pool map says of a member.
 func FactsOf(m admin.MappedMember) *Facts {
 	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1}
+	if !m.HeldUntil.IsZero() {
+		f.HeldUntil, f.Node.FrozenBy = m.HeldUntil, admin.FrozenByMaintenance
+	}
 	roles := make([]admin.PublisherRole, 0, len(m.Publishers))
 	for _, p := range m.Publishers {
-		roles = append(roles, admin.PublisherRole{Publisher: p.Publisher, Role: p.Role, Continued: p.Continued, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, LeansOn: p.LeansOn, Addr: p.Addr, OffChain: p.OffChain, OffChainParts: p.OffChainParts, Unsure: m.Plain})
+		roles = append(roles, admin.PublisherRole{Publisher: p.Publisher, Role: p.Role, Continued: p.Continued, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, LeansOn: p.LeansOn, Addr: p.Addr, OffChain: p.OffChain, OffChainParts: p.OffChainParts, Top: p.Top, Unsure: p.Unsure || m.Plain})
 	}
 	f.SetRoles(roles)
 	return f
@@ -176,11 +182,14 @@ func FactsOf(m admin.MappedMember) *Facts {
 // Mapped is the opposite of FactsOf.
 func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	m := admin.MappedMember{ID: f.ID, Admin: adminURL, Plain: f.Plain, Frozen: f.Frozen, Publishers: make([]admin.MappedPublisher, 0, len(f.Roles))}
+	if f.Node.FrozenBy == admin.FrozenByMaintenance {
+		m.HeldUntil = f.HeldUntil
+	}
 	for _, r := range f.Roles {
 		if f.Plain {
 			r.Mark = "" // it would pass for progress that was read
 		}
-		m.Publishers = append(m.Publishers, admin.MappedPublisher{Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, LeansOn: r.LeansOn, Addr: r.Addr, OffChain: r.OffChain, OffChainParts: r.OffChainParts})
+		m.Publishers = append(m.Publishers, admin.MappedPublisher{Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Unsure: r.Unsure, LeansOn: r.LeansOn, Addr: r.Addr, OffChain: r.OffChain, OffChainParts: r.OffChainParts})
 	}
 	return m
 }

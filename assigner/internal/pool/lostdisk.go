@@ -95,10 +95,10 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	p.keepLost(lost, now)
 }
 
-// keepLostOf keeps the lost members that a pool map names. A map of this assigner may also name
-// members that an operator took out of the pool file while no assigner ran. The caller holds mu.
+// keepLostOf keeps the lost members that a pool map names. A map of this assigner, or of the one that it stands by
+// for, may also name members that have left the pool file or DNS while this assigner did not run. The caller holds mu.
 func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
-	own := m.Assigner == p.cfg.ID && p.cfg.Absent(now) == 0
+	own := (m.Assigner == p.cfg.ID || p.cfg.Standby) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
 		left := own && !slices.ContainsFunc(p.members, func(n *Member) bool { return n.Admin == mm.Admin })
 		if mm.ID != "" && (left || strings.HasSuffix(mm.Admin, lostDisk)) {

@@ -81,7 +81,33 @@ func (p *Pool) keepRequests(now time.Time) {
 func (p *Pool) Complete() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.forgot && p.complete(func(*Member) bool { return true })
+	now := time.Now()
+	return !p.forgot && p.complete(func(n *Member) bool { return p.expected(n, now).IsZero() })
+}
+
+// expected is until when a member that was never read passes for an indexer that restarts, as that comes back
+// at another address in Kubernetes. No indexer has given it content, as the newest pool map does not
+// name it, or it has joined since the start. The zero time: it does not. The caller holds mu.
+func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
+	if n.facts != nil || n.earlier && p.hint == nil {
+		return until
+	}
+	held := func(t time.Time) {
+		if t.After(now) && t.After(until) {
+			until = t
+		}
+	}
+	for _, other := range p.members {
+		if other.facts != nil && !other.up() {
+			held(other.facts.HeldUntil)
+		}
+	}
+	for i := 0; p.hint != nil && i < len(p.hint.Members); i++ {
+		if m := &p.hint.Members[i]; p.byID(m.ID) == nil {
+			held(m.HeldUntil)
+		}
+	}
+	return until
 }
 
 // complete leaves out indexers that are not waited for.

@@ -31,6 +31,7 @@ import (
 // held, unless it says otherwise: they must be short, and not call the pool.
 type Config struct {
 	ID           peer.ID // the assigner's; may be empty
+	Standby      bool    // it stands by for another assigner
 	Replication  int
 	Moves        int // an hour, for balance; 0: none
 	PollInterval time.Duration

@@ -31,6 +31,8 @@ type Seen struct {
 	LostAt  time.Time // when its publishers go to others, or went; the zero time: never
 	Steps   int       // under way
 	Leaving Leaving
+	// Expected is until when a member that was never read passes for an indexer that restarts.
+	Expected time.Time
 }
 
 // ID is the indexer's peer ID, empty if that is not known.
@@ -98,7 +100,7 @@ func (p *Pool) see(n *Member, now time.Time) Seen {
 	s := Seen{
 		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.hinted,
 		Joins: n.joining(now, p.cfg.Grace), Awaited: n.awaited(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.looked,
-		Steps: len(n.underway), Leaving: n.leaving,
+		Steps: len(n.underway), Leaving: n.leaving, Expected: p.expected(n, now),
 	}
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
