@@ -46,6 +46,7 @@ func isMissing(dir string) bool {
 func liveHeap() float64 {
 	var m runtime.MemStats
 	runtime.GC()
+	runtime.GC() // for pools and finalizers
 	runtime.ReadMemStats(&m)
 	return float64(m.HeapAlloc)
 }
@@ -54,11 +55,12 @@ func lookUpInStore(b *testing.B, dir string, n uint64) {
 	if isMissing(dir) {
 		benchLoad(b, dir, n, DefaultMemoryBytes, false)
 	}
-	s, err := Open(Config{Dir: dir, MemoryBytes: lookupsMemory})
+	cfg := Config{Dir: dir, MemoryBytes: lookupsMemory}
+	loaded, err := Open(cfg)
 	storetest.Must(b, err)
-	storetest.Must(b, errors.Join(compactPostings(b.Context(), s), s.Close()))
+	storetest.Must(b, errors.Join(compactPostings(b.Context(), loaded), loaded.Close()))
 	heap := liveHeap()
-	s, err = Open(Config{Dir: dir, MemoryBytes: lookupsMemory})
+	s, err := Open(cfg)
 	storetest.Must(b, err)
 	defer func() { storetest.Must(b, s.Close()) }()
 	b.Logf("the open store takes %.0f bytes of the heap", liveHeap()-heap)
@@ -81,11 +83,9 @@ func lookUpInPlain(b *testing.B, dir string, n uint64) {
 		}
 		return mh
 	}
-	fill := isMissing(dir)
-	db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory)
-	storetest.Must(b, err)
-	defer func() { storetest.Must(b, db.close()) }()
-	if fill {
+	if isMissing(dir) {
+		db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory)
+		storetest.Must(b, err)
 		for i := uint64(0); i < n; {
 			batch := db.db.NewBatch()
 			for ; i < n && batch.Len() < postingBatchBytes; i++ {
@@ -94,8 +94,11 @@ func lookUpInPlain(b *testing.B, dir string, n uint64) {
 			}
 			storetest.Must(b, errors.Join(batch.Commit(pebble.NoSync), batch.Close()))
 		}
-		storetest.Must(b, errors.Join(db.flush(b.Context()), db.compact(b.Context())))
+		storetest.Must(b, errors.Join(db.flush(b.Context()), db.compact(b.Context()), db.close()))
 	}
+	db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory) // anew, as memtables take the cache's memory
+	storetest.Must(b, err)
+	defer func() { storetest.Must(b, db.close()) }()
 	lookUp(b, dir, n, func(i uint64) ([]uint64, error) { return lookupPostings(db.db, key(i)) })
 }
 
