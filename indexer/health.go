@@ -65,11 +65,11 @@ func (ix *Indexer) diskFilling(time.Time) string {
 	if r == nil || !r.near || ix.store.Frozen() {
 		return ""
 	}
-	left := "no growth in the last minute"
+	left := "it does not grow now"
 	if r.growing {
-		left = r.left.Round(time.Second).String() + " left"
+		left = "full in " + text.Took(r.left) + " if it goes on growing as now"
 	}
-	return fmt.Sprintf("%.1f %% of the fullest in use, the node freezes at %.1f %%; %s", r.percent, r.limit, left)
+	return fmt.Sprintf("%s; %.1f %% are in use, and it freezes at %.1f %%", left, r.percent, r.limit)
 }
 
 func (ix *Indexer) diskUnmeasured(time.Time) string {
