@@ -153,7 +153,7 @@ func (s *session) reach(ctx context.Context, t *target) error {
 	if s.i.cfg.Reached != nil && ctx.Err() == nil {
 		s.i.cfg.Reached(s.publisher, err)
 	}
-	s.st.awaited.Store(err != nil && !errors.Is(err, ipnihttp.ErrNoHead) && len(known) > 0 && slices.ContainsFunc(t.notices, s.isNews))
+	s.st.awaited.Store(err != nil && !errors.Is(err, ipnihttp.ErrNoHead) && !s.i.isUnverified(s.publisher) && slices.ContainsFunc(t.notices, s.isNews))
 	if errors.Is(err, ipnihttp.ErrNoHead) {
 		return s.checkAnnounced(t, cid.Undef)
 	}
