@@ -42,11 +42,11 @@ const (
 	// has waited for as long as it has run before, or for copyPatience.
 	copyTries    = 4
 	copyPatience = time.Hour
-	// Of a large indexer few multihashes come sooner from their publisher, if that answers: to fetch one
-	// takes about as long as to read sourceReads of the other indexer.
-	largeSource = 50_000_000
-	sourceReads = 64
 )
+
+// Of a large indexer few multihashes come sooner from their publisher, if that answers: to fetch one
+// takes about as long as to read sourceReads of the other indexer. Tests change both.
+var largeSource, sourceReads uint64 = 50_000_000, 64
 
 // copier has the content of publishers that is older than the indexer's ranges copied from other members
 // of the pool. If none has it, or a publisher serves it sooner, the ingester fetches it.
@@ -180,9 +180,11 @@ func (c *copier) wanted() (all []copies.Part) {
 	return all
 }
 
-// away tells whether a publisher cannot be fetched from now: it did not answer, or nobody knows where it is.
+// away tells whether a publisher cannot be relied on for its content: it did not answer, did not serve
+// some block, or has no known address.
 func (c *copier) away(publisher peer.ID) bool {
-	return c.ix.book.fails(publisher) || len(c.ix.store.PublisherAddrs(publisher)) == 0
+	failure, _ := c.ix.store.PublisherError(publisher)
+	return failure != "" || c.ix.book.fails(publisher) || len(c.ix.store.PublisherAddrs(publisher)) == 0
 }
 
 // isWhole tells whether ranges lead from the first ad to the newest.
@@ -365,8 +367,7 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 }
 
 // adopt makes the indexer the owner of publishers that are new here, from where another indexer stands,
-// which stays an owner. What is older is copied. Others are left to the caller: those that no indexer has
-// anything of, and those whose publishers serve it sooner.
+// which stays an owner. What is older is filled. Publishers that no indexer has anything of are left to the caller.
 func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
 	for _, id := range ids {
@@ -380,9 +381,8 @@ func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID)
 	best, from := make(map[peer.ID]*admin.Offer), make(map[peer.ID]peer.ID)
 	all, _ := c.ask(ctx, within, wanted)
 	for _, s := range all {
-		slow := slower(s.Answer)
 		for _, p := range s.Parts {
-			if known := best[p.Publisher]; p.Offer != nil && (known == nil || p.Offer.Height > known.Height) && !(slow && !c.away(p.Publisher)) {
+			if known := best[p.Publisher]; p.Offer != nil && (known == nil || p.Offer.Height > known.Height) {
 				best[p.Publisher], from[p.Publisher] = p.Offer, s.id
 			}
 		}

@@ -10,7 +10,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"path"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -39,6 +41,7 @@ type author struct {
 	head cid.Cid
 	ads  []cid.Cid
 	away atomic.Bool // it does not answer
+	lost sync.Map    // CIDs that it answers with 404
 }
 
 func newAuthor(t *testing.T) *author {
@@ -49,6 +52,10 @@ func newAuthor(t *testing.T) *author {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if a.away.Load() {
 			panic(http.ErrAbortHandler)
+		}
+		if _, lost := a.lost.Load(path.Base(r.URL.Path)); lost {
+			http.NotFound(w, r)
+			return
 		}
 		chain.ServeHTTP(w, r)
 	}))
@@ -506,4 +513,37 @@ func TestWithoutASecretNothingIsCopied(t *testing.T) {
 			t.Errorf("secret %q: %s, want %d", secret, resp.Status, status)
 		}
 	}
+}
+
+// TestWhatAPublisherNoLongerServesIsCopied, although the publisher answers, and is so small that the new owner
+// asks it first. The owner would reject the advertisement after six hours, and pass for a whole copy.
+func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
+	large, reads := largeSource, sourceReads
+	t.Cleanup(func() { largeSource, sourceReads = large, reads })
+	largeSource, sourceReads = 0, 1
+	nodes, small, other := inOnePool(t, 2), newAuthor(t), newAuthor(t)
+	for name, a := range map[string]*author{"small": small, "other": other} {
+		out, err := nodes[0].roleClient().Open(t.Context(), []peer.ID{a.info.ID})
+		wantAll(t, out, err)
+		a.publish(name+" old", "first")
+		a.publish(name+" new", "first")
+		a.index(nodes[0])
+	}
+	chunk, err := (&schema.EntryChunk{Entries: mhsOf("small old")}).Encode(schema.DagJSON)
+	if err != nil {
+		t.Fatal(err)
+	}
+	small.lost.Store(small.mem.Put(chunk, schema.DagJSON).String(), true)
+	nodes[0].move(nodes[1], small.info.ID)
+	nodes[1].eventually("the publisher was asked in vain", func() bool {
+		text, _ := nodes[1].ix.store.PublisherError(small.info.ID)
+		return text != ""
+	})
+	rouse(nodes[1].ix.copier.wake) // as after lookAgain
+	nodes[1].whole(small.info.ID)
+	nodes[1].wantFound(map[string]string{"small old": "first", "small new": "first"}, "small old", "small new")
+	nodes[1].eventually("nothing is missed", func() bool {
+		st, _, err := nodes[1].ix.store.RoleState(small.info.ID)
+		return err == nil && st.Pending == 0 && !st.Behind
+	})
 }
