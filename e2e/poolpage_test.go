@@ -154,7 +154,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	s.state(tb, s.other, "active")
 	tells(tb, `2 indexers: 2 active\. 1 publisher: 1 indexed\.`)
 	tells(tb, `All is well|First indexer full in`) // the disk of this machine may be
-	tells(tb, `(?s)From announce to found\s+[0-9.]+ (ms|s)\s+median.*Publishers not findable\s+0\s+of 1`)
+	tells(tb, `(?s)From announce to found\s+[0-9.]+ (ms|s)\s+median.*Publishers not fully findable\s+0\s+of 1`)
 	sees(tb, hostport(s.owner.Admin))
 	sees(tb, `disk [0-9.]+ %, [0-9.]+ [KMGT]iB free`)
 	tb.screenshot(s.artefacts, "pool-well")

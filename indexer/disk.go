@@ -37,6 +37,7 @@ type diskReport struct {
 	volumes []fileSystem
 	limit   float64
 	near    bool
+	nearest string        // how full one is that is near, in words
 	left    time.Duration // until the limit
 	growing bool          // left is foreseen
 	trouble error         // usage was not measured, or the freeze not written to disk
@@ -116,7 +117,9 @@ func (d *diskWatch) report(trouble error) {
 		}
 		r.percent = max(r.percent, v.percent())
 		r.volumes = append(r.volumes, *v)
-		r.near = r.near || v.near(d.limit, d.near)
+		if v.near(d.limit, d.near) {
+			r.near, r.nearest = true, fmt.Sprintf("%.1f %% of %s", v.percent(), map[bool]string{false: "the disk", true: "its --disk-quota"}[v.quota])
+		}
 		if left, ok := v.growth.until(v.room(d.limit)); ok && d.limit >= 0 && (!r.growing || left < r.left) {
 			r.left, r.growing = left, true
 		}

@@ -69,7 +69,7 @@ func (ix *Indexer) diskFilling(time.Time) string {
 	if r.growing {
 		left = "full in " + text.Took(r.left) + " if it goes on growing as now"
 	}
-	return fmt.Sprintf("%s; %.1f %% are in use, and it freezes at %.1f %%", left, r.percent, r.limit)
+	return fmt.Sprintf("%s; %s are in use, and it freezes at %.1f %%", left, r.nearest, r.limit)
 }
 
 func (ix *Indexer) diskUnmeasured(time.Time) string {

@@ -6,6 +6,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/text"
 )
 
 // Pool is a pool at one time. Texts are shown as text, cut if they are long.
@@ -68,6 +69,17 @@ type Vitals struct {
 	// time until then; 0: none grows.
 	FirstFull   peer.ID `json:",omitempty"`
 	FirstFullIn time.Duration
+	// AllFullIn is the time until no indexer that takes content now has room, as the others take the
+	// publishers of full ones; 0: none grows. It is a year at most, which stands for longer too.
+	AllFullIn time.Duration `json:",omitzero"`
+}
+
+// AllFull says when the whole pool is full.
+func (v Vitals) AllFull() string {
+	if v.AllFullIn >= 365*24*time.Hour {
+		return "not within a year"
+	}
+	return "in " + text.Took(v.AllFullIn)
 }
 
 // Problem is a condition that needs attention, at one or more parts of the pool.

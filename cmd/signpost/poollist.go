@@ -108,6 +108,9 @@ func vitalLines(v page.Vitals, verdict string) string {
 	if v.FirstFullIn > 0 {
 		t.Line("disks      first full: %s, in %s if it goes on growing as now", v.FirstFull, text.Took(v.FirstFullIn))
 	}
+	if v.AllFullIn > 0 {
+		t.Line("           the whole pool is full: %s", v.AllFull())
+	}
 	return t.String()
 }
 

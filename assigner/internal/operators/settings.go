@@ -204,7 +204,7 @@ const AllPublishers = "all"
 func name(r *request) (setting, error) {
 	publisher, err := r.publisher()
 	is := intents.Name{Publisher: publisher, Name: r.value("name")}
-	s := setting{said: fmt.Sprintf("publisher %s is called %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
+	s := setting{said: fmt.Sprintf("publisher %s has got its name, %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
 	if is.Name == "" {
 		s.said = fmt.Sprintf("publisher %s has no name", publisher)
 	}

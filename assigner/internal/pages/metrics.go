@@ -12,12 +12,13 @@ import (
 var (
 	notFindable = prometheus.NewDesc("signpost_assigner_publishers_not_findable", "Publishers of which clients do not find all content yet. The pool page names them and says why.", nil, nil)
 	problems    = prometheus.NewDesc("signpost_assigner_problems", "Problems of the whole pool, by severity, as the pool page and signpost health count them.", []string{"severity"}, nil)
+	allFull     = prometheus.NewDesc("signpost_assigner_pool_full_seconds", "Seconds until all indexers that take content are full, if the pool goes on growing as now; a year at most. Absent while none grows.", nil, nil)
 	slowest     = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds", "Seconds from announce to found of the slowest publisher, or so far if it still waits; by publisher, and by its name or else its peer ID.", []string{"publisher", "name"}, nil)
 )
 
 // Describe and Collect make Pages a prometheus.Collector, so that a dashboard says what the page says.
 func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{notFindable, problems, slowest} {
+	for _, d := range []*prometheus.Desc{notFindable, problems, allFull, slowest} {
 		ch <- d
 	}
 }
@@ -28,6 +29,9 @@ func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(notFindable, prometheus.GaugeValue, float64(p.Lagging))
 	for _, s := range []health.Severity{health.Critical, health.Warning} {
 		ch <- prometheus.MustNewConstMetric(problems, prometheus.GaugeValue, float64(p.Severities()[s]), string(s))
+	}
+	if p.AllFullIn > 0 {
+		ch <- prometheus.MustNewConstMetric(allFull, prometheus.GaugeValue, p.AllFullIn.Seconds())
 	}
 	if id := p.SlowPublisher; id != "" {
 		ch <- prometheus.MustNewConstMetric(slowest, prometheus.GaugeValue, p.LongestIndex, id.String(), strings.ToValidUTF8(cmp.Or(p.Called[id], id.String()), ""))

@@ -153,7 +153,13 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 // vitals sums up the indexers that answer, and how the publishers stand.
 func vitals(nodes []page.Node, s standings) page.Vitals {
 	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID, StillWaits: s.Slowest.Lag > 0}
+	var room, growth float64 // bytes, and bytes a second
 	for _, n := range nodes {
+		if takes := n.State == string(pool.StateActive) || n.State == string(pool.StateStandby) || n.State == string(pool.StateResting); takes && n.RoomBytes > 0 {
+			if room += float64(n.RoomBytes); n.FullIn > 0 {
+				growth += float64(n.RoomBytes) / n.FullIn.Seconds()
+			}
+		}
 		if n.Lookups >= 0 {
 			v.Lookups = max(v.Lookups, 0) + n.Lookups
 		}
@@ -163,6 +169,9 @@ func vitals(nodes []page.Node, s standings) page.Vitals {
 		if n.FullIn > 0 && (v.FirstFullIn == 0 || n.FullIn < v.FirstFullIn) {
 			v.FirstFullIn, v.FirstFull = n.FullIn, n.ID
 		}
+	}
+	if growth > 0 {
+		v.AllFullIn = time.Duration(min(room/growth, (365*24*time.Hour).Seconds()) * float64(time.Second))
 	}
 	if n := len(s.seconds); n > 0 {
 		slices.Sort(s.seconds)

@@ -86,6 +86,9 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 		if k.Publishers() > 0 {
 			said.Moves = k.LostAt
 		}
+		if k.Bound {
+			said.Text += "; " + pool.BoundStay
+		}
 		switch {
 		case k.State == pool.StateRefusing:
 			said.Text, said.Remedy, _ = strings.Cut(k.Error, ": ")

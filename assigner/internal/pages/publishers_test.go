@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
@@ -55,5 +56,24 @@ func TestFiguresAreOfNow(t *testing.T) {
 		if m.AsOf.Equal(read) == tc.up || n.Old == tc.up {
 			t.Errorf("%s: figures as of %v, old %v", name, m.AsOf, n.Old)
 		}
+	}
+}
+
+// TestThePoolIsFullWhenAllRoomIsUsed: an indexer that does not grow takes the publishers of a full one. One that
+// is down or leaves has no room.
+func TestThePoolIsFullWhenAllRoomIsUsed(t *testing.T) {
+	nodes := []page.Node{
+		{State: "active", RoomBytes: 3600, FullIn: time.Hour}, {State: "standby", RoomBytes: 7200},
+		{State: "down", RoomBytes: 1e6}, {State: "draining", RoomBytes: 1e6}, {State: "active", RoomBytes: -1},
+	}
+	if v := vitals(nodes, standings{}); v.FirstFullIn != time.Hour || v.AllFullIn != 3*time.Hour {
+		t.Errorf("first full in %v, all in %v", v.FirstFullIn, v.AllFullIn)
+	}
+	nodes[1].RoomBytes = 1 << 62
+	if said := vitals(nodes, standings{}).AllFull(); said != "not within a year" {
+		t.Errorf("with much room: %s", said)
+	}
+	if v := vitals(nodes[1:], standings{}); v.AllFullIn != 0 {
+		t.Errorf("none grows, and all are full in %v", v.AllFullIn)
 	}
 }

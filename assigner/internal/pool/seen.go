@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -29,6 +30,7 @@ type Seen struct {
 	Failing time.Time // since when it cannot be read; the zero time: it can
 	ReadAt  time.Time // when the last look that succeeded ended
 	LostAt  time.Time // when its publishers go to others, or went; the zero time: never
+	Bound   bool      // publishers are bound to it, and go to no other indexer
 	Steps   int       // under way
 	Leaving Leaving
 	// Expected is until when a member that was never read passes for an indexer that restarts.
@@ -59,6 +61,9 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
+// BoundStay is said of a member that is Bound.
+const BoundStay = "publishers that are bound to it stay, until signpost pool assign frees them"
+
 // Trouble says in words what is wrong with it: the cause, the remedy as far as it is certain,
 // and when its publishers go to others.
 func (s Seen) Trouble() string {
@@ -75,6 +80,9 @@ func (s Seen) Trouble() string {
 		said += "; its publishers go to others at " + Clock(s.LostAt) + ", unless it is well before"
 	default:
 		said += "; its publishers go to others"
+	}
+	if s.Bound {
+		said += "; " + BoundStay
 	}
 	return said
 }
@@ -104,6 +112,7 @@ func (p *Pool) see(n *Member, now time.Time) Seen {
 	}
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
+		s.Bound = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }))
 	}
 	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now))
 	switch {
