@@ -18,6 +18,7 @@ type sharer struct {
 	listen  string
 	by      *worldPublisher // stands for it in records
 	records map[string]*record
+	unheard bool // its announce may be lost with an assigner
 }
 
 // share has the provider publish one more file.
@@ -68,6 +69,7 @@ func (w *world) unshare() string {
 // runSharer starts signpost publish anew. It goes on with its chain, and serves.
 func (w *world) runSharer(args ...string) {
 	s := w.sharer
+	s.unheard = false
 	if s.process != nil && s.running() {
 		s.stop()
 	}

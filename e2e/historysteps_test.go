@@ -178,6 +178,9 @@ func init() {
 					w.Fatal(err)
 				}
 			}
+			if w.sharer != nil {
+				w.sharer.unheard = true
+			}
 			w.restartAssigner(w.trial)
 			w.calm = time.Now()
 			return ""

@@ -483,6 +483,11 @@ func (w *world) settle() string {
 		}
 		w.tell(p)
 	}
+	if w.sharer != nil && w.sharer.unheard { // doc/manual/recovery.md, "Replace a lost assigner"
+		w.runSharer()
+		w.sharer.event("serving")
+		w.calm = time.Now()
+	}
 	began := time.Now()
 	var last error
 	within(w.trial, patience, "the pool answers as was published", func() error {
