@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -170,6 +171,25 @@ func TestAFaultyServerIsAskedAgain(t *testing.T) {
 	})
 	url := "s3://backup/p?endpoint=" + srv.URL
 	c := checkpoint("a", "b")
+	take(t, url, c)
+	wantRestored(t, url, "", c)
+}
+
+// TestABodyThatWasTooSlowIsSentAgain: S3 says RequestTimeout with status 400, which is final otherwise.
+func TestABodyThatWasTooSlowIsSentAgain(t *testing.T) {
+	var refused sync.Map
+	srv := s3Server(t, func(h http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if _, before := refused.LoadOrStore(r.Method+r.URL.Path, true); before || r.Method != http.MethodPut {
+				h.ServeHTTP(w, r)
+				return
+			}
+			_, _ = io.Copy(io.Discard, r.Body)
+			w.WriteHeader(http.StatusBadRequest)
+			_, _ = io.WriteString(w, "<Error><Code>RequestTimeout</Code></Error>")
+		})
+	})
+	url, c := "s3://backup/p?endpoint="+srv.URL, checkpoint("a", "b")
 	take(t, url, c)
 	wantRestored(t, url, "", c)
 }
