@@ -55,7 +55,7 @@ func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
 		f.SetRoles([]admin.PublisherRole{{Publisher: realID(t, 11), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "m", Height: 1}})
 		return f
 	}
-	for _, left := range []time.Duration{time.Minute, -time.Second} {
+	for _, left := range []time.Duration{time.Minute, -time.Second, 2 * admin.MaxHold} {
 		held := facts(x)
 		held.Frozen, held.HeldUntil, held.Node.FrozenBy = true, now.Add(left), admin.FrozenByMaintenance
 		m := &admin.PoolMap{Version: 1, Members: []admin.MappedMember{held.Mapped(url("admin", "A")), facts(y).Mapped(url("admin", "B"))}}
@@ -65,7 +65,7 @@ func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
 			a.pool.Learn(url("admin", name), nil, admin.ErrUnavailable, now)
 			a.pool.LearnMap(url("admin", "B"), m, now)
 			c := a.coverage(now).Members[0]
-			if spared := c.Known && c.Frozen && c.HeldSeconds == left.Seconds() && a.pool.Complete(); spared != (left > 0) {
+			if spared := c.Known && c.Frozen && c.HeldSeconds == left.Seconds() && a.pool.Complete(); spared != (left == time.Minute) {
 				t.Errorf("at %s, held for %v: frontends hear %+v, complete %v", name, left, c, a.pool.Complete())
 			}
 		}

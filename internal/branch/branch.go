@@ -77,6 +77,8 @@ const (
 	maxRequests = 32
 	askWithin   = 500 * time.Millisecond
 	maxAnswer   = 1 << 20
+	// maxAdText is far above the text of any CID. A faulty indexer with longer ones would have whole requests refused.
+	maxAdText = 256
 )
 
 // Ask returns what is known about the questions, after it has asked the indexer what k lacks. Ends
@@ -89,7 +91,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 		case q.Other.Ad == "":
 		case k[q.Other.key()] || known.Has(q.Own, q.Other):
 			known[q.Other.key()] = true
-		case !q.Unasked:
+		case !q.Unasked && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText:
 			open = append(open, q.Other)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -41,6 +42,7 @@ func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 		{"the same mark", owner("new"), nil, false, true, 0},
 		{"further on its branch", owner("old"), []string{"old"}, false, true, 1},
 		{"on another branch", owner("old"), nil, false, false, 1},
+		{"its mark is no CID", owner(strings.Repeat("x", maxAdText+1)), nil, false, false, 0},
 		{"a holder passes ads without content", owner("old"), []string{"old"}, true, false, 0},
 		{"a holder has followed to the same ad", EndOf("a", []admin.Range{{To: "old"}}, "new", ""), nil, false, true, 0},
 		{"a frozen one has followed to an older ad", EndOf("a", []admin.Range{{To: "old"}}, "old", "later"), []string{"later"}, false, true, 1},

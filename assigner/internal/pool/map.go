@@ -27,6 +27,11 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
 	if !earlier || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
+	for i := range m.Members {
+		if m.Members[i].HeldUntil.After(now.Add(admin.MaxHold)) { // no indexer promises that: a clock or the map is wrong
+			m.Members[i].HeldUntil = time.Time{}
+		}
+	}
 	p.hint, p.version = m, max(p.version, m.Version)
 	p.untaken, p.tokenFile = m, n.TokenFile
 	for _, n := range p.members {
