@@ -15,7 +15,7 @@ type Problem struct {
 	At        []Condition // also those of other codes that follow from it
 }
 
-// follows are codes whose cause is a condition with another code, if there is one.
+// follows maps a code to the codes that can cause it.
 var follows = map[Code][]Code{NoQuorum: {PoolNodeSilent}, BackendDown: {PoolNodeSilent, NoQuorum}}
 
 // Problems puts together the conditions of any daemons that have one cause, the worst first.

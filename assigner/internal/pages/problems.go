@@ -107,7 +107,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 	return c, said
 }
 
-// Health is the assigner's report of the whole pool, of which signpost health makes the problems of the page.
+// Health is the assigner's report of the whole pool. signpost health groups it into the same problems as the page.
 func (ps *Pages) Health(now time.Time) health.Report {
 	all, _ := ps.conditions(now, ps.Pool.Members(now), true)
 	r := health.ReportOf(all)

@@ -30,7 +30,7 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 	}
 }
 
-// doubted returns the facts of the members whose content others have to have.
+// doubted returns the facts of the members that are away or may release content.
 func (p *Pool) doubted(now time.Time) (facts []*Facts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
