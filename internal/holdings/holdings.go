@@ -30,18 +30,16 @@ type Part struct {
 //	genesis ──A──► M1 ──C──► growing        two copies; without A it is one,
 //	genesis ──────────B────► growing        for C alone is not a whole one
 func Copies(parts []Part, stretch admin.Range, height uint64, most int) int {
-	var ranges []admin.Range
+	var edges []edge
 	for _, p := range parts {
 		for _, r := range p.Ranges {
 			if !p.Leans && (r.To != "" || p.Height >= height && !p.Empty) {
-				ranges = append(ranges, r)
+				edges = append(edges, edgeOf(r))
 			}
 		}
 	}
-	start, goal := ends(stretch)
-	used := make([]bool, len(ranges))
 	n := 0
-	for n < most && augment(ranges, used, start, goal) {
+	for n < most && augment(edges, edgeOf(stretch), make(map[point]bool)) {
 		n++
 	}
 	return n
@@ -53,46 +51,25 @@ type point struct {
 	growing bool
 }
 
-func ends(r admin.Range) (from, to point) {
-	return point{ad: r.From}, point{ad: r.To, growing: r.To == ""}
+// edge is a range as a way from one point to another.
+type edge struct{ from, to point }
+
+func edgeOf(r admin.Range) edge {
+	return edge{point{ad: r.From}, point{ad: r.To, growing: r.To == ""}}
 }
 
-// augment finds one more path from start to goal, and marks the ranges used now. A
-// path may give back ranges of others: this is the method of Ford and Fulkerson, for
+// augment finds one more path that leads where want does, and turns its edges round. So a later
+// path may give back ranges of this one: this is the method of Ford and Fulkerson, for
 // edges of capacity one.
-func augment(ranges []admin.Range, used []bool, start, goal point) bool {
-	type reach struct {
-		edge int
-		back bool
-		from point
+func augment(edges []edge, want edge, seen map[point]bool) bool {
+	if want.from == want.to {
+		return true
 	}
-	by := map[point]reach{start: {edge: -1}}
-	queue := []point{start}
-	for len(queue) > 0 {
-		at := queue[0]
-		queue = queue[1:]
-		if at == goal {
-			for at != start {
-				r := by[at]
-				used[r.edge] = !r.back
-				at = r.from
-			}
+	seen[want.from] = true
+	for n, e := range edges {
+		if e.from == want.from && !seen[e.to] && augment(edges, edge{e.to, want.to}, seen) {
+			edges[n] = edge{e.to, e.from}
 			return true
-		}
-		for n, r := range ranges {
-			from, to := ends(r)
-			next, back := to, false
-			switch {
-			case from == at && !used[n]:
-			case to == at && used[n]:
-				next, back = from, true
-			default:
-				continue
-			}
-			if _, seen := by[next]; !seen {
-				by[next] = reach{n, back, at}
-				queue = append(queue, next)
-			}
 		}
 	}
 	return false
