@@ -84,15 +84,8 @@ const (
 	Unknown State = "unknown"
 )
 
-// needs are the states from the one that needs a look least.
-var needs = []State{Indexed, Unreached, Unfetched, Indexing, Unknown, Failing, Stopped, Waiting, Silent}
-
 // Found reports whether clients find all content that an indexer knows.
 func (s State) Found() bool { return s == Indexed || s == Unreached || s == Stopped }
-
-// Need is the greater, the sooner an operator should look. It is 0 if the publisher needs
-// nothing.
-func (s State) Need() int { return slices.Index(needs, s) }
 
 // Judgement is how a publisher stands.
 type Judgement struct {

@@ -11,28 +11,41 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Word is the state in a word or two, as pages and tables show it.
-func (s State) Word() string {
-	switch s {
-	case Indexed:
-		return "Indexed"
-	case Unreached:
-		return "Not reached"
-	case Stopped:
-		return "Takes nothing new"
-	case Indexing:
-		return "Being indexed"
-	case Failing:
-		return "Not fetched"
-	case Unfetched:
-		return "Never fetched"
-	case Waiting:
-		return "Waiting"
-	case Silent:
-		return "Not findable"
-	}
-	return "Not known"
+// wording is how a state is shown. In a sentence, MISSING stands for the content that clients do not find.
+type wording struct {
+	state                 State
+	word, shade, sentence string
 }
+
+// wordings has all states, from the one that needs a look least.
+var wordings = []wording{
+	{Indexed, "Indexed", "ok", "Clients find all of its content."},
+	{Unreached, "Not reached", "warn", "Clients find all content that is known of it, but the last visit to the publisher failed."},
+	{Unfetched, "Never fetched", "calm", "No indexer has ever fetched anything of it."},
+	{Indexing, "Being indexed", "calm", "MISSING is being indexed."},
+	{Unknown, "Not known", "calm", "The indexers that were read do not know enough to tell."},
+	{Failing, "Not fetched", "warn", "MISSING cannot be fetched."},
+	{Stopped, "Takes nothing new", "warn", "Clients find all of its content, but no indexer takes what comes next."},
+	{Waiting, "Waiting", "warn", "MISSING waits, as no indexer takes it."},
+	{Silent, "Not findable", "bad", "MISSING cannot be found: an indexer that has it does not answer."},
+}
+
+// Need is the greater, the sooner an operator should look. It is 0 if the publisher needs
+// nothing.
+func (s State) Need() int {
+	return slices.IndexFunc(wordings, func(w wording) bool { return w.state == s })
+}
+
+// wording is that of Unknown for a state that only a newer version knows.
+func (s State) wording() wording {
+	if s.Need() < 0 {
+		s = Unknown
+	}
+	return wordings[s.Need()]
+}
+
+// Word is the state in a word or two, as pages and tables show it.
+func (s State) Word() string { return s.wording().word }
 
 // Count says how many publishers stand how, those in need first: "1 waiting, 30 indexed".
 func Count(publishers map[State]int) string {
@@ -44,17 +57,7 @@ func Count(publishers map[State]int) string {
 }
 
 // Shade is the class that package look shows the state with.
-func (s State) Shade() string {
-	switch {
-	case s == Indexed:
-		return "ok"
-	case s == Silent:
-		return "bad"
-	case s == Unreached, s.Need() > Unknown.Need():
-		return "warn"
-	}
-	return "calm"
-}
+func (s State) Shade() string { return s.wording().shade }
 
 // Sentence says what the state means for clients, without the cause.
 func (j Judgement) Sentence() string {
@@ -62,26 +65,8 @@ func (j Judgement) Sentence() string {
 	if j.Missing > 0 {
 		missing = "The content of " + text.Count(j.Missing, "advertisement")
 	}
-	switch j.State {
-	case Indexed:
-		return "Clients find all of its content."
-	case Unreached:
-		if j.Missing > 0 {
-			return "It has announced new content, which cannot be fetched. Clients find the older content."
-		}
-		return "Clients find all content that is known of it, but the last visit to the publisher failed."
-	case Stopped:
-		return "Clients find all of its content, but no indexer takes what comes next."
-	case Indexing:
-		return missing + " is being indexed."
-	case Failing:
-		return missing + " cannot be fetched."
-	case Unfetched:
-		return "No indexer has ever fetched anything of it."
-	case Waiting:
-		return missing + " waits, as no indexer takes it."
-	case Silent:
-		return missing + " cannot be found: an indexer that has it does not answer."
+	if j.State == Unreached && j.Missing > 0 {
+		return "It has announced new content, which cannot be fetched. Clients find the older content."
 	}
-	return "The indexers that were read do not know enough to tell."
+	return strings.Replace(j.State.wording().sentence, "MISSING", missing, 1)
 }
