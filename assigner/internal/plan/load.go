@@ -38,7 +38,7 @@ type scale struct{ load, lag, stored float64 }
 func (t *tally) weigh() {
 	var sum, busyOnes float64
 	for p := range t.copies {
-		if l := t.rateOf(p); l > 0 {
+		if l, _ := t.measured(p); l > 0 {
 			sum += float64(units(l))
 			busyOnes++
 		}
@@ -102,12 +102,11 @@ func (t *tally) credit(e *entry, load int64, publishers int) {
 
 // loadOf is the load that p adds to its owner.
 func (t *tally) loadOf(p peer.ID) int64 {
-	cs := t.copies[p]
-	rate := units(t.rateOf(p))
-	if rate == 0 && !slices.ContainsFunc(cs, func(c placement) bool { return c.Weight > leastWeighed }) {
+	rate, _ := t.measured(p)
+	if units(rate) == 0 && !slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.Weight > leastWeighed }) {
 		return int64(t.mean)
 	}
-	return max(rate, int64(t.mean*idleShare))
+	return max(units(rate), int64(t.mean*idleShare))
 }
 
 // How much must have been measured, as a share of the twelve hours that a mean
@@ -118,13 +117,8 @@ const (
 	wellWeighed  = 1.0 / 6
 )
 
-// rateOf is what one owner ingests of p: the mean of what all its owners measured in
+// measured is what one owner ingests of p: the mean of what all its owners measured in
 // the last hours. So neither a move nor a restart changes it.
-func (t *tally) rateOf(p peer.ID) float64 {
-	rate, _ := t.measured(p)
-	return rate
-}
-
 func (t *tally) measured(p peer.ID) (rate, weight float64) {
 	var sum float64
 	for _, c := range t.copies[p] {

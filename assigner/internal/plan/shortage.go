@@ -13,20 +13,14 @@ import (
 type shortage struct {
 	publisher peer.ID
 	wish      int
-	missing   int      // owners
-	owned     int      // owners that take ads, with those of this plan
-	sources   []source // indexers to go on from, the most advanced first
-	partial   int      // owners that lack the beginning of the chain, which leaves the pool
-	surplus   int      // owners too many
-	stale     bool     // nothing came of it
-	stepped   bool     // this plan gives it to an indexer, or closes one
-	waiting   Reason   // why a missing owner is not made now
-}
-
-// source is an indexer that has stopped and that no other has continued.
-type source struct {
-	on  *entry
-	why Reason
+	missing   int         // owners
+	owned     int         // owners that take ads, with those of this plan
+	sources   []placement // stopped, and continued by no other: to go on from, the most advanced first
+	partial   int         // owners that lack the beginning of the chain, which leaves the pool
+	surplus   int         // owners too many
+	stale     bool        // nothing came of it
+	stepped   bool        // this plan gives it to an indexer, or closes one
+	waiting   Reason      // why a missing owner is not made now
 }
 
 const (
@@ -80,7 +74,7 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 	s.missing = s.wish - t.v.Unread
 	continued := continued(copies)
 	for _, c := range copies {
-		switch why, stopped := t.stopped(c); {
+		switch {
 		case t.owns(c):
 			s.owned++
 			if t.lacksBeginning(c) {
@@ -91,24 +85,22 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 			if !c.on.Plain || c.Continued == "" {
 				s.surplus++
 			}
-		case !stopped || c.on.spent[p] || continued[c.on]:
+		case t.stopped(c) == "" || c.on.spent[p] || continued[c.on]:
 			// Adds no owner and nothing to go on from.
 		case c.on.Reachable && (c.on.Plain || !c.on.refused[p]):
-			s.sources = append(s.sources, source{c.on, why})
+			s.sources = append(s.sources, c)
 		default:
 			s.missing-- // its handoff has to wait for it
 			s.waiting = WaitsSource
 		}
 	}
 	s.surplus -= s.wish
-	heights := make(map[*entry]uint64, len(copies))
-	for _, c := range copies {
-		heights[c.on] = c.Height
-	}
-	slices.SortFunc(s.sources, func(a, b source) int {
-		return cmp.Or(cmp.Compare(heights[b.on], heights[a.on]), cmp.Compare(a.on.ID, b.on.ID))
-	})
+	slices.SortFunc(s.sources, highestFirst)
 	return s
+}
+
+func highestFirst(a, b placement) int {
+	return cmp.Or(cmp.Compare(b.Height, a.Height), cmp.Compare(a.on.ID, b.on.ID))
 }
 
 // countStrangers works out how many more publishers without an advertisement there may
@@ -131,24 +123,24 @@ func (t *tally) stale(p peer.ID) bool {
 	return len(cs) > 0 && !t.wanted[p] && !slices.ContainsFunc(cs, func(c placement) bool { return !c.Stale })
 }
 
-// stopped tells whether a copy is one to go on from, and why it stopped.
-func (t *tally) stopped(c placement) (why Reason, ok bool) {
+// stopped says why a copy is one to go on from; empty if it is none.
+func (t *tally) stopped(c placement) Reason {
 	_, holds := c.last()
 	switch {
 	case c.on.Lost || !holds && !c.on.Plain:
-		return "", false
+		return ""
 	case c.on.Plain && !c.on.Frozen:
-		return "", false // it cannot be made to stop
+		return "" // it cannot be made to stop
 	case c.on.Frozen:
-		return ReasonFrozen, true
+		return ReasonFrozen
 	case c.Role == admin.RoleHolder:
-		return ReasonClosed, true
+		return ReasonClosed
 	case c.on.Draining:
-		return ReasonDrain, true
+		return ReasonDrain
 	case !t.allowed(c.on, c.Publisher):
-		return ReasonPinned, true
+		return ReasonPinned
 	}
-	return "", false
+	return ""
 }
 
 // continued tells which of copies some other goes on from. Indexers with roles
@@ -238,17 +230,15 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			s.waiting = WaitsTarget
 			break
 		}
-		if e == from.on { // a holder that can go on itself
-			steps = append(steps, t.toAssign(s, e, from.why))
-			continue
-		}
-		if t.lacksBeginning(placement{on: e, Held: Held{Publisher: s.publisher, Continued: from.on.ID}}) {
-			steps = append(steps, t.toAssign(s, e, from.why))
+		why := t.stopped(from)
+		// A holder can go on itself, and an indexer that cannot fetch older ads begins anew.
+		if e == from.on || t.lacksBeginning(placement{on: e, Held: Held{Publisher: s.publisher, Continued: from.on.ID}}) {
+			steps = append(steps, t.toAssign(s, e, why))
 			continue
 		}
 		t.give(e, s.publisher, from.on.ID)
 		s.given()
-		steps = append(steps, Step{Kind: Handoff, Publisher: s.publisher, Indexer: e.ID, From: from.on.ID, Why: from.why})
+		steps = append(steps, Step{Kind: Handoff, Publisher: s.publisher, Indexer: e.ID, From: from.on.ID, Why: why})
 	}
 	return steps
 }
@@ -303,18 +293,16 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	if s.surplus <= 0 {
 		return steps
 	}
-	var owners []placement
-	for _, c := range t.copies[s.publisher] {
+	var owners []*placement
+	for i, c := range t.copies[s.publisher] {
 		if t.owns(c) {
 			if !c.on.Reachable {
 				return steps // what it says is old
 			}
-			owners = append(owners, c)
+			owners = append(owners, &t.copies[s.publisher][i])
 		}
 	}
-	slices.SortFunc(owners, func(a, b placement) int {
-		return cmp.Or(cmp.Compare(b.Height, a.Height), cmp.Compare(a.on.ID, b.on.ID))
-	})
+	slices.SortFunc(owners, func(a, b *placement) int { return highestFirst(*a, *b) })
 	closed := 0
 	for _, c := range slices.Backward(owners) {
 		if closed == s.surplus {
@@ -325,17 +313,8 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 		}
 		closed++
 		s.stepped = true
-		t.close(c)
+		t.stop(c)
 		steps = append(steps, Step{Kind: Close, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonSurplus})
 	}
 	return steps
-}
-
-func (t *tally) close(c placement) {
-	cs := t.copies[c.Publisher]
-	for i := range cs {
-		if cs[i].on == c.on {
-			t.stop(&cs[i])
-		}
-	}
 }

@@ -14,26 +14,24 @@ import (
 // indexers were read to have counts.
 func Needing(v View, indexer peer.ID) []peer.ID {
 	t := newTally(v)
-	var needing []peer.ID
-	for _, e := range t.indexers {
-		if e.ID != indexer || e.Lost {
-			continue
-		}
-		for _, h := range e.Held {
-			if t.needs(h.Publisher, e) {
-				needing = append(needing, h.Publisher)
-			}
-		}
-	}
-	slices.Sort(needing)
-	return needing
+	return t.publishersOn(indexer, func(c placement) bool { return !c.on.Lost && t.needs(c) })
 }
 
-func (t *tally) needs(p peer.ID, e *entry) bool {
-	cs := t.copies[p]
-	c := cs[slices.IndexFunc(cs, func(c placement) bool { return c.on == e })]
+// publishersOn returns, ascending, the publishers whose placement on the indexer satisfies so.
+func (t *tally) publishersOn(indexer peer.ID, so func(placement) bool) (publishers []peer.ID) {
+	for p, cs := range t.copies {
+		if slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == indexer && so(c) }) {
+			publishers = append(publishers, p)
+		}
+	}
+	slices.Sort(publishers)
+	return publishers
+}
+
+func (t *tally) needs(c placement) bool {
+	p, e := c.Publisher, c.on
 	if c.empty(e.Plain) {
-		return !slices.ContainsFunc(cs, func(d placement) bool { return d.on != e && t.owns(d) })
+		return !slices.ContainsFunc(t.copies[p], func(d placement) bool { return d.on != e && t.owns(d) })
 	}
 	wish := t.wishedCopies(p)
 	left := t.without(p, c, wish)
@@ -88,20 +86,9 @@ func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 		return nil
 	}
 	t := newTally(v)
-	for _, e := range t.indexers {
-		if e.ID != indexer {
-			continue
-		}
-		for _, h := range e.Held {
-			if !e.Plain && (len(h.Ranges) == 0 || h.empty(false)) {
-				continue
-			}
-			others := func(d placement) bool { return d.on != e && d.on.Reachable && !d.on.Plain }
-			if h.Unsure || t.copiesOn(h.Publisher, others, max(h.Height, h.Top), copies) < copies {
-				publishers = append(publishers, h.Publisher)
-			}
-		}
-	}
-	slices.Sort(publishers)
-	return publishers
+	others := func(d placement) bool { return d.on.ID != indexer && d.on.Reachable && !d.on.Plain }
+	return t.publishersOn(indexer, func(c placement) bool {
+		has := c.on.Plain || len(c.Ranges) > 0 && !c.empty(false)
+		return has && (c.Unsure || t.copiesOn(c.Publisher, others, max(c.Height, c.Top), copies) < copies)
+	})
 }
