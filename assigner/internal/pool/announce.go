@@ -150,11 +150,5 @@ func (n *Member) Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Mul
 // isOwner reports whether the publisher's new ads go to n: an announce that it has taken will
 // be followed.
 func (n *Member) isOwner(publisher peer.ID) bool {
-	if n.facts == nil || n.facts.Frozen {
-		return false
-	}
-	if r := n.facts.Role(publisher); r != nil && r.Role == admin.RoleOwner {
-		return true
-	}
-	return n.given(publisher)
+	return n.facts != nil && !n.facts.Frozen && (n.facts.owns(publisher) || n.given(publisher))
 }

@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,33 +31,31 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	for n, s := range c.Steps {
 		ids[n] = s.Publisher
 	}
-	batch := func(f func(context.Context, []peer.ID) ([]admin.Outcome, error)) ([]error, error) {
+	// batch makes a call of the roles API. An indexer without that API is told by plain, which may be nil.
+	batch := func(f func(context.Context, []peer.ID) ([]admin.Outcome, error), plain func(context.Context, peer.ID) error) ([]error, error) {
 		done, err := f(ctx, ids)
+		if foreign(err) && len(ids) == 1 && plain != nil {
+			return nil, plain(ctx, ids[0])
+		}
 		return outcomesOf(ids, done), err
 	}
 	switch c.Kind {
 	case plan.Assign:
-		done, err := batch(ix.Open)
-		if foreign(err) && len(ids) == 1 { // it knows no roles
-			return nil, ix.Assign(ctx, ids[0])
-		}
-		return done, err
+		return batch(ix.Open, ix.Assign)
 	case plan.Handoff:
 		return c.handOff(ctx, ix, ids)
 	case plan.Close:
 		offers, err := ix.Close(ctx, ids)
 		return offered(ids, offers), err
 	case plan.Backfill:
-		return batch(ix.Backfill)
+		return batch(ix.Backfill, nil)
 	case plan.Release:
-		done, err := batch(ix.Release)
-		if foreign(err) && len(ids) == 1 { // it knows no roles
-			if err = ix.Unassign(ctx, ids[0]); errors.Is(err, admin.ErrNotFound) {
-				err = nil // it was not assigned
+		return batch(ix.Release, func(ctx context.Context, id peer.ID) error {
+			if err := ix.Unassign(ctx, id); !errors.Is(err, admin.ErrNotFound) { // else it was not assigned
+				return err
 			}
-			return nil, err
-		}
-		return done, err
+			return nil
+		})
 	}
 	return nil, fmt.Errorf("%s is no step", c.Kind)
 }
@@ -83,19 +82,12 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 		return out, nil
 	}
 	done, err := ix.TakeOver(ctx, admin.TakeOver{From: c.Handoff.FrozenID, Offers: good})
-	if foreign(err) { // it knows no roles: one after the other
-		for n, id := range ids {
-			if out[n] == nil {
-				out[n] = WithCause(ix.Handoff(ctx, id, c.Handoff))
-			}
+	taken, plain := outcomesOf(ids, done), foreign(err)
+	for n, id := range ids {
+		if out[n] == nil && plain { // it knows no roles: one after the other
+			taken[n], err = WithCause(ix.Handoff(ctx, id, c.Handoff)), nil
 		}
-		return out, nil
-	}
-	taken := outcomesOf(ids, done)
-	for n := range out {
-		if out[n] == nil {
-			out[n] = taken[n]
-		}
+		out[n] = cmp.Or(out[n], taken[n])
 	}
 	return out, err
 }
@@ -111,20 +103,20 @@ type outcomeError string
 
 func (e outcomeError) Error() string { return string(e) }
 
-func outcomesOf(ids []peer.ID, done []admin.Outcome) []error {
-	return inOrder(ids, done, func(o admin.Outcome) (peer.ID, string) { return o.Publisher, o.Error })
-}
-
+// offered is outcomesOf for offers.
 func offered(ids []peer.ID, offers []admin.Offer) []error {
-	return inOrder(ids, offers, func(o admin.Offer) (peer.ID, string) { return o.Publisher, o.Error })
+	done := make([]admin.Outcome, len(offers))
+	for n, o := range offers {
+		done[n] = admin.Outcome{Publisher: o.Publisher, Error: o.Error}
+	}
+	return outcomesOf(ids, done)
 }
 
-// inOrder puts what an indexer said of publishers into their order.
-func inOrder[T any](ids []peer.ID, said []T, of func(T) (peer.ID, string)) []error {
-	by := make(map[peer.ID]string, len(said))
-	for _, t := range said {
-		id, text := of(t)
-		by[id] = text
+// outcomesOf puts what an indexer said of publishers into their order.
+func outcomesOf(ids []peer.ID, done []admin.Outcome) []error {
+	by := make(map[peer.ID]string, len(done))
+	for _, o := range done {
+		by[o.Publisher] = o.Error
 	}
 	out := make([]error, len(ids))
 	for n, id := range ids {

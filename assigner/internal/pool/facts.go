@@ -87,6 +87,12 @@ func (f *Facts) Role(publisher peer.ID) *admin.PublisherRole {
 	return &f.Roles[n]
 }
 
+// owns reports whether the indexer has the role of an owner, frozen or not.
+func (f *Facts) owns(publisher peer.ID) bool {
+	r := f.Role(publisher)
+	return r != nil && r.Role == admin.RoleOwner
+}
+
 // end is where the part of a role ends.
 func (f *Facts) end(r *admin.PublisherRole) branch.End {
 	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed)

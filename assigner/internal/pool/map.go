@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -128,22 +129,13 @@ func (p *Pool) useHint(n *Member) {
 		return
 	}
 	for _, m := range p.hint.Members {
-		if m.Admin != n.Admin || m.ID == "" || p.hasID(m) {
+		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n { // or another member is that indexer
 			continue
 		}
 		n.facts, n.hinted = FactsOf(m), true
 		p.cfg.Logger.Info("indexer was not read yet; what it had is known from a pool map",
 			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.hint.Time)
 	}
-}
-
-func (p *Pool) hasID(m admin.MappedMember) bool {
-	for _, n := range p.members {
-		if n.facts != nil && n.facts.ID == m.ID && n.Admin != m.Admin {
-			return true
-		}
-	}
-	return false
 }
 
 // LeaveMap leaves the pool map at all indexers within reach, and reports whether it did. An assigner

@@ -208,13 +208,7 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 
 // has reports whether announces of the publisher should go to n.
 func (n *Member) has(publisher peer.ID) bool {
-	if n.facts == nil || n.isLostDisk() {
-		return false
-	}
-	if n.facts.Role(publisher) != nil {
-		return true
-	}
-	return n.given(publisher)
+	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.given(publisher))
 }
 
 // given: a step that has succeeded made n the owner, which its facts do not show
@@ -226,17 +220,9 @@ func (n *Member) given(publisher peer.ID) bool {
 
 // expire drops what time has decided.
 func (n *Member) expire(now time.Time) {
-	for publisher, u := range n.underway {
-		if u.State == StepUnsure && !now.Before(u.until) {
-			delete(n.underway, publisher)
-		}
-	}
-	for publisher, r := range n.refused {
-		// Kept for a while after it ended so that the next one lasts longer.
-		if now.Sub(r.until) > maxRefusal {
-			delete(n.refused, publisher)
-		}
-	}
+	maps.DeleteFunc(n.underway, func(_ peer.ID, u *Underway) bool { return u.State == StepUnsure && !now.Before(u.until) })
+	// A refusal stays for a while after its end, so that the next one lasts longer.
+	maps.DeleteFunc(n.refused, func(_ peer.ID, r *refusal) bool { return now.Sub(r.until) > maxRefusal })
 }
 
 // view is n, of which facts are known, as Plan wants it.
@@ -267,10 +253,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		}
 	}
 	for publisher, u := range n.underway {
-		if !plan.Gives(u.Kind) || n.doubted(u, now) {
-			continue
-		}
-		if r := f.Role(publisher); r == nil || r.Role != admin.RoleOwner {
+		if plan.Gives(u.Kind) && !n.doubted(u, now) && !f.owns(publisher) {
 			ix.Expected = append(ix.Expected, publisher)
 		}
 	}

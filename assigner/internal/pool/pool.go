@@ -69,8 +69,6 @@ type Pool struct {
 	cfg Config
 	// changed is signalled when a new plan may differ from the last.
 	changed chan struct{}
-	// looked is signalled when a look has ended.
-	looked chan struct{}
 	// lost is signalled when the pool has another lost member.
 	lost chan struct{}
 	// firstPlan ends when Run has made its first plan: all members are known then.
@@ -102,7 +100,7 @@ type Pool struct {
 // New returns a pool without members.
 func New(cfg Config) *Pool {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
-	return &Pool{cfg: cfg, moves: moves, mostLost: maxLostRoles, changed: make(chan struct{}, 1), looked: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
+	return &Pool{cfg: cfg, moves: moves, mostLost: maxLostRoles, changed: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
 }
 
 // wake signals a channel of capacity 1 that something waits for.
@@ -236,7 +234,6 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	if err == nil {
 		err = p.claimID(n, f, now)
 	}
-	wake(p.looked)
 	wasUp := n.up()
 	if err == nil && n.outage != "" {
 		n.outage, n.news = "", append(n.news, fmt.Sprintf("%s answers again, after %v", n.Admin, now.Sub(n.failing).Round(time.Second)))
@@ -325,18 +322,16 @@ func (p *Pool) noteRestart(n *Member, now time.Time) {
 func (p *Pool) settle(n *Member, look uint64) bool {
 	settled := false
 	for publisher, u := range n.underway {
-		r := n.facts.Role(publisher)
-		owned := r != nil && r.Role == admin.RoleOwner
-		given := plan.Gives(u.Kind)
+		owned := n.facts.owns(publisher)
 		if owned && u.State != StepRunning && p.sourceUnread(u) {
 			continue
 		}
 		switch {
-		case u.State == StepUnsure && given && owned:
+		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
 		case u.State == StepUnsure && look > u.look && !n.facts.Plain:
 			// It has not done it, and does no harm if it still will.
 		case u.State == StepDone && look > u.look:
-			if u.Kind == plan.Handoff && r == nil {
+			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
 				p.noteSpentHandoff(u.Step)
 			}
 		default:

@@ -43,7 +43,7 @@ func (p *Pool) Run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-p.looked:
+			case <-p.changed: // as after the first look at a member
 			case <-first:
 				first = nil
 			}
@@ -99,16 +99,11 @@ func (p *Pool) Plan(now time.Time) {
 func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 	ctx, stop := context.WithCancel(ctx)
 	context.AfterFunc(n.stays, stop)
-	var parts sync.WaitGroup
-	parts.Go(func() { p.readRepeatedly(ctx, n) })
+	wg.Go(func() { p.readRepeatedly(ctx, n) })
 	for range stepWorkers {
-		parts.Go(func() { p.carryOut(ctx, n) })
+		wg.Go(func() { p.carryOut(ctx, n) })
 	}
-	parts.Go(func() { p.cfg.SendAnnounces(ctx, n) })
-	wg.Go(func() {
-		parts.Wait()
-		stop()
-	})
+	wg.Go(func() { p.cfg.SendAnnounces(ctx, n) })
 }
 
 // readRepeatedly reads n's facts again and again: every poll interval, after steps, and

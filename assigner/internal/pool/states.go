@@ -50,9 +50,14 @@ const (
 // its effect.
 const askedLately = time.Minute
 
+// event is one about n.
+func (n *Member) event(text string) events.Event {
+	return events.Event{Kind: EventMember, Indexer: Seen{Facts: n.facts}.ID(), Text: text}
+}
+
 // noteJoined tells that n is in the pool. It is joining unless its history goes on.
 func (p *Pool) noteJoined(n *Member, now time.Time) {
-	e := events.Event{Kind: EventMember, Text: "indexer at " + n.Admin + " joins the pool"}
+	e := n.event("indexer at " + n.Admin + " joins the pool")
 	n.told = p.cfg.Events.LastState(n.Admin)
 	if p.adds.admin == n.Admin {
 		n.wish = p.adds.Wish
@@ -65,11 +70,7 @@ func (p *Pool) noteJoined(n *Member, now time.Time) {
 
 // noteLeft tells that n is no longer in the pool.
 func (p *Pool) noteLeft(n *Member, now time.Time) {
-	e := events.Event{Kind: EventMember, Text: "indexer at " + n.Admin + " leaves the pool"}
-	if n.facts != nil {
-		e.Indexer = n.facts.ID
-	}
-	p.note(p.turn(n, StateRemoved, e, now))
+	p.note(p.turn(n, StateRemoved, n.event("indexer at "+n.Admin+" leaves the pool"), now))
 }
 
 // TellStates makes events of states that changed without a look, as by time or by an
@@ -90,10 +91,7 @@ func (p *Pool) tell(n *Member, now time.Time) {
 		n.news = append(n.news, p.stateText(n, s, now))
 	}
 	for i, text := range n.news {
-		e := events.Event{Kind: EventMember, Text: text}
-		if n.facts != nil {
-			e.Indexer = n.facts.ID
-		}
+		e := n.event(text)
 		if s != n.told && i == len(n.news)-1 {
 			e = p.turn(n, s, e, now)
 		}
@@ -143,10 +141,7 @@ func (p *Pool) turn(n *Member, s State, e events.Event, now time.Time) events.Ev
 func (p *Pool) askedBy(n *Member, s State, now time.Time) intents.Wish {
 	switch s {
 	case StateDraining, StateDrained:
-		if n.facts == nil {
-			return intents.Wish{}
-		}
-		d, _ := p.requests().DrainOf(n.facts.ID)
+		d, _ := p.requests().DrainOf(Seen{Facts: n.facts}.ID())
 		return d.Wish
 	case StateDown, StateLost, StateCrashing, StateRefusing, StateStandalone:
 		return intents.Wish{}

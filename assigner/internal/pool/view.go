@@ -18,21 +18,16 @@ func (p *Pool) view(now time.Time) plan.View {
 		n.expire(now)
 	}
 	v := p.viewNow(now)
-	v.Moves = 0
 	if p.cfg.Moves > 0 && !p.requests().NoRebalance && len(v.Busy) == 0 {
 		v.Moves = int(p.moves.TokensAt(now))
 	}
 	return v
 }
 
-// viewNow is view without limits to moves.
+// viewNow is view without moves.
 func (p *Pool) viewNow(now time.Time) plan.View {
 	requests := p.requests()
-	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Moves: -1, MaxStrangers: maxUnproven}
-	if requests.NoRebalance {
-		v.Moves = 0
-	}
-	v.Unread = p.cfg.Absent(now)
+	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
 	mayTake := false // soon, an indexer that is not on standby
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)
@@ -106,7 +101,11 @@ const maxUnproven = 10_000
 func (p *Pool) Peek(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.viewNow(now)
+	v := p.viewNow(now)
+	if !p.requests().NoRebalance {
+		v.Moves = -1
+	}
+	return v
 }
 
 // Clean has plans free surplus until there is none.
@@ -129,13 +128,12 @@ func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 	for _, s := range d.Steps {
 		busy[s.Publisher] = true
 	}
-	n := len(d.Steps)
 	for _, s := range plan.Surplus(v) {
 		if !busy[s.Publisher] {
 			d.Steps = append(d.Steps, s)
 		}
 	}
-	if len(d.Steps) == n && len(v.Busy) == 0 && n == 0 {
+	if len(d.Steps) == 0 && len(v.Busy) == 0 {
 		p.mu.Lock()
 		p.cleaning = false
 		p.mu.Unlock()
