@@ -10,7 +10,7 @@ import (
 
 // public lists what strangers see of the pool page. A field that is not listed here is for
 // operators only.
-var public = fieldsOf(map[reflect.Type]string{
+var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps MoreSteps " +
 		"Vitals Worst Events Actions Names",
 	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits FirstFull FirstFullIn AllFullIn",
@@ -26,21 +26,6 @@ var public = fieldsOf(map[reflect.Type]string{
 	reflect.TypeFor[page.Detail]():     "ID Places Standing Waiting Events",
 	reflect.TypeFor[page.Place]():      "Node State Role Continued Since Height Lag Filling Rate LastError",
 	reflect.TypeFor[page.Turn]():       "Since Until State Why",
-})
-
-// fieldsOf finds the fields that lists name.
-func fieldsOf(lists map[reflect.Type]string) map[reflect.Type][]int {
-	found := make(map[reflect.Type][]int)
-	for t, names := range lists {
-		for name := range strings.FieldsSeq(names) {
-			f, ok := t.FieldByName(name)
-			if !ok {
-				panic(t.String() + " has no field " + name)
-			}
-			found[t] = append(found[t], f.Index[0])
-		}
-	}
-	return found
 }
 
 // forStrangers is v with the fields that are public, also those of what it has.
@@ -53,8 +38,8 @@ func forStrangers[T any](v T) T {
 func copyPublic(to, from reflect.Value) {
 	switch {
 	case from.Kind() == reflect.Struct && strings.Contains(from.Type().PkgPath(), "signpost"):
-		for _, n := range public[from.Type()] {
-			copyPublic(to.Field(n), from.Field(n))
+		for name := range strings.FieldsSeq(public[from.Type()]) {
+			copyPublic(to.FieldByName(name), from.FieldByName(name))
 		}
 	case from.Kind() == reflect.Slice && !from.IsNil():
 		to.Set(reflect.MakeSlice(from.Type(), from.Len(), from.Len()))
