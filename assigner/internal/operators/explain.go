@@ -149,10 +149,11 @@ func stateOf(ix plan.Indexer) pool.State {
 	return pool.StateActive
 }
 
-func (o *Operators) askExplain(r *http.Request) (any, error) {
-	id, err := (&request{Request: r}).publisher()
-	if err != nil {
-		return nil, err
+func (o *Operators) askExplain(hr *http.Request) (any, error) {
+	r := &request{Request: hr}
+	id := r.publisher()
+	if r.err != nil {
+		return nil, r.err
 	}
 	x := o.Explain(id)
 	if len(x.Places) == 0 && x.Waiting == "" && len(x.Steps) == 0 {
@@ -212,9 +213,9 @@ func (o *Operators) Look(id peer.ID) Explanation {
 
 // clean has surplus freed, by steps of the plans to come.
 func (o *Operators) clean(r *request) (Done, error) {
-	dry, err := r.yes("dry-run", true)
-	if err != nil {
-		return Done{}, err
+	dry := r.yes("dry-run", true)
+	if r.err != nil {
+		return Done{}, r.err
 	}
 	steps := plan.Surplus(o.Pool.Peek(time.Now()))
 	if !dry {

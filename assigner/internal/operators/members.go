@@ -34,10 +34,15 @@ func (o *Operators) addMember(r *request) (Done, error) {
 		return Done{}, err
 	}
 	o.Pool.Asked("", l.Admin, r.why())
-	if err := o.want(r, func(in *intents.Requests) error { return in.Add(l) }); err != nil {
-		return Done{}, err
+	return Done{Text: "added to the pool: " + l.String()}, o.wantMembers(r, func(in *intents.Requests) error { return in.Add(l) })
+}
+
+// wantMembers changes the requests about members for r, and puts them in force.
+func (o *Operators) wantMembers(r *request, f func(*intents.Requests) error) error {
+	if err := o.want(r, f); err != nil {
+		return err
 	}
-	return Done{Text: "added to the pool: " + l.String()}, o.inForce()
+	return o.inForce()
 }
 
 // inForce makes the members that are wanted the pool's. If that does not work, such
@@ -80,17 +85,13 @@ func (o *Operators) addable(l admin.PoolLine) error {
 }
 
 func (o *Operators) removeMember(r *request) (Done, error) {
-	dry, err := r.yes("dry-run", true)
-	if err != nil {
-		return Done{}, err
-	}
-	name := r.value("indexer")
-	if slices.ContainsFunc(o.Requests.Current().Added, func(l admin.PoolLine) bool { return l.Name() != "" && l.Name() == name }) {
+	dry, name := r.yes("dry-run", true), r.value("indexer")
+	if r.err == nil && slices.ContainsFunc(o.Requests.Current().Added, func(l admin.PoolLine) bool { return l.Name() != "" && l.Name() == name }) {
 		return o.removeName(r, name, dry)
 	}
-	m, err := o.anyMember(name)
-	if err != nil {
-		return Done{DryRun: dry}, err
+	m := r.anyMember(name)
+	if r.err != nil {
+		return Done{DryRun: dry}, r.err
 	}
 	r.event.Indexer = m.ID()
 	if err := o.Removable(m); err != nil {
@@ -123,10 +124,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	removal := intents.Removal{Admin: m.Admin, Indexer: m.ID(), Wish: r.why()}
 	o.Pool.Asked(m.ID(), m.Admin, removal.Wish)
 	elsewhere := o.Roster.Elsewhere(m.Admin)
-	if err := o.want(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere) }); err != nil {
-		return Done{}, err
-	}
-	return done, o.inForce()
+	return done, o.wantMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere) })
 }
 
 // missedNote says what becomes of the publishers that have content only on removed indexers.
@@ -159,14 +157,10 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 	for _, m := range o.Roster.MembersOf(name) {
 		o.Pool.Asked("", m.Admin, r.why())
 	}
-	err := o.want(r, func(in *intents.Requests) error {
+	return done, o.wantMembers(r, func(in *intents.Requests) error {
 		in.Unadd(func(l admin.PoolLine) bool { return l.Name() == name })
 		return nil
 	})
-	if err != nil {
-		return Done{}, err
-	}
-	return done, o.inForce()
 }
 
 // Removable says why a member must not be removed: publishers would have fewer
@@ -196,9 +190,9 @@ func (o *Operators) unfreeze(r *request) (Done, error) {
 }
 
 func (o *Operators) callMember(r *request, done string, call func(pool.Client, context.Context) error) (Done, error) {
-	m, err := o.anyMember(r.value("indexer"))
-	if err != nil {
-		return Done{}, err
+	m := r.anyMember(r.value("indexer"))
+	if r.err != nil {
+		return Done{}, r.err
 	}
 	r.event.Indexer = m.ID()
 	if m.LostDisk {

@@ -185,6 +185,13 @@ type request struct {
 	kept  bool // it changes what is in a file, if there is one
 	// confirmed names both operators, or is nil if the request did not need a second one.
 	confirmed *intents.Wish
+	// err is the first fault that reading the request's values has found. The caller checks it before it acts.
+	err error
+}
+
+// bad notes a fault in the request's values.
+func (r *request) bad(format string, args ...any) {
+	r.err = cmp.Or(r.err, fmt.Errorf("%w: %w", admin.ErrBadRequest, fmt.Errorf(format, args...)))
 }
 
 func (r *request) value(key string) string { return r.URL.Query().Get(key) }
@@ -198,35 +205,36 @@ func (r *request) why() intents.Wish {
 	return intents.Plain(intents.Wish{Since: time.Now(), By: cmp.Or(admin.NameOf(r.Request), r.value("by")), Reason: r.value("reason")})
 }
 
-// publisher reads the publisher the request is about.
-func (r *request) publisher() (peer.ID, error) {
-	id, err := intents.DecodePeer(r.value("publisher"))
+// peer reads a peer ID. Errors begin with what.
+func (r *request) peer(what, text string) peer.ID {
+	id, err := intents.DecodePeer(text)
 	if err != nil {
-		return "", fmt.Errorf("%w: publisher: %w", admin.ErrBadRequest, err)
+		r.bad("%s%w", what, err)
 	}
-	r.event.Publisher = id
-	return id, nil
+	return id
 }
 
-// indexer reads the indexer the request is about. It has to have been read once, as it is
-// known by ID.
-func (r *request) indexer() (pool.Seen, error) {
-	m, err := r.o.member(r.value("indexer"))
+// publisher reads the publisher the request is about.
+func (r *request) publisher() peer.ID {
+	r.event.Publisher = r.peer("publisher: ", r.value("publisher"))
+	return r.event.Publisher
+}
+
+// indexer reads the indexer the request is about.
+func (r *request) indexer() pool.Seen {
+	m := r.member(r.value("indexer"))
 	r.event.Indexer = m.ID()
-	return m, err
+	return m
 }
 
 // yes reads a value that is true or false; "" is false if it may be left out.
-func (r *request) yes(key string, optional bool) (bool, error) {
+func (r *request) yes(key string, optional bool) bool {
 	text := r.value(key)
-	if text == "" && optional {
-		return false, nil
-	}
 	yes, err := strconv.ParseBool(text)
-	if err != nil {
-		return false, fmt.Errorf("%w: %s=%q: want true or false", admin.ErrBadRequest, key, text)
+	if err != nil && (text != "" || !optional) {
+		r.bad("%s=%q: want true or false", key, text)
 	}
-	return yes, nil
+	return yes
 }
 
 // action runs f, and keeps and logs that it was asked for and what came of it.
@@ -273,46 +281,40 @@ func (o *Operators) want(r *request, f func(*intents.Requests) error) error {
 }
 
 // anyMember is the member of the pool that indexer, a peer ID or an admin URL, names.
-func (o *Operators) anyMember(indexer string) (pool.Seen, error) {
+func (r *request) anyMember(indexer string) pool.Seen {
 	if indexer == "" {
-		return pool.Seen{}, fmt.Errorf("%w: no indexer: give its peer ID or admin URL", admin.ErrBadRequest)
+		r.bad("no indexer: give its peer ID or admin URL")
 	}
-	id, err := intents.DecodePeer(indexer)
-	if err != nil {
-		id = ""
-	}
-	m, ok := o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
+	id, _ := intents.DecodePeer(indexer) // empty for a URL
+	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
 	if !ok {
-		return m, fmt.Errorf("%w: no indexer %.200q in the pool: give the peer ID or admin URL of one that signpost pool list shows", admin.ErrNotFound, indexer)
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: give the peer ID or admin URL of one that signpost pool list shows", admin.ErrNotFound, indexer))
 	}
-	return m, nil
+	return m
 }
 
 // member is anyMember, which has to have been read once, as it is known by ID.
-func (o *Operators) member(indexer string) (pool.Seen, error) {
-	m, err := o.anyMember(indexer)
-	if err == nil && m.ID() == "" {
-		err = fmt.Errorf("%w: the indexer at %s was never read, and who it is is not known: try again when it is up", admin.ErrUnavailable, m.Admin)
+func (r *request) member(indexer string) pool.Seen {
+	m := r.anyMember(indexer)
+	if m.ID() == "" {
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s was never read, and who it is is not known: try again when it is up", admin.ErrUnavailable, m.Admin))
 	}
-	return m, err
+	return m
 }
 
-// members are those that a list names.
-func (o *Operators) members(list string) (ids []peer.ID, err error) {
-	if list == "" {
-		return nil, nil
+// indexers reads the list of indexers that the request is about.
+func (r *request) indexers() (ids []peer.ID) {
+	if r.value("indexer") == "" {
+		return nil
 	}
-	for text := range strings.SplitSeq(list, ",") {
+	for text := range strings.SplitSeq(r.value("indexer"), ",") {
 		if len(ids) == intents.MaxPinned {
-			return nil, fmt.Errorf("%w: want at most %d indexers", admin.ErrBadRequest, intents.MaxPinned)
+			r.bad("want at most %d indexers", intents.MaxPinned)
+			return nil
 		}
-		m, err := o.member(text)
-		if err != nil {
-			return nil, err
-		}
-		ids = append(ids, m.ID())
+		ids = append(ids, r.member(text).ID())
 	}
-	return ids, nil
+	return ids
 }
 
 // IntentsPage is the answer of GET /signpost/v1/intents.
@@ -334,31 +336,21 @@ type EventPage struct {
 }
 
 func (o *Operators) askEvents(hr *http.Request) (any, error) {
-	var q events.Query
 	r := &request{Request: hr}
-	var errs []error
-	number := func(key string, bits int) (n uint64) {
-		if text := r.value(key); text != "" {
-			var err error
-			n, err = strconv.ParseUint(text, 10, bits)
-			errs = append(errs, err)
+	number := func(key string, bits int) uint64 {
+		n, err := strconv.ParseUint(cmp.Or(r.value(key), "0"), 10, bits)
+		if err != nil {
+			r.bad("%w", err)
 		}
 		return n
 	}
 	id := func(key string) (id peer.ID) {
 		if text := r.value(key); text != "" {
-			var err error
-			id, err = intents.DecodePeer(text)
-			errs = append(errs, err)
+			id = r.peer("", text)
 		}
 		return id
 	}
-	q.Since, q.Limit, q.Publisher, q.Indexer = number("since", 64), int(number("limit", 31)), id("publisher"), id("indexer")
-	var err error
-	q.States, err = r.yes("states", true)
-	if err := errors.Join(append(errs, err)...); err != nil {
-		return nil, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
-	}
+	q := events.Query{Since: number("since", 64), Limit: int(number("limit", 31)), Publisher: id("publisher"), Indexer: id("indexer"), States: r.yes("states", true)}
 	found, newest := o.Events.Find(q)
-	return EventPage{Events: append([]events.Event{}, found...), Newest: newest}, nil
+	return EventPage{Events: append([]events.Event{}, found...), Newest: newest}, r.err
 }

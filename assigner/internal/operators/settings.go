@@ -1,7 +1,6 @@
 package operators
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -26,14 +25,14 @@ type setting struct {
 }
 
 // setting answers with a setting that read makes of the request.
-func (o *Operators) setting(read func(*request) (setting, error)) func(*http.Request) (any, error) {
+func (o *Operators) setting(read func(*request) setting) func(*http.Request) (any, error) {
 	return o.action(func(r *request) (Done, error) { return o.set(r, read) })
 }
 
-func (o *Operators) set(r *request, read func(*request) (setting, error)) (Done, error) {
-	s, err := read(r)
-	dry, dryErr := r.yes("dry-run", true)
-	if err = errors.Join(err, dryErr); dry {
+func (o *Operators) set(r *request, read func(*request) setting) (Done, error) {
+	s, dry := read(r), r.yes("dry-run", true)
+	err := r.err
+	if dry {
 		if in := o.Requests.Current(); err == nil {
 			err = s.change(&in)
 		}
@@ -48,19 +47,16 @@ func (o *Operators) set(r *request, read func(*request) (setting, error)) (Done,
 	return Done{Text: s.said}, err
 }
 
-func drain(r *request) (setting, error) {
-	m, err := r.indexer()
-	if err != nil {
-		return setting{}, err
-	}
+func drain(r *request) setting {
+	m := r.indexer()
 	s := setting{second: true, change: func(in *intents.Requests) error {
 		return in.Drain(intents.Drain{Indexer: m.ID(), Wish: r.why()})
 	}}
-	s.said = fmt.Sprintf("indexer %s gives its %s to others%s; it is drained when signpost pool list says so", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.whereTo(m.ID()))
-	if m.Publishers() == 0 {
-		s.said = fmt.Sprintf("indexer %s has no publishers, and gets none", m.Name())
+	s.said = fmt.Sprintf("indexer %s has no publishers, and gets none", m.Name())
+	if m.Publishers() > 0 {
+		s.said = fmt.Sprintf("indexer %s gives its %s to others%s; it is drained when signpost pool list says so", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.whereTo(m.ID()))
 	}
-	return s, nil
+	return s
 }
 
 // whereTo says which indexers would take the publishers of one that is drained now, and how much room they
@@ -91,49 +87,43 @@ func (o *Operators) whereTo(id peer.ID) string {
 	return strings.TrimSuffix(": "+text.Some(said, maxNamed, ", "), ": ")
 }
 
-func undrain(r *request) (setting, error) {
+func undrain(r *request) setting {
 	id, err := intents.DecodePeer(r.value("indexer"))
 	if err != nil { // else it need not be in the pool any more
-		m, err := r.indexer()
-		if err != nil {
-			return setting{}, err
-		}
-		id = m.ID()
+		id = r.indexer().ID()
 	}
-	r.event.Indexer = id
-	r.o.Pool.Asked(id, "", r.why())
+	if r.event.Indexer = id; r.err == nil {
+		r.o.Pool.Asked(id, "", r.why())
+	}
 	return setting{
 		said:   fmt.Sprintf("indexer %s takes publishers again; what it gave away stays where it is", id),
 		change: func(in *intents.Requests) error { return in.Undrain(id) },
-	}, nil
+	}
 }
 
-func exempt(r *request) (setting, error) {
-	m, err := r.indexer()
+func exempt(r *request) setting {
+	m := r.indexer()
 	return setting{
 		said: fmt.Sprintf("indexer %s is never said to be one that the pool could do without", m.Name()),
 		change: func(in *intents.Requests) error {
 			return in.AddExemption(intents.Exemption{Indexer: m.ID(), Wish: r.why()})
 		},
-	}, err
+	}
 }
 
-func unexempt(r *request) (setting, error) {
-	m, err := r.indexer()
+func unexempt(r *request) setting {
+	m := r.indexer()
 	return setting{
 		said:   fmt.Sprintf("indexer %s may be said to be one that the pool could do without", m.Name()),
 		change: func(in *intents.Requests) error { return in.DropExemption(m.ID()) },
-	}, err
+	}
 }
 
-func replication(r *request) (setting, error) {
-	publisher, err := r.publisher()
-	if err != nil {
-		return setting{}, err
-	}
+func replication(r *request) setting {
+	publisher := r.publisher()
 	n, err := strconv.Atoi(r.value("copies"))
 	if err != nil {
-		return setting{}, fmt.Errorf("%w: copies=%q: want a number", admin.ErrBadRequest, r.value("copies"))
+		r.bad("copies=%q: want a number", r.value("copies"))
 	}
 	s := setting{
 		said:   fmt.Sprintf("publisher %s is to have %d copies", publisher, n),
@@ -142,20 +132,13 @@ func replication(r *request) (setting, error) {
 	if n == 0 {
 		s.said = fmt.Sprintf("publisher %s is to have as many copies as the pool's setting says, %d", publisher, r.o.Replication)
 	}
-	return s, nil
+	return s
 }
 
 // pin binds a publisher to indexers. With from it moves one copy: it is bound to
 // those it was bound to, or else to those that have it, with indexer for from.
-func pin(r *request) (setting, error) {
-	publisher, err := r.publisher()
-	if err != nil {
-		return setting{}, err
-	}
-	to, err := r.o.members(r.value("indexer"))
-	if err != nil {
-		return setting{}, err
-	}
+func pin(r *request) setting {
+	publisher, to := r.publisher(), r.indexers()
 	if from := r.value("from"); from != "" {
 		return move(r, publisher, from, to)
 	}
@@ -168,16 +151,14 @@ func pin(r *request) (setting, error) {
 	} else {
 		r.event.Indexer = to[0]
 	}
-	return s, nil
+	return s
 }
 
-func move(r *request, publisher peer.ID, from string, to []peer.ID) (setting, error) {
-	m, err := r.o.member(from)
-	if err != nil {
-		return setting{}, err
-	}
+func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
+	m := r.member(from)
 	if len(to) != 1 || to[0] == m.ID() {
-		return setting{}, fmt.Errorf("%w: a move has one indexer to go to, another one than it comes from", admin.ErrBadRequest)
+		r.bad("a move has one indexer to go to, another one than it comes from")
+		return setting{}
 	}
 	r.event.Indexer, r.event.From = to[0], m.ID()
 	owners := r.o.Pool.OwnersOf(publisher)
@@ -195,26 +176,26 @@ func move(r *request, publisher peer.ID, from string, to []peer.ID) (setting, er
 			at[i] = to[0]
 			return in.Pin(publisher, at)
 		},
-	}, nil
+	}
 }
 
 // AllPublishers stands for every publisher in a request about the policy.
 const AllPublishers = "all"
 
-func name(r *request) (setting, error) {
-	publisher, err := r.publisher()
+func name(r *request) setting {
+	publisher := r.publisher()
 	is := intents.Name{Publisher: publisher, Name: r.value("name")}
 	s := setting{said: fmt.Sprintf("publisher %s has got its name, %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
 	if is.Name == "" {
 		s.said = fmt.Sprintf("publisher %s has no name", publisher)
 	}
-	return s, err
+	return s
 }
 
-func policy(r *request) (setting, error) {
+func policy(r *request) setting {
 	allow, deny := r.value("allow"), r.value("deny")
 	if (allow == "") == (deny == "") {
-		return setting{}, fmt.Errorf("%w: want allow or deny with a publisher's peer ID, or %q", admin.ErrBadRequest, AllPublishers)
+		r.bad("want allow or deny with a publisher's peer ID, or %q", AllPublishers)
 	}
 	word := "are taken"
 	if deny != "" {
@@ -224,21 +205,18 @@ func policy(r *request) (setting, error) {
 		return setting{second: true, said: "all publishers " + word + ", without exception", change: func(in *intents.Requests) error {
 			in.Policy = intents.Policy{Deny: deny != ""}
 			return nil
-		}}, nil
+		}}
 	}
-	id, err := intents.DecodePeer(allow + deny)
-	if err != nil {
-		return setting{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
-	}
+	id := r.peer("", allow+deny)
 	r.event.Publisher = id
 	return setting{
 		second: true, said: fmt.Sprintf("announces of publisher %s %s", id, word),
 		change: func(in *intents.Requests) error { return in.SetAllowed(id, deny == "") },
-	}, nil
+	}
 }
 
-func rebalance(r *request) (setting, error) {
-	on, err := r.yes("on", false)
+func rebalance(r *request) setting {
+	on := r.yes("on", false)
 	s := setting{said: "publishers are no longer moved to even out load", change: func(in *intents.Requests) error {
 		in.NoRebalance = !on
 		return nil
@@ -246,5 +224,5 @@ func rebalance(r *request) (setting, error) {
 	if on {
 		s.said = "publishers are moved to even out load"
 	}
-	return s, err
+	return s
 }

@@ -28,23 +28,23 @@ func (o *Operators) askTasks(*http.Request) (any, error) {
 // beginTask begins an upgrade, or a re-index, of the indexers that are named, or of
 // all that it is for.
 func (o *Operators) beginTask(r *request) (Done, error) {
-	only, err := o.members(r.value("indexer"))
-	if err != nil {
-		return Done{}, err
-	}
+	only := r.indexers()
 	t := Task{Kind: TaskKind(cmp.Or(r.value("kind"), string(TaskUpgrade))), Wish: r.why()}
 	switch t.Kind {
 	case TaskUpgrade:
-		t.Settings, err = r.upgradeSettings()
+		t.Settings = &UpgradeSettings{
+			MaxDown: cmp.Or(r.value("max-down"), DefaultMaxDown), MinCopies: r.minCopies(), Exec: r.value("exec") == "true",
+			DownFor: r.time("down-for", DefaultDownFor), BackWithin: r.time("back-within", DefaultBackWithin),
+		}
 	case TaskReindex:
-		t.Reindex = &ReindexSettings{MarkWhole: r.value("mark-whole") == "true"}
-		t.Reindex.BackWithin, err = r.time("back-within", DefaultBackWithin)
+		t.Reindex = &ReindexSettings{MarkWhole: r.value("mark-whole") == "true", BackWithin: r.time("back-within", DefaultBackWithin)}
 	default:
-		err = fmt.Errorf("%w: kind=%.100q: want %s or %s", admin.ErrBadRequest, t.Kind, TaskUpgrade, TaskReindex)
+		r.bad("kind=%.100q: want %s or %s", t.Kind, TaskUpgrade, TaskReindex)
 	}
-	if err == nil {
-		t, err = o.NewTask(t, only)
+	if r.err != nil {
+		return Done{}, r.err
 	}
+	t, err := o.NewTask(t, only)
 	if err != nil {
 		return Done{}, err
 	}
@@ -61,46 +61,36 @@ func (o *Operators) beginTask(r *request) (Done, error) {
 	return Done{Text: t.ID + ": " + text}, nil
 }
 
-func (r *request) upgradeSettings() (set *UpgradeSettings, err error) {
-	set = &UpgradeSettings{MaxDown: cmp.Or(r.value("max-down"), DefaultMaxDown), MinCopies: DefaultMinCopies, Exec: r.value("exec") == "true"}
-	if text := r.value("min-copies"); text != "" {
-		set.MinCopies, err = strconv.Atoi(text)
-		if err != nil || set.MinCopies < 0 || set.MinCopies > intents.MaxCopies {
-			return nil, fmt.Errorf("%w: min-copies=%q: want a number from 0 to %d", admin.ErrBadRequest, text, intents.MaxCopies)
-		}
+func (r *request) minCopies() int {
+	text := cmp.Or(r.value("min-copies"), strconv.Itoa(DefaultMinCopies))
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 0 || n > intents.MaxCopies {
+		r.bad("min-copies=%q: want a number from 0 to %d", text, intents.MaxCopies)
 	}
-	if set.DownFor, err = r.time("down-for", DefaultDownFor); err != nil {
-		return nil, err
-	}
-	set.BackWithin, err = r.time("back-within", DefaultBackWithin)
-	return set, err
+	return n
 }
 
 // time is a time of a task that was given, or its default.
-func (r *request) time(key string, or time.Duration) (time.Duration, error) {
-	text := r.value(key)
-	if text == "" {
-		return or, nil
-	}
+func (r *request) time(key string, or time.Duration) time.Duration {
+	text := cmp.Or(r.value(key), or.String())
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d > maxTimes {
-		return 0, fmt.Errorf("%w: %s=%q: want a time from 1s to %v", admin.ErrBadRequest, key, text, maxTimes)
+		r.bad("%s=%q: want a time from 1s to %v", key, text, maxTimes)
 	}
-	return d, nil
+	return d
 }
 
 // changeTask does what a TaskChange says, also with the drain of an indexer.
 func (o *Operators) changeTask(r *request) (Done, error) {
 	id, c := r.value("id"), TaskChange{Do: r.value("do"), Reason: r.value("reason"), Result: r.value("result"), Text: r.value("text")}
 	if indexer, ok := strings.CutPrefix(id, string(TaskDrain)+"-"); ok {
-		return o.set(r, func(r *request) (setting, error) { return pauseDrain(r, indexer, c.Do) })
+		return o.set(r, func(r *request) setting { return pauseDrain(r, indexer, c.Do) })
 	}
 	if r.value("indexer") != "" {
-		m, err := r.indexer()
-		if err != nil {
-			return Done{}, err
-		}
-		c.Indexer = m.ID()
+		c.Indexer = r.indexer().ID()
+	}
+	if r.err != nil {
+		return Done{}, r.err
 	}
 	r.kept = true
 	said, err := o.ChangeTask(id, c)
@@ -108,17 +98,14 @@ func (o *Operators) changeTask(r *request) (Done, error) {
 }
 
 // pauseDrain has a drain stop for a while, or go on.
-func pauseDrain(r *request, indexer, do string) (setting, error) {
-	id, err := intents.DecodePeer(indexer)
-	if err != nil {
-		return setting{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
-	}
+func pauseDrain(r *request, indexer, do string) setting {
+	id := r.peer("", indexer)
 	if do != "pause" && do != "resume" {
-		return setting{}, fmt.Errorf("%w: a drain can be paused and resumed; signpost pool undrain ends it", admin.ErrRefused)
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can be paused and resumed; signpost pool undrain ends it", admin.ErrRefused))
 	}
 	r.event.Indexer = id
 	return setting{
 		said:   fmt.Sprintf("the drain of indexer %s: %s", id, do),
 		change: func(in *intents.Requests) error { return in.PauseDrain(id, do == "pause") },
-	}, nil
+	}
 }
