@@ -13,7 +13,6 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
@@ -162,32 +161,23 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	ctx, cancel := context.WithTimeout(ctx, p.within)
 	defer cancel()
 	indexers := p.indexers()
-	got, lacks := make([]*T, len(indexers)), make([]*find.PartialError, len(indexers))
+	var got []T
+	errs := slices.Repeat([]error{context.DeadlineExceeded}, len(indexers))
 	select {
 	case p.questions <- struct{}{}:
 		defer func() { <-p.questions }()
-		var g errgroup.Group
-		g.SetLimit(askedAtOnce)
-		for n, ix := range indexers {
-			g.Go(func() error {
-				if answer, err := ask(ctx, ix); err == nil || errors.As(err, &lacks[n]) {
-					got[n] = &answer
-				}
-				return nil
-			})
-		}
-		_ = g.Wait() // no function returns an error
-	case <-ctx.Done(): // too many ask: nothing is known
+		got, errs = fetch.All(indexers, askedAtOnce, func(ix Indexer) (T, error) { return ask(ctx, ix) })
+	case <-ctx.Done(): // too many clients ask: nothing is known
 	}
 	var missing []string
-	for n, answer := range got {
-		if answer == nil {
+	for n, err := range errs {
+		if lacks, ok := errors.AsType[*find.PartialError](err); ok {
+			missing = append(missing, lacks.Missing...)
+		} else if err != nil {
 			missing = append(missing, indexers[n].Find)
 			continue
 		}
-		if answers = append(answers, *answer); lacks[n] != nil {
-			missing = append(missing, lacks[n].Missing...)
-		}
+		answers = append(answers, got[n])
 	}
 	if len(missing) == 0 {
 		return answers, nil

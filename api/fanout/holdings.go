@@ -3,14 +3,13 @@ package fanout
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/fetch"
 )
 
 // How often the frontend asks backends for their holdings, how long a backend may take to
@@ -73,38 +72,37 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 	}
 }
 
+// askAll asks all backends at once, and returns the answers by the backends' names.
+func askAll[A any](f *Finder, ask func(*link) A) map[string]A {
+	links, byName := f.links.Load().all, make(map[string]A)
+	answers, _ := fetch.All(links, holdingsAtOnce, func(l *link) (A, error) { return ask(l), nil })
+	for n, l := range links {
+		byName[l.Name] = answers[n]
+	}
+	return byName
+}
+
 // askHoldings asks all backends at once. Of those that do not answer, what they said last counts.
 func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[string]Holdings {
 	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
 	defer cancel()
-	var mu sync.Mutex
-	now := make(map[string]Holdings) // guarded by mu
-	var g errgroup.Group
-	g.SetLimit(holdingsAtOnce)
-	for _, l := range f.links.Load().all {
+	return askAll(f, func(l *link) Holdings {
 		if l.Teller == nil {
-			continue
+			return Holdings{}
 		}
-		g.Go(func() error {
-			start, h := time.Now(), last[l.Name]
-			c, err := l.Teller.Coverage(ctx)
-			switch {
-			case err == nil:
-				held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
-				h = Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c}
-			case errors.Is(err, admin.ErrNotSupported):
-				if h = (Holdings{}); l.answersLookups(ctx) {
-					l.noteAnswer()
-				}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			now[l.Name] = h
-			return nil
-		})
-	}
-	_ = g.Wait() // no function returns an error
-	return now
+		start := time.Now()
+		c, err := l.Teller.Coverage(ctx)
+		switch {
+		case err == nil:
+			held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
+			return Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c}
+		case !errors.Is(err, admin.ErrNotSupported):
+			return last[l.Name]
+		case l.answersLookups(ctx):
+			l.noteAnswer()
+		}
+		return Holdings{}
+	})
 }
 
 // askBranches asks the backends that answer whether they are on the branches of the frozen ones. It
@@ -117,32 +115,21 @@ func (f *Finder) askBranches(ctx context.Context, all map[string]Holdings, was m
 			frozen[p.Publisher] = append(frozen[p.Publisher], h.end(p))
 		}
 	}
-	var mu sync.Mutex
-	now := make(map[string]branch.Known) // guarded by mu
-	var g errgroup.Group
-	g.SetLimit(holdingsAtOnce)
-	for _, l := range f.links.Load().all {
+	return askAll(f, func(l *link) branch.Known {
 		w, ok := l.Teller.(branch.Witness)
 		if !ok {
-			continue
+			return nil
 		}
-		g.Go(func() error {
-			h, silent := all[l.Name], !answers(l.Name)
-			var questions []branch.Question
-			for _, p := range h.Coverage.Publishers {
-				for _, other := range frozen[p.Publisher] {
-					if other.Indexer != h.Coverage.ID {
-						questions = append(questions, branch.Question{Own: h.end(&p), Other: other, Unasked: silent || p.Role != admin.RoleOwner})
-					}
+		h, silent := all[l.Name], !answers(l.Name)
+		var questions []branch.Question
+		for _, p := range h.Coverage.Publishers {
+			for _, other := range frozen[p.Publisher] {
+				if other.Indexer != h.Coverage.ID {
+					questions = append(questions, branch.Question{Own: h.end(&p), Other: other, Unasked: silent || p.Role != admin.RoleOwner})
 				}
 			}
-			known, _ := was[l.Name].Ask(ctx, w, questions) // what is not known counts as another branch
-			mu.Lock()
-			defer mu.Unlock()
-			now[l.Name] = known
-			return nil
-		})
-	}
-	_ = g.Wait() // no function returns an error
-	return now
+		}
+		known, _ := was[l.Name].Ask(ctx, w, questions) // what is not known counts as another branch
+		return known
+	})
 }

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
@@ -64,9 +62,7 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 // followMembers keeps the indexers up to date until ctx ends. After a failure they stay as
 // they were.
 func (f *Frontend) followMembers(ctx context.Context) error {
-	tick, look := time.NewTicker(refresh), time.NewTicker(fileEvery)
-	defer tick.Stop()
-	defer look.Stop()
+	tick, look := time.Tick(refresh), time.Tick(fileEvery)
 	if f.file != nil {
 		f.file.Use = func(lines []admin.PoolLine) error { return f.useLines(ctx, lines) }
 	}
@@ -80,12 +76,12 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 				continue
 			}
 			f.file.Look(true)
-		case <-look.C:
+		case <-look:
 			if f.file != nil {
 				f.file.Look(false)
 			}
 			f.names.LookUp(ctx, f.lines)
-		case <-tick.C:
+		case <-tick:
 			f.askAssigner(ctx)
 		case <-f.joined:
 			f.askAssigner(ctx)
@@ -100,38 +96,24 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 // useLines makes lines those of the pool file, unless a server that is new there answers no lookups.
 func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 	f.names.LookUp(ctx, lines)
-	var asked errgroup.Group
-	asked.SetLimit(addedAtOnce)
-	indexers := added(*f.asked.Load(), indexersOf(f.names.Members(lines)))
-	wrong := make([]error, len(indexers))
-	for n, u := range indexers {
-		asked.Go(func() error {
-			client, err := find.NewClient(u, f.http)
-			if err == nil {
-				err = client.Identify(ctx)
-			}
-			if errors.Is(err, find.ErrNoLookups) { // a server that does not answer now may be an indexer
-				wrong[n] = err
-			}
-			return nil
-		})
-	}
-	_ = asked.Wait() // no function returns one
+	before := *f.asked.Load()
+	added := slices.DeleteFunc(indexersOf(f.names.Members(lines)), func(ix adstatus.Indexer) bool {
+		return slices.ContainsFunc(before, func(b adstatus.Indexer) bool { return b.Find == ix.Find })
+	})
+	_, wrong := fetch.All(added, addedAtOnce, func(ix adstatus.Indexer) (*find.Client, error) {
+		client, err := find.NewClient(ix.Find, f.http)
+		if err == nil {
+			err = client.Identify(ctx)
+		}
+		return client, err
+	})
+	// A server that does not answer now may be an indexer.
+	wrong = slices.DeleteFunc(wrong, func(err error) bool { return !errors.Is(err, find.ErrNoLookups) })
 	err := errors.Join(wrong...)
 	if err == nil {
 		f.lines = lines
 	}
 	return err
-}
-
-// added are the find URLs in now that are not in before.
-func added(before, now []adstatus.Indexer) (urls []string) {
-	for _, ix := range now {
-		if !slices.ContainsFunc(before, func(b adstatus.Indexer) bool { return b.Find == ix.Find }) {
-			urls = append(urls, ix.Find)
-		}
-	}
-	return urls
 }
 
 // vanishedFor is how long the frontend goes on asking an indexer whose address has vanished
@@ -243,8 +225,7 @@ func (f *Frontend) holdings(ctx context.Context) []fanout.Holdings {
 
 // followFrontends divides the keys among the frontends that are there, until ctx ends.
 func (f *Frontend) followFrontends(ctx context.Context) error {
-	tick := time.NewTicker(refresh)
-	defer tick.Stop()
+	tick := time.Tick(refresh)
 	var before []string
 	for {
 		self, others := f.others.look(ctx)
@@ -255,7 +236,7 @@ func (f *Frontend) followFrontends(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

@@ -3,7 +3,6 @@ package frontend
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
@@ -33,7 +31,7 @@ type sharers struct {
 	http  *http.Client
 	lines []admin.PoolLine
 	names *members.Names
-	known map[string]*sharer // by URL
+	known map[string]sharer // by URL
 }
 
 // sharer is one of the frontends.
@@ -101,27 +99,24 @@ func frontendLine(text string) (admin.PoolLine, error) {
 // once, by the first in order.
 func (s *sharers) look(ctx context.Context) (self string, others []string) {
 	s.names.LookUp(ctx, s.lines)
-	known := make(map[string]*sharer)
+	var urls []string
 	for _, m := range s.names.Members(s.lines) {
-		if known[m.Find] = s.known[m.Find]; known[m.Find] == nil {
-			known[m.Find] = &sharer{heard: time.Now()}
+		urls = append(urls, m.Find)
+	}
+	slices.Sort(urls)
+	urls = slices.Compact(urls)
+	all, _ := fetch.All(urls, identifyAtMax, func(u string) (sharer, error) {
+		f, known := s.known[u]
+		if id, err := s.identify(ctx, u); err == nil || !known {
+			f = sharer{id, time.Now()}
 		}
-	}
-	s.known = known
-	var g errgroup.Group
-	g.SetLimit(identifyAtMax)
-	for u, f := range known {
-		g.Go(func() error {
-			if id, err := s.identify(ctx, u); err == nil {
-				f.id, f.heard = id, time.Now()
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // no function returns one
+		return f, nil
+	})
+	s.known = make(map[string]sharer)
 	ids := make(map[string]bool)
-	for _, u := range slices.Sorted(maps.Keys(known)) {
-		f := known[u]
+	for n, u := range urls {
+		f := all[n]
+		s.known[u] = f
 		if time.Since(f.heard) > frontendGone || f.id != "" && ids[f.id] {
 			continue
 		}

@@ -13,6 +13,8 @@ import (
 	"net/url"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/signpost-index/signpost/api"
 )
 
@@ -123,6 +125,22 @@ func (s *Server) silent(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %w", s.Silent, err)
+}
+
+// All calls ask for each element of a list, for so many at once. It returns the answers and the errors in
+// the order of the list.
+func All[T, A any](list []T, atOnce int, ask func(T) (A, error)) ([]A, []error) {
+	answers, errs := make([]A, len(list)), make([]error, len(list))
+	var g errgroup.Group
+	g.SetLimit(atOnce)
+	for n, one := range list {
+		g.Go(func() error {
+			answers[n], errs[n] = ask(one)
+			return nil
+		})
+	}
+	_ = g.Wait() // no function returns an error
+	return answers, errs
 }
 
 // StatusOf is the status of the answer that an error is about; 0: there was none.

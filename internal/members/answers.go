@@ -27,7 +27,7 @@ type answers struct {
 	names map[string][]endpoint
 	// hosts are the addresses of the hosts in lines with URLs, by which a member
 	// is known again that has a line and is among the addresses of a name.
-	hosts map[string][]netip.Addr
+	hosts map[string][]endpoint
 }
 
 // resolve returns the members of the pool, in the order of lines: each line with URLs, and
@@ -44,20 +44,16 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 		own[i], taken[l.Admin] = true, true
 		host, port := AdminHost(l.Admin), adminPort(l.Admin)
 		taken[net.JoinHostPort(host, port)] = true
-		for _, addr := range a.hosts[host] {
-			taken[net.JoinHostPort(addr.String(), port)] = true
+		for _, e := range a.hosts[host] {
+			taken[net.JoinHostPort(e.addr.String(), port)] = true
 		}
 	}
 	var members []admin.PoolMember
 	for i, l := range lines {
 		if own[i] {
 			members = append(members, l.PoolMember)
-			continue
 		}
-		if l.Name() == "" {
-			continue
-		}
-		for _, e := range a.names[l.Name()] {
+		for _, e := range a.names[l.Name()] { // none for a line with URLs
 			m := memberAt(l, e)
 			at := net.JoinHostPort(e.addr.String(), adminPort(m.Admin))
 			if !taken[at] {

@@ -36,7 +36,6 @@ func at(texts ...string) (es []endpoint) {
 
 func TestNamesResolveToMembers(t *testing.T) {
 	const dns, srv = "dns=p find-port=3000 ingest-port=3001 admin-port=3002", "srv=s find-port=3000 ingest-port=3001"
-	addr := netip.MustParseAddr
 	tests := []struct {
 		name, lines string
 		a           answers
@@ -56,10 +55,10 @@ func TestNamesResolveToMembers(t *testing.T) {
 			answers{names: map[string][]endpoint{"p": at("10.0.0.1", "10.0.0.2")}},
 			"http://10.0.0.2:3000 http://10.0.0.2:3002\nhttp://10.0.0.1:1 http://10.0.0.1:3002"},
 		{"a line by host comes first", dns + "\nfind=h:1 ingest=h:2 admin=h:3002",
-			answers{names: map[string][]endpoint{"p": at("10.0.0.1", "10.0.0.2")}, hosts: map[string][]netip.Addr{"h": {addr("10.0.0.2")}}},
+			answers{names: map[string][]endpoint{"p": at("10.0.0.1", "10.0.0.2")}, hosts: map[string][]endpoint{"h": at("10.0.0.2")}},
 			"http://10.0.0.1:3000 http://10.0.0.1:3002\nhttp://h:1 http://h:3002"},
 		{"another port is another indexer", dns + "\nfind=h:1 ingest=h:2 admin=h:3003",
-			answers{names: map[string][]endpoint{"p": at("10.0.0.2")}, hosts: map[string][]netip.Addr{"h": {addr("10.0.0.2")}}},
+			answers{names: map[string][]endpoint{"p": at("10.0.0.2")}, hosts: map[string][]endpoint{"h": at("10.0.0.2")}},
 			"http://10.0.0.2:3000 http://10.0.0.2:3002\nhttp://h:1 http://h:3003"},
 		{"of two names the first", dns + "\n" + srv, answers{names: map[string][]endpoint{"p": at("10.0.0.1"), "s": at("10.0.0.1:3002", "10.0.0.2:3002")}},
 			"http://10.0.0.1:3000 http://10.0.0.1:3002\nhttp://10.0.0.2:3000 http://10.0.0.2:3002"},

@@ -10,12 +10,10 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/fetch"
 )
 
 const (
@@ -81,63 +79,48 @@ func (s *serverResolver) named(err error) error {
 func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers, errs map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, LookUpTimeout)
 	defer cancel()
-	a, errs = answers{names: make(map[string][]endpoint), hosts: make(map[string][]netip.Addr)}, make(map[string]error)
+	a, errs = answers{names: make(map[string][]endpoint), hosts: make(map[string][]endpoint)}, make(map[string]error)
 	if !slices.ContainsFunc(lines, func(l admin.PoolLine) bool { return l.Name() != "" }) {
 		return a, errs
 	}
-	var mu sync.Mutex // guards the results
-	var g errgroup.Group
-	g.SetLimit(lookUpsAtOnce)
-	asked := make(map[string]bool)
-	for _, line := range lines {
-		name, host := line.Name(), cmp.Or(line.DNS, AdminHost(line.Admin))
-		if key := cmp.Or(name, "host "+host); asked[key] {
-			continue
-		} else {
-			asked[key] = true
+	asked := make(map[[2]string]bool)
+	lines = slices.DeleteFunc(slices.Clone(lines), func(l admin.PoolLine) (again bool) {
+		key := [2]string{l.Name(), AdminHost(l.Admin)}
+		again, asked[key] = asked[key], true
+		return again
+	})
+	found, failed := fetch.All(lines, lookUpsAtOnce, func(l admin.PoolLine) ([]endpoint, error) {
+		if l.SRV != "" {
+			return targets(ctx, r, l.SRV)
 		}
-		g.Go(func() error {
-			var es []endpoint
-			var addrs []netip.Addr
-			var err error
-			if line.SRV != "" {
-				es, err = targets(ctx, r, line.SRV)
-			} else {
-				addrs, err = addresses(ctx, r, host)
-			}
-			for _, addr := range addrs {
-				es = append(es, endpoint{addr: addr})
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case name != "" && err != nil:
-				errs[name] = err
-			case name != "":
-				a.names[name] = es
-			case err == nil: // else the host is only not known again
-				a.hosts[host] = addrs
-			}
-			return nil
-		})
+		return addresses(ctx, r, cmp.Or(l.DNS, AdminHost(l.Admin)), 0)
+	})
+	for i, l := range lines {
+		switch name := l.Name(); {
+		case name == "": // after an error the host is only not known again
+			a.hosts[AdminHost(l.Admin)] = found[i]
+		case failed[i] != nil:
+			errs[name] = failed[i]
+		default:
+			a.names[name] = found[i]
+		}
 	}
-	_ = g.Wait() // nothing in it returns an error
 	return a, errs
 }
 
-// addresses returns at least one address, and at most maxAddresses, in order.
-func addresses(ctx context.Context, r Resolver, host string) ([]netip.Addr, error) {
+// addresses returns at least one address, and at most maxAddresses, in order and each with the port.
+func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []endpoint, err error) {
 	if addr, err := netip.ParseAddr(host); err == nil {
-		return []netip.Addr{addr}, nil
+		return []endpoint{{addr, port}}, nil
 	}
 	addrs, err := r.LookupNetIP(ctx, "ip", host)
-	if err != nil {
-		return nil, err
+	if addrs = usable(addrs); err != nil || len(addrs) == 0 {
+		return nil, cmp.Or(err, errors.New("no address"))
 	}
-	if addrs = usable(addrs); len(addrs) == 0 {
-		return nil, errors.New("no address")
+	for _, addr := range addrs[:min(len(addrs), maxAddresses)] {
+		es = append(es, endpoint{addr, port})
 	}
-	return addrs[:min(len(addrs), maxAddresses)], nil
+	return es, nil
 }
 
 // targets returns an endpoint for each target of the SRV records of name. One
@@ -148,21 +131,14 @@ func targets(ctx context.Context, r Resolver, name string) ([]endpoint, error) {
 	if len(records) == 0 {
 		return nil, errors.Join(err, fmt.Errorf("no SRV record of %s", name))
 	}
-	records = records[:min(len(records), maxAddresses)]
-	found, failed := make([]endpoint, len(records)), make([]error, len(records))
-	var g errgroup.Group
-	g.SetLimit(lookUpsAtOnce)
-	for i, rec := range records {
-		g.Go(func() error {
-			addrs, err := addresses(ctx, r, rec.Target) // absolute, by its dot
-			if failed[i] = err; err == nil && rec.Port != 0 {
-				found[i] = endpoint{addrs[0], rec.Port} // one target is one indexer, whatever number of addresses it has
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // nothing in it returns an error
-	found = slices.DeleteFunc(found, func(e endpoint) bool { return !e.addr.IsValid() })
+	found, failed := fetch.All(records[:min(len(records), maxAddresses)], lookUpsAtOnce, func(rec *net.SRV) (endpoint, error) {
+		es, err := addresses(ctx, r, rec.Target, rec.Port) // absolute, by its dot
+		if err != nil {
+			return endpoint{}, err
+		}
+		return es[0], nil // one target is one indexer, whatever number of addresses it has
+	})
+	found = slices.DeleteFunc(found, func(e endpoint) bool { return e.port == 0 })
 	if len(found) == 0 {
 		return nil, errors.Join(append(failed, fmt.Errorf("no target of %s has an address", name))...)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -27,7 +26,7 @@ type Names struct {
 
 	mu      sync.Mutex                        // guards what is below
 	known   map[string]map[endpoint]time.Time // by name, since when each of its endpoints is missing in answers; the zero time: it is not
-	hosts   map[string][]netip.Addr           // of the newest answers, by the hosts of lines with URLs
+	hosts   map[string][]endpoint             // of the newest answers, by the hosts of lines with URLs
 	failing map[string]bool                   // names
 	crowded bool                              // there are more than maxAddresses
 }
@@ -41,7 +40,7 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	known, hosts, failing := make(map[string]map[endpoint]time.Time), make(map[string][]netip.Addr), make(map[string]bool)
+	known, hosts, failing := make(map[string]map[endpoint]time.Time), make(map[string][]endpoint), make(map[string]bool)
 	for _, l := range lines {
 		name := l.Name()
 		if name == "" {
