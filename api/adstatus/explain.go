@@ -40,19 +40,23 @@ type Report struct {
 }
 
 // mood is the state of what was asked about, in a word or two, and the class that look
-// shows it with.
-type mood struct{ Class, Word string }
+// shows it with. The status of an HTTP answer follows from it.
+type mood struct {
+	Class, Word string
+	status      int
+}
 
 var (
-	isIndexed = mood{"ok", "Indexed"}
-	isFound   = mood{"ok", "Found"}
-	isWaiting = mood{"calm", "Waiting"}
-	isSilent  = mood{"bad", "Not reached"}
-	isRefused = mood{"bad", "Refused"}
-	isDenied  = mood{"idle", "Taken down"}
-	isUnknown = mood{"idle", "Not known"}
-	isOpen    = mood{"warn", "Not decided"}
-	isNoKey   = mood{"warn", "Not understood"}
+	isIndexed = mood{"ok", "Indexed", http.StatusOK}
+	isFound   = mood{"ok", "Found", http.StatusOK}
+	isWaiting = mood{"calm", "Waiting", http.StatusOK}
+	isSilent  = mood{"bad", "Not reached", http.StatusOK}
+	isRefused = mood{"bad", "Refused", http.StatusOK}
+	isDenied  = mood{"idle", "Taken down", http.StatusGone}
+	isUnknown = mood{"idle", "Not known", http.StatusNotFound}
+	isOpen    = mood{"warn", "Not decided", http.StatusServiceUnavailable}
+	isFailed  = mood{"warn", "Not decided", http.StatusInternalServerError}
+	isNoKey   = mood{"warn", "Not understood", http.StatusBadRequest}
 )
 
 // Fact is a value with its name.
@@ -66,44 +70,37 @@ type List struct {
 
 func (r *Report) say(line string) { r.Lines = append(r.Lines, line) }
 
-func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name, value}) }
+// is sets the mood, and says a line about it.
+func (r *Report) is(m mood, line string) { r.mood, r.Lines = m, append(r.Lines, line) }
 
-type explainer struct {
-	finder find.Finder
-	source Source
-}
+func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name, value}) }
 
 // Explain tells of a publisher or provider (by peer ID), an advertisement or content (by
 // CID) what the indexers behind finder and source know. status is that of an HTTP answer.
 func Explain(ctx context.Context, finder find.Finder, source Source, query string) (r Report, status int) {
-	status = explainer{finder, source}.explain(ctx, query, &r)
-	return r, status
+	id, noPeer := peer.Decode(query[:min(len(query), maxQuery)])
+	c, _, noCID := find.ParseCID(query[:min(len(query), maxQuery)])
+	switch ad, noAd := ParseAd(query); {
+	case len(query) > maxQuery:
+		r = Report{Title: "This is no peer ID or CID", Problem: "It is too long.", mood: isNoKey}
+	case noPeer == nil:
+		r.publisher(ctx, finder, source, id)
+	case noAd == nil && ad.Type() == cid.DagJSON:
+		r.ad(ctx, source, ad)
+	case noCID != nil:
+		r = Report{Title: "This is no peer ID or CID", Problem: noCID.Error() + ".", mood: isNoKey}
+	case c.Type() == cid.DagCBOR && knownAd(ctx, source, c):
+		r.ad(ctx, source, c)
+	default:
+		r.content(ctx, finder, c)
+	}
+	return r, r.mood.status
 }
 
-func (e explainer) explain(ctx context.Context, query string, r *Report) (status int) {
-	unread := func(why string) int {
-		*r = Report{Title: "This is no peer ID or CID", Problem: why, mood: isNoKey}
-		return http.StatusBadRequest
-	}
-	if len(query) > maxQuery {
-		return unread("It is too long.")
-	}
-	if id, err := peer.Decode(query); err == nil {
-		return e.publisher(ctx, id, r)
-	}
-	if ad, err := ParseAd(query); err == nil && ad.Type() == cid.DagJSON {
-		return e.ad(ctx, ad, r)
-	}
-	c, _, err := find.ParseCID(query)
-	if err != nil {
-		return unread(err.Error() + ".")
-	}
-	if c.Type() == cid.DagCBOR { // an advertisement's, if an indexer knows it as one
-		if states, err := e.source.Ads(ctx, []cid.Cid{c}); err == nil && states[0].State != Unknown {
-			return e.ad(ctx, c, r)
-		}
-	}
-	return e.content(ctx, c, r)
+// knownAd reports whether an indexer knows a CID as that of an advertisement.
+func knownAd(ctx context.Context, source Source, c cid.Cid) bool {
+	states, err := source.Ads(ctx, []cid.Cid{c})
+	return err == nil && states[0].State != Unknown
 }
 
 // partial notes whether indexers did not answer, and returns how many. ok is false after any other
@@ -118,17 +115,16 @@ func (r *Report) partial(err error) (missing int, ok bool) {
 	return 0, err == nil
 }
 
-func (e explainer) ad(ctx context.Context, ad cid.Cid, r *Report) int {
+func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	r.Title = "Advertisement"
-	states, err := e.source.Ads(ctx, []cid.Cid{ad})
+	states, err := source.Ads(ctx, []cid.Cid{ad})
 	if _, ok := r.partial(err); !ok {
-		r.Problem, r.mood = "No answer. Try again later.", isOpen
-		return http.StatusInternalServerError
+		r.Problem, r.mood = "No answer. Try again later.", isFailed
+		return
 	}
 	a := states[0]
 	switch {
 	case a.Indexed:
-		r.mood = isIndexed
 		line := "It is indexed"
 		if !a.IndexedTime.IsZero() {
 			line = "It was indexed " + clock(a.IndexedTime)
@@ -136,17 +132,14 @@ func (e explainer) ad(ctx context.Context, ad cid.Cid, r *Report) int {
 		if s := a.Stages; s != nil && !s.Announced.IsZero() && s.Indexed.After(s.Announced) {
 			line += ", " + text.Took(s.Indexed.Sub(s.Announced)) + " after its announce"
 		}
-		r.say(line + ". Clients find its content.")
+		r.is(isIndexed, line+". Clients find its content.")
 	case a.Skipped:
-		r.mood = isRefused
-		r.say("The pool refused it " + humanize.Time(a.SkippedTime) + ": " + api.PlainText(a.SkipReason, maxText) + ".")
+		r.is(isRefused, "The pool refused it "+humanize.Time(a.SkippedTime)+": "+api.PlainText(a.SkipReason, maxText)+".")
 		r.say(refusalRemedy(a.SkipReason))
 	case a.Frozen:
-		r.mood = isWaiting
-		r.say("It came while the indexer took no new content. Another indexer of the pool fetches it, or this one does when it has space again.")
+		r.is(isWaiting, "It came while the indexer took no new content. Another indexer of the pool fetches it, or this one does when it has space again.")
 	case a.State == Pending:
-		r.mood = isWaiting
-		r.say("It waits to be indexed.")
+		r.is(isWaiting, "It waits to be indexed.")
 		if a.Reason != "" {
 			r.say("The last try failed: " + text.Cause(api.PlainText(a.Reason, maxText)) + ".")
 		}
@@ -154,15 +147,10 @@ func (e explainer) ad(ctx context.Context, ad cid.Cid, r *Report) int {
 			r.say("The next try is " + upcoming(a.NextTry) + ", or when the publisher announces again.")
 		}
 	case r.Partial != "":
-		r.mood = isOpen
-		r.say("Try again in a few seconds.")
-		return http.StatusServiceUnavailable
+		r.is(isOpen, "Try again in a few seconds.")
 	default:
-		r.mood = isUnknown
-		r.say("No indexer has seen it. If it is new, announce it. If it is older than the chain that the publisher serves, it never will be.")
-		return http.StatusNotFound
+		r.is(isUnknown, "No indexer has seen it. If it is new, announce it. If it is older than the chain that the publisher serves, it never will be.")
 	}
-	return http.StatusOK
 }
 
 // syncs is what the page reads of a publisher's status.
@@ -205,25 +193,22 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	last := s.lastRun()
 	switch {
 	case info != nil && info.Inactive:
-		r.mood = isSilent
-		r.say("The pool has not reached the publisher for a week or more, so clients do not find its content. Start it, and announce.")
+		r.is(isSilent, "The pool has not reached the publisher for a week or more, so clients do not find its content. Start it, and announce.")
 		return
 	case info != nil && j.State.Found() && slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
-		r.mood = isRefused
-		r.say("The pool refused the last advertisement. The reason is below.")
+		r.is(isRefused, "The pool refused the last advertisement. The reason is below.")
 		return
 	case last != nil && last.Error != "" && j.State == judge.Indexed: // it is newer than what the store keeps
 		j.State = judge.Unreached
 	}
-	r.mood = mood{j.State.Shade(), j.State.Word()}
-	r.say(j.Sentence())
+	r.is(mood{j.State.Shade(), j.State.Word(), http.StatusOK}, j.Sentence())
 	if j.Cause != "" && (last == nil || last.Error == "") {
 		r.say("The last error: " + text.Cause(api.PlainText(j.Cause, maxText)) +
 			". The pool tries again by itself, and at once when the publisher announces.")
 	}
 }
 
-func (e explainer) publisher(ctx context.Context, id peer.ID, r *Report) int {
+func (r *Report) publisher(ctx context.Context, finder find.Finder, source Source, id peer.ID) {
 	r.Title = "Provider " + text.Short(id.String())
 	early, cancel := ctx, func() {}
 	if end, ok := ctx.Deadline(); ok { // the other half is for the source
@@ -232,22 +217,21 @@ func (e explainer) publisher(ctx context.Context, id peer.ID, r *Report) int {
 	var raw json.RawMessage
 	var unread error
 	var asked sync.WaitGroup
-	asked.Go(func() { raw, unread = e.source.Publisher(ctx, id) }) // most providers publish for themselves
-	info, err := e.finder.Provider(early, id)
+	asked.Go(func() { raw, unread = source.Publisher(ctx, id) }) // most providers publish for themselves
+	info, err := finder.Provider(early, id)
 	cancel()
 	asked.Wait()
 	var denied *find.DeniedError
 	if errors.As(err, &denied) {
-		r.mood = isDenied
-		r.say("A denylist of the pool forbids answers about this provider: " + api.PlainText(denied.Reason, maxText) + ".")
-		return http.StatusGone
+		r.is(isDenied, "A denylist of the pool forbids answers about this provider: "+api.PlainText(denied.Reason, maxText)+".")
+		return
 	}
 	r.Known = info != nil
 	if _, ok := r.partial(err); !ok && !errors.Is(err, find.ErrNotFound) {
 		r.Partial = "An indexer that may know more did not answer."
 	}
 	if info != nil && info.Publisher != nil && info.Publisher.ID != id {
-		raw, unread = e.source.Publisher(ctx, info.Publisher.ID)
+		raw, unread = source.Publisher(ctx, info.Publisher.ID)
 	}
 	missing, _ := r.partial(unread)
 	var s syncs
@@ -270,17 +254,11 @@ func (e explainer) publisher(ctx context.Context, id peer.ID, r *Report) int {
 		}
 		r.Lists = append(r.Lists, List{"Addresses that clients get", addrs})
 	}
-	if !r.Known {
-		if r.Partial != "" {
-			r.mood = isOpen
-			r.say("Try again in a few seconds.")
-			return http.StatusServiceUnavailable
-		}
-		r.mood = isUnknown
-		r.say("No indexer knows this peer. Announce your publisher to the pool; then ask here again.")
-		return http.StatusNotFound
+	if !r.Known && r.Partial != "" {
+		r.is(isOpen, "Try again in a few seconds.")
+	} else if !r.Known {
+		r.is(isUnknown, "No indexer knows this peer. Announce your publisher to the pool; then ask here again.")
 	}
-	return http.StatusOK
 }
 
 func (s syncs) tell(r *Report) {
@@ -304,27 +282,22 @@ func (s syncs) tell(r *Report) {
 }
 
 // content tells whether a CID is found.
-func (e explainer) content(ctx context.Context, c cid.Cid, r *Report) int {
+func (r *Report) content(ctx context.Context, finder find.Finder, c cid.Cid) {
 	r.Title = "Content"
-	for _, err := range e.finder.Find(ctx, c.Hash()) {
+	for _, err := range finder.Find(ctx, c.Hash()) {
 		var denied *find.DeniedError
 		switch {
 		case err == nil:
-			r.Found, r.mood = true, isFound
-			r.say("Clients find it.")
-			return http.StatusOK
+			r.Found = true
+			r.is(isFound, "Clients find it.")
 		case errors.As(err, &denied):
-			r.mood = isDenied
-			r.say("It was taken down: " + api.PlainText(denied.Reason, maxText) + ".")
-			return http.StatusGone
+			r.is(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
+		default:
+			r.is(isOpen, "An indexer that may know it did not answer. Try again in a few seconds.")
 		}
-		r.mood = isOpen
-		r.say("An indexer that may know it did not answer. Try again in a few seconds.")
-		return http.StatusServiceUnavailable
+		return
 	}
-	r.mood = isUnknown
-	r.say("No provider is known. Has its provider published it? An advertisement is indexed soon after its announce. What holds it up is said of the provider: ask with its peer ID.")
-	return http.StatusNotFound
+	r.is(isUnknown, "No provider is known. Has its provider published it? An advertisement is indexed soon after its announce. What holds it up is said of the provider: ask with its peer ID.")
 }
 
 // upcoming is when something begins, which may be late.

@@ -123,8 +123,8 @@ type attempt struct {
 }
 
 var (
-	isReached  = mood{"ok", "Reached"}
-	isNotTried = mood{"warn", "Not tried"}
+	isReached  = mood{"ok", "Reached", http.StatusOK}
+	isNotTried = mood{"warn", "Not tried", http.StatusOK}
 )
 
 // probe says in words what an indexer found when it tried the publisher.
