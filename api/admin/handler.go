@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -90,8 +89,8 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	mux.HandleFunc("/ingest/preferred", h.serve(methods{http.MethodGet: some(ix.Preferred)}))
 	mux.HandleFunc("/ingest/assign/", h.serve(methods{http.MethodPost: forPeer(ix.Assign)}))
 	mux.HandleFunc("/ingest/unassign/", h.serve(methods{http.MethodPut: forPeer(ix.Unassign)}))
-	mux.HandleFunc("/ingest/handoff/", h.serve(methods{http.MethodPost: act(h.handoff)}))
-	list, start := h.serve(methods{http.MethodGet: h.syncs}), h.serve(methods{http.MethodPost: h.sync})
+	mux.HandleFunc("/ingest/handoff/", h.serve(methods{http.MethodPost: ofPeer(h.handoff)}))
+	list, start := h.serve(methods{http.MethodGet: h.syncs}), h.serve(methods{http.MethodPost: ofPeer(h.sync)})
 	mux.HandleFunc("/ingest/sync/", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ingest/sync/" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 			list(w, r)
@@ -121,7 +120,7 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 			}
 			return op.MarkWhole(r.Context(), force)
 		})}))
-		mux.HandleFunc(removeProvider, h.serve(methods{http.MethodDelete: act(func(r *http.Request) error { return h.removeProvider(r, op) })}))
+		mux.HandleFunc(removeProvider, h.serve(methods{http.MethodDelete: ofPeer(h.removeProvider)}))
 	}
 	if reg := cfg.Registry; reg != nil {
 		mux.HandleFunc(PolicyPath, h.serve(methods{http.MethodGet: value(reg.Policy), http.MethodPut: put(readJSON, reg.SetPolicy)}))
@@ -129,18 +128,12 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 			all, err := reg.Publishers(r.Context())
 			return whole(all), err
 		}}))
-		one := func(r *http.Request) (any, error) { return servePublisher(r, reg) }
+		one := ofPeer(h.publisher)
 		mux.HandleFunc(PublishersPath+"/", h.serve(methods{http.MethodGet: one, http.MethodPut: one, http.MethodPatch: one}))
 		h.routeReference(mux, reg)
 	}
 	if op := cfg.Ingest; op != nil {
-		mux.HandleFunc(progressPath, h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) {
-			publisher, err := pathPeer(r)
-			if err != nil {
-				return nil, err
-			}
-			return op.Progress(r.Context(), publisher)
-		}}))
+		mux.HandleFunc(progressPath, h.serve(methods{http.MethodGet: ofPeer(func(r *http.Request, id peer.ID) (any, error) { return op.Progress(r.Context(), id) })}))
 		mux.HandleFunc(adsPath, h.serve(methods{http.MethodPost: func(r *http.Request) (any, error) { return http.StatusAccepted, adAction(r, op) }}))
 	}
 	if n := cfg.Node; n != nil {
@@ -252,15 +245,20 @@ func done(f func(context.Context) error) func(*http.Request) (any, error) {
 	return act(func(r *http.Request) error { return f(r.Context()) })
 }
 
+// ofPeer answers about the peer whose ID ends the path.
+func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		id, err := userinput.PeerID(path.Base(r.URL.Path))
+		if err != nil {
+			return nil, kindError{ErrBadRequest, "Cannot decode peer id"}
+		}
+		return f(r, id)
+	}
+}
+
 // forPeer is act for an action on the peer whose ID ends the path.
 func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
-	return act(func(r *http.Request) error {
-		id, err := pathPeer(r)
-		if err != nil {
-			return err
-		}
-		return f(r.Context(), id)
-	})
+	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
 }
 
 // whole is a list that is not null in JSON.
@@ -279,30 +277,21 @@ func (h *handler) status(ctx context.Context) (Status, error) {
 	return status, err
 }
 
-func (h *handler) handoff(r *http.Request) error {
-	publisher, err := pathPeer(r)
-	if err != nil {
-		return err
-	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return badRequest(err)
-	}
-	if len(body) == 0 {
-		return badRequest(errors.New("missing handoff data"))
-	}
+func (h *handler) handoff(r *http.Request, publisher peer.ID) (any, error) {
 	var wire struct{ FrozenID, FrozenURL string }
-	if err := json.Unmarshal(body, &wire); err != nil {
-		return badRequest(err)
+	if err := readBody(r, &wire); errors.Is(err, errNoBody) {
+		return nil, kindError{ErrBadRequest, "missing handoff data"}
+	} else if err != nil {
+		return nil, err
 	}
 	id, err := userinput.PeerID(wire.FrozenID)
 	if err != nil {
-		return badRequest(err)
+		return nil, badRequest(err)
 	}
 	if _, err := api.ParseBaseURL(wire.FrozenURL); err != nil {
-		return badRequest(fmt.Errorf("FrozenURL: %w", err))
+		return nil, badRequest(fmt.Errorf("FrozenURL: %w", err))
 	}
-	return h.ix.Handoff(r.Context(), publisher, Handoff{FrozenID: id, FrozenURL: wire.FrozenURL})
+	return nil, h.ix.Handoff(r.Context(), publisher, Handoff{FrozenID: id, FrozenURL: wire.FrozenURL})
 }
 
 // syncs lists running syncs.
@@ -313,12 +302,13 @@ func (h *handler) syncs(r *http.Request) (any, error) {
 	return texts, err
 }
 
-// sync starts a sync with the publisher whose ID ends the path.
-func (h *handler) sync(r *http.Request) (any, error) {
-	publisher, options, err := syncRequest(r)
-	if err == nil {
-		err = h.ix.Sync(r.Context(), publisher, options)
+// sync starts a sync with a publisher.
+func (h *handler) sync(r *http.Request, publisher peer.ID) (any, error) {
+	options, err := syncOptions(r)
+	if err != nil {
+		return nil, badRequest(err)
 	}
+	err = h.ix.Sync(r.Context(), publisher, options)
 	if errors.Is(err, ErrSyncRunning) {
 		err = kindError{ErrSyncRunning, fmt.Sprintf("Peer %s has already a sync in progress", publisher)}
 	}
@@ -335,42 +325,25 @@ func yes(r *http.Request, key string) (bool, error) {
 	return is, nil
 }
 
-// syncRequest reads publisher, query and body of a sync.
-func syncRequest(r *http.Request) (publisher peer.ID, o SyncOptions, err error) {
-	if publisher, err = pathPeer(r); err != nil {
-		return publisher, o, err
-	}
+// syncOptions reads query and body of a sync.
+func syncOptions(r *http.Request) (o SyncOptions, err error) {
 	query := r.URL.Query()
-	if text := query.Get("depth"); text != "" {
-		depth, err := strconv.ParseInt(text, 10, 32)
-		if err == nil && depth < -1 {
-			err = fmt.Errorf("depth %d: want -1 for no limit, 0 for the configured one, or more", depth)
-		}
-		if err != nil {
-			return publisher, o, badRequest(err)
-		}
-		o.Depth = int(depth)
+	depth, err := strconv.ParseInt(cmp.Or(query.Get("depth"), "0"), 10, 32)
+	if err != nil || depth < -1 {
+		return o, cmp.Or(err, fmt.Errorf("depth %d: want -1 for no limit, 0 for the configured one, or more", depth))
 	}
-	if text := query.Get("resync"); text != "" {
-		if o.Resync, err = strconv.ParseBool(text); err != nil {
-			return publisher, o, badRequest(err)
-		}
-	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return publisher, o, badRequest(err)
-	}
-	if len(body) == 0 {
-		return publisher, o, nil
+	o.Depth = int(depth)
+	if o.Resync, err = strconv.ParseBool(cmp.Or(query.Get("resync"), "false")); err != nil {
+		return o, err
 	}
 	var text string
-	if err := json.Unmarshal(body, &text); err != nil {
-		return publisher, o, badRequest(err)
+	switch err = readBody(r, &text); {
+	case errors.Is(err, errNoBody):
+		return o, nil
+	case err == nil:
+		o.Addr, err = multiaddr.NewMultiaddr(text)
 	}
-	if o.Addr, err = multiaddr.NewMultiaddr(text); err != nil {
-		return publisher, o, badRequest(err)
-	}
-	return publisher, o, nil
+	return o, err
 }
 
 // healthcheck answers "OK", with the quotes, as the reference does.
@@ -392,15 +365,6 @@ func (h *handler) healthcheck(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = io.WriteString(w, `"OK"`)
-}
-
-// pathPeer is the peer ID that ends the path.
-func pathPeer(r *http.Request) (peer.ID, error) {
-	id, err := userinput.PeerID(path.Base(r.URL.Path))
-	if err != nil {
-		return "", kindError{ErrBadRequest, "Cannot decode peer id"}
-	}
-	return id, nil
 }
 
 // badRequest returns err as an ErrBadRequest.

@@ -261,24 +261,17 @@ func (j StoreJob) MarshalJSON() ([]byte, error) {
 
 // removeProvider removes a provider. If the request says so, it blocks the provider first, so that
 // no new advertisement brings its content back.
-func (h *handler) removeProvider(r *http.Request, op Operator) error {
-	provider, err := pathPeer(r)
-	if err != nil {
-		return err
-	}
+func (h *handler) removeProvider(r *http.Request, provider peer.ID) (any, error) {
 	block, err := yes(r, "block")
+	if block && h.cfg.Registry == nil {
+		err = kindError{ErrNotSupported, "this indexer cannot block a provider: remove it without block"}
+	} else if block {
+		err = h.cfg.Registry.Block(r.Context(), provider)
+	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if block {
-		if h.cfg.Registry == nil {
-			return kindError{ErrNotSupported, "this indexer cannot block a provider: remove it without block"}
-		}
-		if err := h.cfg.Registry.Block(r.Context(), provider); err != nil {
-			return err
-		}
-	}
-	return op.RemoveProvider(r.Context(), provider)
+	return nil, h.cfg.Operator.RemoveProvider(r.Context(), provider)
 }
 
 // SnapshotPath is where checkpoints are begun; with / and an ID behind it, one of

@@ -1,12 +1,12 @@
 package admin
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // importRequest is the body of POST /importproviders; the URL's text is base64
@@ -27,37 +28,29 @@ type importRequest struct {
 func (h *handler) routeReference(mux *http.ServeMux, reg Registry) {
 	mux.HandleFunc("/ingest/allow/", h.serve(methods{http.MethodPut: forPeer(reg.Allow)}))
 	mux.HandleFunc("/ingest/block/", h.serve(methods{http.MethodPut: forPeer(reg.Block)}))
-	mux.HandleFunc("/markadprocessed/", h.serve(methods{http.MethodPut: act(func(r *http.Request) error { return markAd(r, reg) })}))
+	mux.HandleFunc("/markadprocessed/", h.serve(methods{http.MethodPut: ofPeer(h.markAd)}))
 	mux.HandleFunc("/importproviders", h.serve(methods{http.MethodPost: act(func(r *http.Request) error { return importProviders(r, reg) })}))
 	telemetry := h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) { return telemetryOf(r, reg) }})
 	mux.HandleFunc("/telemetry/providers", telemetry)
 	mux.HandleFunc("/telemetry/providers/", telemetry)
 }
 
-func markAd(r *http.Request, reg Registry) error {
-	provider, err := pathPeer(r)
-	if err != nil {
-		return err
-	}
+func (h *handler) markAd(r *http.Request, provider peer.ID) (any, error) {
 	ad, err := cid.Decode(r.URL.Query().Get("cid"))
 	if err != nil {
-		return badRequest(err)
+		return nil, badRequest(err)
 	}
-	err = reg.MarkAdProcessed(r.Context(), provider, ad)
+	err = h.cfg.Registry.MarkAdProcessed(r.Context(), provider, ad)
 	if errors.Is(err, ErrNotFound) {
-		return kindError{ErrNotFound, ""} // as the reference
+		err = kindError{ErrNotFound, ""} // as the reference
 	}
-	return err
+	return nil, err
 }
 
 func importProviders(r *http.Request, reg Registry) error {
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return badRequest(err)
-	}
 	var wire importRequest
-	if err := json.Unmarshal(body, &wire); err != nil {
-		return badRequest(err)
+	if err := readBody(r, &wire); err != nil {
+		return err
 	}
 	if len(wire.Indexer) == 0 {
 		return kindError{ErrBadRequest, "missing indexer url in request"}
@@ -65,7 +58,7 @@ func importProviders(r *http.Request, reg Registry) error {
 	if _, err := api.ParseBaseURL(string(wire.Indexer)); err != nil {
 		return badRequest(fmt.Errorf("indexer: %w", err))
 	}
-	err = reg.ImportProviders(r.Context(), string(wire.Indexer))
+	err := reg.ImportProviders(r.Context(), string(wire.Indexer))
 	if errors.Is(err, ErrUnavailable) {
 		cause := strings.TrimPrefix(err.Error(), ErrUnavailable.Error()+": ")
 		return kindError{ErrUnavailable, "Cannot get providers from other indexer: " + cause}
@@ -78,7 +71,7 @@ func telemetryOf(r *http.Request, reg Registry) (any, error) {
 	var id peer.ID
 	if r.URL.Path != "/telemetry/providers" {
 		var err error
-		if id, err = pathPeer(r); err != nil {
+		if id, err = userinput.PeerID(path.Base(r.URL.Path)); err != nil {
 			return nil, kindError{ErrBadRequest, "cannot decode provider id"}
 		}
 	}

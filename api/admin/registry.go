@@ -150,13 +150,10 @@ func put[T any](read func(*http.Request, any) error, set func(context.Context, T
 	})
 }
 
-// servePublisher shows one publisher, after its polling was changed if the
+// publisher shows one publisher, after its polling was changed if the
 // request says so: PUT replaces both times, PATCH those it names.
-func servePublisher(r *http.Request, reg Registry) (Publisher, error) {
-	id, err := pathPeer(r)
-	if err != nil {
-		return Publisher{}, err
-	}
+func (h *handler) publisher(r *http.Request, id peer.ID) (any, error) {
+	reg := h.cfg.Registry
 	p, err := reg.Publisher(r.Context(), id)
 	if err != nil || r.Method != http.MethodPut && r.Method != http.MethodPatch {
 		return p, err

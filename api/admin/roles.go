@@ -363,12 +363,18 @@ func checkBatch(n int) error {
 	return nil
 }
 
+// errNoBody is the error of readBody for an empty body, in the words of package json.
+var errNoBody error = &kindError{ErrBadRequest, "unexpected end of JSON input"}
+
 // readBody reads JSON with peer IDs in it. Fields that are not known are passed
 // over, so that a newer assigner may add some.
 func readBody(r *http.Request, v any) error {
 	b, err := io.ReadAll(r.Body)
 	if err != nil {
 		return badRequest(err)
+	}
+	if len(b) == 0 {
+		return errNoBody
 	}
 	if longText(b) {
 		return badRequest(errors.New("peer ID or CID too long"))
