@@ -22,6 +22,7 @@ type Store struct {
 
 	mu      sync.Mutex // one change at a time; held while the file is written
 	changed atomic.Pointer[chan struct{}]
+	changes atomic.Uint64
 }
 
 // Open reads the file, if there is one; one that is absent is made by the
@@ -67,6 +68,9 @@ func (s *Store) Kept() bool { return s.file != "" }
 // Changed is closed at the next change.
 func (s *Store) Changed() <-chan struct{} { return *s.changed.Load() }
 
+// Changes counts the changes since the start.
+func (s *Store) Changes() uint64 { return s.changes.Load() }
+
 // Change has f change the requests, on disk first. After an error, of f or of the disk,
 // they are as before.
 func (s *Store) Change(f func(*Requests) error) error {
@@ -82,6 +86,7 @@ func (s *Store) Change(f func(*Requests) error) error {
 		}
 	}
 	s.now.Store(&in)
+	s.changes.Add(1)
 	close(*s.changed.Swap(new(make(chan struct{}))))
 	return nil
 }

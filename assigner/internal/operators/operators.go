@@ -19,7 +19,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -69,22 +68,6 @@ type Operators struct {
 func Open(cfg Config) (*Operators, error) {
 	o := &Operators{Config: cfg, began: time.Now(), taken: make(map[string]string)}
 	return o, o.open(cfg.TasksFile)
-}
-
-// Run carries out tasks, and has the pool planned anew when requests change, until ctx ends.
-func (o *Operators) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
-	wg.Go(func() { o.runTasks(ctx) })
-	for ctx.Err() == nil {
-		changed := o.Requests.Changed()
-		o.Pool.RequestsChanged()
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		}
-	}
-	wg.Wait()
-	return nil
 }
 
 // Paths of the operator's API.

@@ -33,14 +33,15 @@ var works = map[TaskKind]work{
 	TaskReindex: {(*Operators).reindex, "re-indexed", "no other indexer is asked to apply its ads again", "what an indexer was asked for it finishes by itself"},
 }
 
-// runTasks carries out the tasks that operators requested, until ctx ends.
-func (o *Operators) runTasks(ctx context.Context) {
+// Run carries out the tasks that operators requested, until ctx ends.
+func (o *Operators) Run(ctx context.Context) error {
 	for on := true; on; on = pool.Sleep(ctx, min(o.PollInterval, time.Second)) {
 		o.ExpireProposals(time.Now())
 		if o.Active() {
 			o.CarryOn(ctx, time.Now())
 		}
 	}
+	return nil
 }
 
 // errChanged: an operator changed the step meanwhile.

@@ -29,7 +29,7 @@ func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 }
 
 // Want has the pool planned anew, as a publisher wants an owner.
-func (p *Pool) Want() { wake(p.changed) }
+func (p *Pool) Want() { Wake(p.changed) }
 
 // OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {

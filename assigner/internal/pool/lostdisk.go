@@ -72,8 +72,8 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
 	p.changes++
-	wake(p.changed)
-	wake(p.lost)
+	Wake(p.changed)
+	Wake(p.lost)
 }
 
 // keepForgotten keeps what an indexer had before it restarted and does not know any more, as it
@@ -118,7 +118,7 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	p.note(events.Event{Kind: EventMember, Indexer: id, State: StateRemoved, Admin: p.members[i].Admin, Text: "no longer missed: " + why})
 	p.members = slices.Delete(slices.Clone(p.members), i, i+1)
 	p.changes++
-	wake(p.changed)
+	Wake(p.changed)
 	return true
 }
 

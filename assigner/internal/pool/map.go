@@ -38,7 +38,7 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
 	for _, n := range p.members {
 		p.useHint(n)
 	}
-	wake(p.changed)
+	Wake(p.changed)
 }
 
 // recall repeats the requests in the newest pool map, if the assigner has lost its own, and misses
@@ -193,17 +193,9 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, to []Client) {
 	return m, to
 }
 
-// RequestsChanged has the pool planned anew.
-func (p *Pool) RequestsChanged() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.changes++
-	wake(p.changed)
-}
-
 // Version grows whenever a look brought other facts, or requests changed.
 func (p *Pool) Version() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.changes
+	return p.changes + p.cfg.Requests.Changes()
 }

@@ -147,7 +147,7 @@ func (n *Member) asked() bool { return n.read > 0 || n.err != nil }
 // left alone for the whole wait.
 func (n *Member) lookSoon() {
 	if n.up() {
-		wake(n.lookNow)
+		Wake(n.lookNow)
 	}
 }
 

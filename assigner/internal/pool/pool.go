@@ -89,7 +89,7 @@ type Pool struct {
 	recalled  bool           // members that join from now on are new
 	version   uint64         // of the newest pool map
 	moves     *rate.Limiter  // of moves for balance
-	// changes grows whenever a look brought other facts, or requests changed.
+	// changes grows whenever a look brought other facts.
 	changes uint64
 
 	last     plan.Decision           // the last plan
@@ -103,8 +103,8 @@ func New(cfg Config) *Pool {
 	return &Pool{cfg: cfg, moves: moves, mostLost: maxLostRoles, changed: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
 }
 
-// wake signals a channel of capacity 1 that something waits for.
-func wake(c chan struct{}) {
+// Wake signals a buffered channel that a goroutine waits for, unless the channel is full.
+func Wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -139,7 +139,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			p.noteJoined(n, now)
 		}
-		wake(n.lookNow) // a reload may have brought the token that it wants
+		Wake(n.lookNow) // a reload may have brought the token that it wants
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
@@ -158,7 +158,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 			p.keepLost(n.facts, now)
 		}
 	}
-	wake(p.changed)
+	Wake(p.changed)
 }
 
 // noteGot: n has the publisher from now on.
@@ -248,7 +248,7 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 			n.failing = now
 		}
 		if n.failures == 1 {
-			wake(p.changed)
+			Wake(p.changed)
 		}
 		p.noteOutage(n, now)
 		p.cfg.Metrics.lookFailures.Inc()
@@ -260,7 +260,7 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	n.failures, n.failing, n.looked, n.read, n.moved = 0, time.Time{}, now, look, false
 	if p.learn(n, look, f, now) || !wasUp {
 		p.changes++
-		wake(p.changed)
+		Wake(p.changed)
 	}
 	return p.cfg.PollInterval
 }

@@ -57,6 +57,7 @@ func (p *Pool) Run(ctx context.Context) {
 		if p.cfg.Requests.Lost() && p.cfg.Requests.Kept() {
 			p.keepRequests(time.Now())
 		}
+		requested := p.cfg.Requests.Changed() // before the requests are read
 		p.TellStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
@@ -74,6 +75,7 @@ func (p *Pool) Run(ctx context.Context) {
 			return
 		case <-p.changed:
 		case <-changed:
+		case <-requested:
 		case <-tick:
 		}
 	}
@@ -202,13 +204,9 @@ func (p *Pool) leaveMaps(ctx context.Context) {
 
 // Sleep waits for d and reports whether ctx still goes on.
 func Sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
 	select {
 	case <-ctx.Done():
-		return false
 	case <-time.After(d):
-		return true
 	}
+	return ctx.Err() == nil
 }

@@ -95,7 +95,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 	}
 	if len(steps) == 0 {
 		n.queued--
-		wake(p.changed)
+		Wake(p.changed)
 	}
 	return n.indexer, steps
 }
@@ -105,7 +105,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n.queued--
-	wake(p.changed)
+	Wake(p.changed)
 	failed := err != nil
 	var fromSource *sourceError
 	switch result := resultOf(err); {

@@ -113,7 +113,7 @@ func (p *Pool) Clean() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cleaning = true
-	wake(p.changed)
+	Wake(p.changed)
 }
 
 // addSurplus adds to a plan what frees surplus, if that is asked for.
