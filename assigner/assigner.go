@@ -8,12 +8,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
@@ -116,7 +116,6 @@ type Assigner struct {
 	standby         *announces.Standby // nil: it stands by for no other
 	announces       *announces.Table
 	announceMetrics *announces.Metrics
-	close           sync.Once
 	intents         *intents.Store
 	events          *events.Log
 	covered         memo.Last[struct{}, []byte] // the answer of coverage
@@ -275,16 +274,15 @@ func (a *Assigner) connect(m admin.PoolMember) (pool.Client, error) {
 // Run serves, listens and assigns until ctx ends or the listener or gossip
 // fails. When it returns, all it started has ended. It may be called once.
 func (a *Assigner) Run(ctx context.Context) error {
-	parent := ctx
 	a.pool.Begin()
-	ctx, cancel := context.WithCancelCause(parent)
-	defer cancel(nil)
-	var wg sync.WaitGroup
+	defer a.Close()
+	g, ctx := errgroup.WithContext(ctx)
 	start := func(what string, run func(context.Context) error) {
-		wg.Go(func() {
+		g.Go(func() error {
 			if err := run(ctx); err != nil && ctx.Err() == nil {
-				cancel(fmt.Errorf("assigner: %s: %w", what, err))
+				return fmt.Errorf("assigner: %s: %w", what, err)
 			}
+			return nil
 		})
 	}
 	start("announces", a.announces.Run)
@@ -295,28 +293,21 @@ func (a *Assigner) Run(ctx context.Context) error {
 	a.operate(start)
 	a.log.Info("assigner started", "id", a.id, "url", a.URL(), "members", len(a.pool.Members(time.Now())))
 	a.pool.Run(ctx)
-	wg.Wait()
-	a.Close()
-	if parent.Err() != nil {
-		return nil
-	}
-	return context.Cause(ctx)
+	return g.Wait()
 }
 
 // Close releases the files and listeners of an assigner that was never run. After Run
 // it does nothing.
 func (a *Assigner) Close() {
-	a.close.Do(func() {
-		_ = a.cfg.Listener.Close() // Run has closed it already, or no client waits on it
-		if ln := a.cfg.Operating.Admin; ln != nil {
-			_ = ln.Close() // as the other
-		}
-		if a.announces != nil { // else Open failed
-			a.announces.Close()
-		}
-		if a.http != nil {
-			a.http.CloseIdleConnections()
-			a.outside.CloseIdleConnections()
-		}
-	})
+	_ = a.cfg.Listener.Close() // Run has closed it already, or no client waits on it
+	if ln := a.cfg.Operating.Admin; ln != nil {
+		_ = ln.Close() // as the other
+	}
+	if a.announces != nil { // else Open failed
+		a.announces.Close()
+	}
+	if a.http != nil {
+		a.http.CloseIdleConnections()
+		a.outside.CloseIdleConnections()
+	}
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
@@ -200,12 +199,7 @@ func (a *Assigner) openAnnounces() (err error) {
 			return all
 		},
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
-		Allowed: func(publisher peer.ID) error {
-			if !a.intents.Current().Policy.Allows(publisher) {
-				return message.ErrNotAllowed
-			}
-			return nil
-		},
+		Allowed: func(publisher peer.ID) bool { return a.intents.Current().Policy.Allows(publisher) },
 		Journal: journal, CallTimeout: a.cfg.CallTimeout, Links: announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
 		Logger: a.log, Metrics: a.announceMetrics,
 	})

@@ -117,14 +117,13 @@ func New(cfg Config) *Board {
 // Run checks all conditions again and again until ctx ends, and logs those that begin
 // or end.
 func (b *Board) Run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
+	tick := time.Tick(lookEvery)
 	for {
 		b.Report()
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

@@ -38,8 +38,8 @@ type Config struct {
 	Pool Pool
 	// Having returns the indexers that have the publisher.
 	Having func(publisher peer.ID) []Indexer
-	// Allowed returns an error if the operator denies the publisher.
-	Allowed     func(publisher peer.ID) error
+	// Allowed returns false if the operator denies the publisher.
+	Allowed     func(publisher peer.ID) bool
 	Standby     *Standby
 	Gossip      *gossip.Node // nil: announces come by HTTP only
 	Republish   bool         // on gossip what came by HTTP
@@ -168,9 +168,9 @@ func (t *Table) Hear(_ context.Context, an message.Announce) error {
 func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	m := t.cfg.Metrics
 	m.received(an.Direct)
-	if err := t.cfg.Allowed(an.Publisher.ID); err != nil {
+	if !t.cfg.Allowed(an.Publisher.ID) {
 		m.refused.Inc()
-		t.log.Debug("announce refused", "publisher", an.Publisher.ID, "err", err)
+		t.log.Debug("announce refused by the policy", "publisher", an.Publisher.ID)
 		return 0, message.ErrNotAllowed
 	}
 	seq, repeated, err := t.keep(an)

@@ -112,19 +112,17 @@ func (s salt) next(b []byte) (kind byte, payload []byte, n int) {
 // scan calls found with the whole records behind the header. It returns how
 // many stretches between records were damaged, and the bytes of a torn tail.
 func (s salt) scan(b []byte, found func(kind byte, payload []byte)) (damaged, torn int) {
-	bad := false
 	for len(b) > 0 {
 		kind, payload, n := s.next(b)
 		if n > 0 {
-			if bad {
+			if torn > 0 {
 				damaged++
 			}
-			bad, torn = false, 0
+			torn = 0
 			found(kind, payload)
 			b = b[n:]
 			continue
 		}
-		bad = true
 		skip := bytes.Index(b[1:], s[:4]) + 1
 		if skip == 0 {
 			skip = len(b)

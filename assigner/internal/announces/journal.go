@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
@@ -155,7 +156,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 		t.log.Info("torn tail of the journal cut off", "file", t.journal.path(), "bytes", torn)
 	}
 	for id, e := range t.by {
-		if t.cfg.Allowed(id) != nil {
+		if !t.cfg.Allowed(id) {
 			t.drop(e)
 		}
 	}
@@ -167,13 +168,9 @@ func (t *Table) loadRecords(s salt, b []byte) {
 // write has an announce written to the journal, if there is one. The caller holds mu.
 func (t *Table) write(e *entry) {
 	number(e.record, e.seq, e.part == &t.strangers)
-	if t.journal == nil {
-		return
-	}
-	t.addRecord(recordPut, e.record)
-	select {
-	case t.journal.wake <- struct{}{}:
-	default:
+	if t.journal != nil {
+		t.addRecord(recordPut, e.record)
+		pool.Wake(t.journal.wake)
 	}
 }
 

@@ -37,7 +37,7 @@ func newJournalCase(t *testing.T) *journalCase {
 
 func (c *journalCase) tryOpen() (*Table, error) {
 	return Open(Config{
-		Pool: new(fakePool), Having: new(fakePool).Having, Allowed: func(peer.ID) error { return nil }, Journal: c.cfg,
+		Pool: new(fakePool), Having: new(fakePool).Having, Allowed: func(peer.ID) bool { return true }, Journal: c.cfg,
 		Logger: slog.New(slog.NewTextHandler(&c.log, nil)), Metrics: c.metrics,
 	})
 }

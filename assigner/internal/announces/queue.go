@@ -54,18 +54,20 @@ type item struct {
 	retry     *time.Timer
 }
 
-func (t *Table) newQueue(name string) *queue {
-	return &queue{t: t, name: name, items: make(map[peer.ID]*item), woken: make(chan struct{}, workers)}
+func (t *Table) newQueue(name string, results *prometheus.CounterVec, send func(context.Context, message.Announce) (bool, error)) *queue {
+	return &queue{t: t, name: name, results: results, send: send, items: make(map[peer.ID]*item), woken: make(chan struct{}, workers)}
 }
 
-// openOutside makes the queues of receivers outside the pool.
-func (t *Table) openOutside() {
+// openQueues makes the queues of receivers that are no indexers of the pool.
+func (t *Table) openQueues() {
+	passed := func(way string) *prometheus.CounterVec {
+		return t.cfg.Metrics.passed.MustCurryWith(prometheus.Labels{"way": way})
+	}
 	add := func(way, name string, send func(ctx context.Context, an message.Announce) error) {
-		q := t.newQueue(name)
-		q.outside, q.gossip, q.results = true, way == "gossip", t.cfg.Metrics.passed.MustCurryWith(prometheus.Labels{"way": way})
-		q.send = func(ctx context.Context, an message.Announce) (bool, error) {
+		q := t.newQueue(name, passed(way), func(ctx context.Context, an message.Announce) (bool, error) {
 			return false, pool.WithCause(send(ctx, an))
-		}
+		})
+		q.outside, q.gossip = true, way == "gossip"
 		t.outside = append(t.outside, q)
 	}
 	if t.cfg.Republish {
@@ -74,24 +76,19 @@ func (t *Table) openOutside() {
 	for _, u := range t.cfg.ForwardURLs {
 		add("url", redacted(u), func(ctx context.Context, an message.Announce) error { return t.cfg.Links.Forward(ctx, u, an) })
 	}
-}
-
-// openPrimary makes the queue of announces that a standby has taken while the other assigner did not
-// answer. When that one is back, the standby gives publishers to no indexer, so it has to hand them over.
-func (t *Table) openPrimary() {
 	if t.cfg.Standby == nil {
 		return
 	}
+	// A standby takes announces while the other assigner does not answer. When the other assigner is
+	// back, the standby gives publishers to no indexer, so it has to hand these announces over.
 	u := t.cfg.Standby.cfg.Primary
-	t.primary = t.newQueue(redacted(u))
-	t.primary.results = t.cfg.Metrics.passed.MustCurryWith(prometheus.Labels{"way": "primary"})
-	t.primary.send = func(ctx context.Context, an message.Announce) (bool, error) {
+	t.primary = t.newQueue(redacted(u), passed("primary"), func(ctx context.Context, an message.Announce) (bool, error) {
 		err := t.cfg.Links.Send(ctx, URL(u), an)
 		if errors.Is(err, message.ErrNotAllowed) {
 			err = nil // that is its last word
 		}
 		return err == nil, pool.WithCause(err)
-	}
+	})
 }
 
 // handOver has a standby send the publisher's announce to the other assigner, unless an owner takes it first.
@@ -130,19 +127,15 @@ func (t *Table) sendOutside(publisher peer.ID) {
 }
 
 func (t *Table) queueOf(ix Indexer) *queue {
-	q := t.queues[ix]
-	if q == nil {
-		q = t.newQueue(ix.Name())
-		q.results = t.cfg.Metrics.forwarded
-		q.send = func(ctx context.Context, an message.Announce) (bool, error) {
+	if t.queues[ix] == nil {
+		t.queues[ix] = t.newQueue(ix.Name(), t.cfg.Metrics.forwarded, func(ctx context.Context, an message.Announce) (bool, error) {
 			if an.Head.Defined() {
 				return ix.Announce(ctx, an)
 			}
 			return false, t.sendPoll(ctx, ix, an.Publisher)
-		}
-		t.queues[ix] = q
+		})
 	}
-	return q
+	return t.queues[ix]
 }
 
 // RunIndexer sends announces to an indexer until ctx ends, when the indexer leaves the pool.
@@ -182,10 +175,7 @@ func (q *queue) add(publisher peer.ID, isNew bool) {
 func (q *queue) push(it *item) {
 	it.retry, it.sending, it.isNew = nil, false, false
 	q.ready = append(q.ready, it)
-	select {
-	case q.woken <- struct{}{}:
-	default: // all workers are awake, or will be
-	}
+	pool.Wake(q.woken) // if the channel is full, all workers are awake, or will be
 }
 
 // next takes the next publisher, with its newest announce, or an empty one if the indexer is to poll.

@@ -104,8 +104,7 @@ func Open(cfg Config) (*Table, error) {
 		by: make(map[peer.ID]*entry), queues: make(map[Indexer]*queue),
 		strangers: part{most: room / 3}, waiting: part{most: room - room/3}, taken: part{most: takenBytes},
 	}
-	t.openOutside()
-	t.openPrimary()
+	t.openQueues()
 	if cfg.Journal.Dir == "" {
 		return t, nil
 	}

@@ -80,7 +80,7 @@ func newTableCase(t *testing.T, journal JournalConfig) *tableCase {
 	}
 	var err error
 	c.Table, err = Open(Config{
-		Pool: c.pool, Having: c.pool.Having, Allowed: func(peer.ID) error { return nil }, Journal: journal, CallTimeout: time.Second,
+		Pool: c.pool, Having: c.pool.Having, Allowed: func(peer.ID) bool { return true }, Journal: journal, CallTimeout: time.Second,
 		ForwardURLs: []string{"http://other.example"},
 		Links: Links{Forward: func(ctx context.Context, _ string, an message.Announce) error {
 			_, err := c.out.Announce(ctx, an)

@@ -144,14 +144,12 @@ func (s *side) off(more float64) float64 {
 // sides are the indexers among which load moves.
 func (t *tally) sides() []*side {
 	var sides []*side
+	by := make(map[*entry]*side)
 	for _, e := range t.indexers {
 		if !e.Frozen && !e.Lost && !e.Draining && !e.NoNew && !e.Standby {
-			sides = append(sides, &side{entry: e, gets: make(map[peer.ID]bool)})
+			by[e] = &side{entry: e, gets: make(map[peer.ID]bool)}
+			sides = append(sides, by[e])
 		}
-	}
-	by := make(map[*entry]*side, len(sides))
-	for _, s := range sides {
-		by[s.entry] = s
 	}
 	for p, cs := range t.copies {
 		if t.stale(p) {

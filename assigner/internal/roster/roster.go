@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -50,13 +51,11 @@ type Roster struct {
 	cfg    Config
 	names  *members.Names
 	file   *members.File // nil: there is none
+	lines  atomic.Pointer[[]admin.PoolLine]
 	absent atomic.Pointer[absence]
 
 	applying sync.Mutex         // held while members are worked out and applied
 	applied  []admin.PoolMember // guarded by applying
-
-	mu    sync.Mutex
-	lines []admin.PoolLine // guarded by mu
 }
 
 // absence is how many names have had no answer yet, and since when there are some.
@@ -69,13 +68,14 @@ type absence struct {
 // members.LookUpTimeout at most.
 func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, error) {
 	r := &Roster{cfg: cfg}
+	r.lines.Store(new([]admin.PoolLine))
 	r.absent.Store(new(absence))
 	r.names = &members.Names{Ask: cfg.Ask, Note: cfg.NoteName, Failures: cfg.Failures, Keep: func(m admin.PoolMember, _ time.Duration) bool {
 		id, waited := cfg.Known(m.Admin)
 		return (id != "" || waited) && !cfg.Left(m.Admin)
 	}}
 	use := func(lines []admin.PoolLine) error {
-		r.lines = lines
+		r.lines.Store(&lines)
 		r.names.LookUp(ctx, r.all())
 		return r.SetLines(lines)
 	}
@@ -93,27 +93,16 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 // SetLines replaces the lines, and the pool accordingly. After an error the pool
 // is as before.
 func (r *Roster) SetLines(lines []admin.PoolLine) error {
-	old := r.Lines()
-	r.setLines(lines)
+	old := r.lines.Swap(&lines)
 	err := r.update(true)
 	if err != nil {
-		r.setLines(old)
+		r.lines.Store(old)
 	}
 	return err
 }
 
-func (r *Roster) setLines(lines []admin.PoolLine) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lines = lines
-}
-
 // Lines are those of the pool file, or of SetLines.
-func (r *Roster) Lines() []admin.PoolLine {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.lines)
-}
+func (r *Roster) Lines() []admin.PoolLine { return slices.Clone(*r.lines.Load()) }
 
 // all are the lines of the pool file and the operator's.
 func (r *Roster) all() []admin.PoolLine { return append(r.Lines(), r.cfg.Requests.Current().Added...) }
@@ -162,7 +151,7 @@ func (r *Roster) update(force bool) error {
 		id, _ := r.cfg.Known(m.Admin)
 		return r.cfg.Requests.Current().Removes(m.Admin, id)
 	})
-	if !force && slices.EqualFunc(wanted, r.applied, sameMember) {
+	if !force && reflect.DeepEqual(wanted, r.applied) {
 		return nil
 	}
 	if err := r.cfg.Apply(wanted); err != nil {
@@ -170,11 +159,6 @@ func (r *Roster) update(force bool) error {
 	}
 	r.applied = wanted
 	return nil
-}
-
-func sameMember(a, b admin.PoolMember) bool {
-	return a.Find == b.Find && a.Ingest == b.Ingest && a.Admin == b.Admin && a.Standby == b.Standby &&
-		a.TokenFile == b.TokenFile && slices.Equal(a.Preset, b.Preset)
 }
 
 // Reload reads the pool file and the tokens again, changed or not.
