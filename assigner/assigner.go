@@ -181,7 +181,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 	a.pool = pool.New(pool.Config{
 		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication, Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
-		RequestsLost: a.intents.Lost() || cfg.Announces.StandbyFor != "", // the other one may have been asked
+		RequestsLost: a.intents.Lost() || cfg.Announces.StandbyFor != "", // operators may have asked the other assigner
 		TakeRequests: func(m *admin.PoolMap, tokenFile string) { a.operators.TakeRequests(m, tokenFile) },
 		Absent:       func(now time.Time) int { return a.operators.Roster.Absent(now, cfg.Grace) },
 		Active:       func() (bool, <-chan struct{}) { return a.standby.State() },
@@ -226,7 +226,7 @@ func (a *Assigner) Health() *health.Board { return a.board }
 func (a *Assigner) URL() string { return "http://" + a.cfg.Listener.Addr().String() }
 
 // SetPool replaces the members of the pool file. A member is identified by its admin
-// URL. One that stays gets its new settings, and its token is read again. A new member
+// URL. A member that stays gets its new settings, and its token is read again. A new member
 // delays new assignments until it has been read, as at start. The assigner forgets a
 // member that is gone, with its assignments; publishers with a kept announce then go
 // to other indexers. Members that the operator added or removed stay so. After an

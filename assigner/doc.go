@@ -24,7 +24,7 @@
 //
 //   - [Plan] is a pure function. internal/plan/plan.go lists what a plan may do.
 //   - No publisher is assigned twice by mistake. An indexer that has never been read
-//     delays new assignments, for [Config.Grace] at most. One that is down keeps its
+//     delays new assignments, for [Config.Grace] at most. An indexer that is down keeps its
 //     publishers. A call whose outcome is unknown counts as done until the indexer
 //     reports otherwise, or for three call time-outs.
 //   - Each indexer has its own goroutines, queues and back-off, all bounded. No lock
@@ -47,8 +47,8 @@
 //   - internal/pages: what the API and the pool page show
 //   - internal/operators: what operators ask for
 //   - internal/announces: announces on their way to the indexers
-//   - internal/pool: who is in the pool, and what each member has
-//   - internal/plan: who gets what
+//   - internal/pool: which indexers are in the pool, and what each member has
+//   - internal/plan: which indexer gets which publisher
 //
 // Announces are unsigned, so the assigner does not believe them. The indexers verify
 // what they fetch.

@@ -153,7 +153,7 @@ type AnnounceConfig struct {
 	ForwardGossip bool
 	// ForwardURLs are base URLs that get every announce, besides the pool.
 	ForwardURLs []string
-	// StandbyFor is the base URL of another assigner. While that one answers, this one
+	// StandbyFor is the base URL of another assigner. While the other assigner answers, this assigner
 	// does nothing. Empty: this assigner is no standby.
 	StandbyFor string
 }

@@ -154,7 +154,7 @@ type indexTime struct {
 	Last, Longest float64
 }
 
-// tellIndexTimes says how long the newest advertisement text.Seconds, and the longest time of the
+// tellIndexTimes says how long the newest advertisement took, and the longest time of the
 // last week. times are newest first.
 func (r *Report) tellIndexTimes(times []indexTime) {
 	if len(times) == 0 {

@@ -129,7 +129,7 @@ type Frontend struct {
 	finder   *fanout.Finder
 	shared   *fanout.Shared // finder and the other frontends
 	clients  *api.Limit
-	visitors *api.Limit // who have providers checked
+	visitors *api.Limit // of checks of providers
 	board    *health.Board
 
 	asked    atomic.Pointer[[]adstatus.Indexer] // the indexers

@@ -95,7 +95,7 @@ func frontendLine(text string) (admin.PoolLine, error) {
 }
 
 // look asks all frontends for their IDs. It returns the URL of this one, empty if it is none of
-// them, and those of the others that were heard lately. One that has several addresses counts
+// them, and those of the others that were heard lately. A frontend with several addresses counts
 // once, by the first in order.
 func (s *sharers) look(ctx context.Context) (self string, others []string) {
 	s.names.LookUp(ctx, s.lines)

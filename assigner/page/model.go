@@ -13,7 +13,7 @@ import (
 type Pool struct {
 	At      time.Time
 	ID      peer.ID // the assigner's, if it has one
-	Passive bool    // it stands by for another
+	Passive bool    // the assigner is a standby
 	// Publishers are assigned; Unplaced are known and have no indexer that takes
 	// their ads; of Lagging clients do not find all content; Failing cannot be fetched from.
 	Publishers, Unplaced, Lagging, Failing int
@@ -58,7 +58,7 @@ type Vitals struct {
 	// NoAnswer names indexers that do not answer. Lookups of their content wait for them, and fail.
 	NoAnswer string `json:",omitempty"`
 	// Asked and AskedSeconds are the lookups a second and the p99 that frontends report; 0: no frontend
-	// reports. Anybody can send such a report, so only operators see them.
+	// reports. Any client can send such a report, so only operators see them.
 	Asked, AskedSeconds float64
 	// IndexSeconds is how long publishers wait from an announce until its content is found: the
 	// median. LongestIndex is that of the slowest one, SlowPublisher; if it StillWaits, the time so far.
@@ -109,7 +109,7 @@ type Node struct {
 	Name  string  // host and port
 	Admin string  // URL
 	State string
-	Why   string // it is in this state
+	Why   string // the reason for State
 	Error string // of the last look
 	// Moves is when its publishers go to other indexers, as it does not work; the zero
 	// time: they stay.

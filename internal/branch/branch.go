@@ -1,7 +1,7 @@
 // Package branch tells whether indexers have the same branch of a publisher's chain.
 //
 // A publisher that restores a backup, or begins its chain anew, leaves a branch behind. An indexer that
-// is down does not learn of that, and one that fetches the chain later never sees the old branch:
+// is down does not learn of that, and an indexer that fetches the chain later never sees the old branch:
 //
 //	height  1  2  3  4  5
 //	        ✓──✓──✓──✓        A, which is down

@@ -30,7 +30,7 @@ const (
 	maxKnown = 100
 )
 
-// Reports are the health conditions and lookups that frontends report. Everybody can send such a report,
+// Reports are the health conditions and lookups that frontends report. Any client can send such a report,
 // so the assigner takes only codes that are defined, takes none for critical, and shows them to operators
 // alone. The zero value is empty. Reports are safe for concurrent use.
 type Reports struct {
@@ -68,12 +68,12 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 		}
 		code := health.Code(f)
 		d, ok := health.Of(code)
-		if !ok || !strings.Contains(d.Roles, "frontend") || code == health.AssignerSilent { // it just asked
+		if !ok || !strings.Contains(d.Roles, "frontend") || code == health.AssignerSilent { // the frontend has just reached the assigner
 			continue
 		}
 		c := code.Since(cmp.Or(old.conditions[code].Since, now))
 		if c.From = "frontend " + name; c.Severity == health.Critical {
-			c.Severity = health.Warning // anybody can say so
+			c.Severity = health.Warning // any client can send a report
 		}
 		said.conditions[code] = c
 	}

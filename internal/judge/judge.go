@@ -145,9 +145,9 @@ func Publisher(readings []Reading, unread int) Judgement {
 	case len(offChain) > 0:
 		j.State, j.At = Silent, offChain
 		if slices.ContainsFunc(readings, func(r Reading) bool { return r.OffChain && !r.Silent }) {
-			j.State = Unknown // it may be the same
+			j.State = Unknown // an indexer that answers may have the same content
 		}
-		return j // how much that is, is not known
+		return j // the number of missing ads is not known
 	case j.Whole > 0 && len(takers) > 0:
 		if j.State, j.Cause = Indexed, blame(readings, takers); j.Cause != "" {
 			j.State, j.At = Unreached, takers
@@ -282,7 +282,7 @@ func (r *Reading) behind() bool { return r.Pending > 0 || r.Gaps > 0 || r.Unsure
 // untold reports whether the indexer has not told its progress.
 func (r *Reading) untold() bool { return r.Plain && r.Unsure && r.Mark == "" }
 
-// part is what an indexer has of the chain. The last range of one that takes nothing more counts
+// part is what an indexer has of the chain. The last range of an indexer that takes nothing more counts
 // as growing as long as nothing has come after it.
 func (n newest) part(r *Reading) holdings.Part {
 	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}

@@ -57,7 +57,7 @@ func (f *File) Read() error {
 }
 
 // Look uses the file if it or a token file has changed and then stayed the same from one look to the
-// next: a file half written must not empty the pool. One that cannot be used is tried again at each look.
+// next: a file half written must not empty the pool. Each look tries an unusable file again.
 // If now is true, Look uses the file in any case.
 func (f *File) Look(now bool) {
 	f.mu.Lock()

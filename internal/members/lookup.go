@@ -46,7 +46,7 @@ func NewResolver(addr string) (Resolver, error) {
 	}}}, nil
 }
 
-// serverResolver asks one DNS server. Its errors name that one, where package net
+// serverResolver asks one DNS server. Its errors name that server, where package net
 // would name the system's.
 type serverResolver struct {
 	addr string
@@ -68,7 +68,7 @@ func (s *serverResolver) named(err error) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	own := *e // others that asked the same have this error too
+	own := *e // concurrent look-ups of the name share the error
 	own.Server = s.addr
 	return &own
 }

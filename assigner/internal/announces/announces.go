@@ -208,7 +208,7 @@ func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error)
 }
 
 // passToPrimary has the assigner that this one stands by for take an announce, as publishers
-// announce to any of the two. It returns false if that one does not answer. Two assigners that
+// announce to either. It returns false if the other assigner does not answer. Two assigners that
 // stand by for each other wait for one another until the call ends.
 func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (responds bool, err error) {
 	key := an.Key()

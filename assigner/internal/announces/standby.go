@@ -22,7 +22,7 @@ const (
 )
 
 // Standby tells whether this assigner is active. An assigner that stands by for another one begins
-// passive, and is active only while the other one does not answer. A nil *Standby is always active.
+// passive, and is active only while the other assigner does not answer. A nil *Standby is always active.
 // It is safe for concurrent use.
 type Standby struct {
 	cfg StandbyConfig
@@ -92,7 +92,7 @@ func (s *Standby) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) { // it acts until it has left
+		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) { // the other assigner acts until it has left
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
 				log.Warn("assigner becomes active: the other one does not answer", "err", pool.Cause(err))
@@ -119,7 +119,7 @@ func (s *Standby) checked(answered bool) (changed bool) {
 	if s.streak < checksNeeded {
 		return false
 	}
-	s.cfg.Changed() // before the assigner acts: the other one may have left newer pool maps
+	s.cfg.Changed() // before the assigner acts: the other assigner may have left newer pool maps
 	s.active, s.streak = !s.active, 0
 	close(s.changed)
 	s.changed = make(chan struct{})

@@ -217,8 +217,8 @@ func (in *Requests) Add(l admin.PoolLine) error {
 // Unadd takes back the lines of which so returns true.
 func (in *Requests) Unadd(so func(admin.PoolLine) bool) { in.Added = without(in.Added, so) }
 
-// Remove leaves a member out. One that was added is no longer added; if the pool
-// file or a DNS name brings it as well, which elsewhere says, the assigner passes it over there.
+// Remove leaves a member out. It takes back a line that added the member. If elsewhere is true, the pool
+// file or a DNS name brings the member as well, and the assigner passes it over there.
 func (in *Requests) Remove(r Removal, elsewhere bool) error {
 	if r.Admin == "" && r.Indexer == "" {
 		return fmt.Errorf("%w: name the indexer by its admin URL or its peer ID", admin.ErrBadRequest)

@@ -25,8 +25,8 @@ type Store struct {
 	changes atomic.Uint64
 }
 
-// Open reads the file, if there is one; one that is absent is made by the
-// first change. A file that cannot be read as a whole is an error: guessing at
+// Open reads the file, if there is one. The first change makes a file that is
+// absent. A file that cannot be read as a whole is an error: guessing at
 // requests might empty the wrong indexer.
 func Open(file string) (*Store, error) {
 	s := &Store{file: file, lost: true}

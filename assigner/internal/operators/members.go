@@ -55,7 +55,7 @@ func (o *Operators) inForce() error {
 }
 
 // addable says why a line cannot be added. The assigner sends the token to the server that the line
-// names, so it has to be one the pool file knows, or lie beside it.
+// names, so the pool file has to name the token file, or lie beside it.
 func (o *Operators) addable(l admin.PoolLine) error {
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
@@ -226,9 +226,9 @@ func (o *Operators) TakeRequests(m *admin.PoolMap, tokenFile string) {
 }
 
 // takeMembers adds the members that an operator had added before the file of requests was lost.
-// It takes back those that only an older map names, as the operator removed them. An indexer
-// that names others does not get to see a token by that: they are shown one only if it is the
-// one that this indexer was shown.
+// It takes back members that only an older map names, as the operator removed them. A map
+// cannot make the assigner give away a token: an added member gets a token only if the indexer
+// that kept the map gets the same token.
 func (o *Operators) takeMembers(m *admin.PoolMap, tokenFile string) {
 	removed := func(l admin.PoolLine) bool {
 		line, taken := o.taken[l.String()]

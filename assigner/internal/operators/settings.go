@@ -59,8 +59,8 @@ func drain(r *request) setting {
 	return s
 }
 
-// whereTo says which indexers would take the publishers of one that is drained now, and how much room they
-// would have left.
+// whereTo says which indexers would take the publishers of an indexer that is drained now, and how much room
+// they would have left.
 func (o *Operators) whereTo(id peer.ID) string {
 	v, to := o.Pool.Peek(time.Now()), make(map[peer.ID]int)
 	var each int64 // bytes of a publisher

@@ -231,8 +231,8 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 const behindAds = 64
 
 // fillTask is what a member fetches that other indexers have or had; ok is false if there
-// is nothing. The most multihashes that one of them has of a publisher are what it has to
-// store.
+// is nothing. The member has to store as many multihashes of a publisher as the indexer
+// that has most.
 func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 	n := members[i]
 	if n.Facts == nil {

@@ -10,12 +10,12 @@ import (
 )
 
 // Load is even as long as no indexer has more than highTrigger of its share, or
-// of the largest publisher of the pool if that is more: the indexer that has that
-// one has so much anyway. And none has much less than its share.
+// of the largest publisher of the pool if that is more: the owner of that
+// publisher has so much anyway. And no indexer has much less than its share.
 const (
-	highFill = 1.045 // what an indexer with too much is brought to, and one is filled to at most
-	// A pool is left alone until an indexer has less or more than this, the second
-	// as long as its load is not measured well. One with too little is brought to lowTrigger.
+	highFill = 1.045 // moves bring an overloaded indexer down to this, and fill no indexer beyond it
+	// A pool is left alone until an indexer's load passes a trigger, or a doubtful bound
+	// while the load is not measured well. An indexer with too little is brought to lowTrigger.
 	lowTrigger, lowDoubtful   = 0.8, 0.6
 	highTrigger, highDoubtful = 1.05, 1.4
 	// An indexer is left alone if so much of its publishers is not measured at all.
@@ -64,7 +64,7 @@ func (t *tally) balance(steps []Step) []Step {
 		return steps
 	}
 	setShares(sides)
-	// One that does not answer for a while has its share: else the others would move theirs.
+	// A silent indexer keeps its share for a while. Otherwise the other indexers would move publishers.
 	sides = slices.DeleteFunc(sides, func(s *side) bool { return !s.candidate() })
 	if !slices.ContainsFunc(sides, (*side).uneven) {
 		return steps

@@ -41,8 +41,8 @@ func (t *tally) drains(p peer.ID) bool {
 	return slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
-// fillLeft has an owner copy what the publisher's chain no longer has, if that is on an indexer that is
-// drained. That one says so until it was copied.
+// fillLeft has an owner copy what the publisher's chain no longer has, if a draining indexer has that
+// content. The draining indexer reports OffChain until the copy is made.
 func (t *tally) fillLeft(s *shortage, steps []Step) []Step {
 	cs := t.copies[s.publisher]
 	if s.stale || !slices.ContainsFunc(cs, func(c placement) bool { return c.on.Draining && !c.on.Lost && c.OffChain }) || isFilling(cs) {
@@ -97,7 +97,7 @@ func (t *tally) fill(s *shortage, steps []Step) []Step {
 
 // release lets draining indexers go, and publishers nothing came of. A draining
 // indexer keeps what it has until the others have it: what this plan gives them
-// does not count yet. One without the roles API then stops to follow the publisher.
+// does not count yet. An indexer without the roles API then stops to follow the publisher.
 func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step {
 	p := s.publisher
 	for _, c := range t.copies[p] {
@@ -129,8 +129,8 @@ func (t *tally) without(p peer.ID, c placement, want int) int {
 	}, max(c.Height, c.Top), want)
 }
 
-// lacksBeginning tells whether c is an owner that went on from another one, which leaves,
-// and that cannot fetch what is older.
+// lacksBeginning tells whether c is an owner that continues an indexer which leaves the pool,
+// and that cannot fetch older ads.
 func (t *tally) lacksBeginning(c placement) bool {
 	cs := t.copies[c.Publisher]
 	for range cs { // as handoffs may go round

@@ -17,7 +17,7 @@ const (
 	rateShare   = 1.0
 	lagShare    = 0.25
 	storedShare = 0.05
-	maxLag      = 4.0 // times the mean: one that hangs counts so much at most
+	maxLag      = 4.0 // times the mean: the most that an indexer which hangs counts for
 
 	leastWeight = 0.5
 	mostWeight  = 2.0
@@ -27,8 +27,8 @@ const (
 // order of adding does not matter.
 const loadUnit = 1000
 
-// idleShare of the mean is what a publisher counts for that is idle now; one
-// nothing is known of counts for the mean.
+// idleShare of the mean is what an idle publisher counts for. A publisher
+// that was never measured counts for the mean.
 const idleShare = 0.05
 
 // scale are the means an index is relative to, never 0.

@@ -105,7 +105,7 @@ type Indexer struct {
 }
 
 // Held is an indexer's role for one publisher, and its part of the chain. Plain
-// indexers report no Ranges and no Height: one that is Current, and continues no other,
+// indexers report no Ranges and no Height. A plain indexer that is Current, and continues no other,
 // has the whole chain.
 type Held struct {
 	Publisher peer.ID
@@ -203,7 +203,7 @@ type Step struct {
 //     to its presets only.
 //  2. A missing owner is made by a handoff from an indexer that stopped
 //     (frozen, closed, draining, or none of the presets) and that no other has
-//     continued, as long as there is one, and else by assignment. One that
+//     continued, as long as there is one, and else by assignment. A source that
 //     cannot be reached now is waited for until it is lost. So a finished
 //     handoff is neither repeated nor turned round. What a draining indexer has is
 //     assigned to a plain one, which could not fetch older ads after a handoff.

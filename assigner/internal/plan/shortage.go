@@ -18,7 +18,7 @@ type shortage struct {
 	sources   []placement // stopped, and continued by no other: to go on from, the most advanced first
 	partial   int         // owners that lack the beginning of the chain, which leaves the pool
 	surplus   int         // owners too many
-	stale     bool        // nothing came of it
+	stale     bool        // the publisher never served an ad
 	stepped   bool        // this plan gives it to an indexer, or closes one
 	waiting   Reason      // why a missing owner is not made now
 }
@@ -143,9 +143,9 @@ func (t *tally) stopped(c placement) Reason {
 	return ""
 }
 
-// continued tells which of copies some other goes on from. Indexers with roles
-// say where that is: of several that stopped at the same ad, each is continued
-// once. Others say only whom they continue.
+// continued tells which copies another indexer goes on from. Indexers with roles
+// name the ad: of several that stopped at the same ad, each is continued once.
+// Plain indexers name only the indexer that they continue.
 func continued(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -201,9 +201,9 @@ type end struct {
 	continued bool
 }
 
-// match finds the end that an indexer goes on from: that of the indexer it names. If
-// that one has left the pool, it is an end whose indexer has newer ranges, since another
-// one must have continued it, else the first.
+// match finds the end that an indexer goes on from: the end of the named indexer. If the
+// named indexer has left the pool, match prefers an end whose indexer has newer ranges, since
+// some indexer must have continued that end. Otherwise it takes the first end.
 func match(ends []*end, from *entry, named peer.ID) *end {
 	var best *end
 	for _, e := range ends {

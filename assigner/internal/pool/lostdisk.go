@@ -17,10 +17,10 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// When a service starts again with an empty disk, another indexer answers at the address of
-// the one before, and no member has what that one had. The same is so when an indexer leaves the
-// pool before others have its content. Until other indexers have its content, the pool keeps that indexer as a
-// lost member. Its address is one that never answers, so that frontends, which ask it as any
+// When a service starts again with an empty disk, a new indexer answers at the old
+// indexer's address, and no member has the old content. Content is also missing when an indexer leaves the
+// pool too early. Until other indexers have the content, the pool keeps the old indexer as a
+// lost member. A lost member's address never answers, so that frontends, which ask it as any
 // member, do not take silence for "not found".
 
 // lostDisk ends the host name of such a member. The top-level domain is reserved for names
@@ -144,8 +144,8 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 }
 
 // missed returns the roles of an indexer that is gone, or will be, with content that clients do
-// not find at the other members. byBranch: these must be known to be on its branch, which they
-// are not asked while it answers.
+// not find at the other members. With byBranch, these members must be known to be on the
+// indexer's branch. The pool does not ask them that while the indexer answers.
 func missed(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == gone.ID })
 	unread := Unread(others)
@@ -159,7 +159,7 @@ func missed(members []Seen, gone *Facts, byBranch bool) (roles []admin.Publisher
 		for i := 0; i < len(readings) && !byBranch; i++ {
 			readings[i].Known = nil
 		}
-		// What an owner took in its last moments was not read, so another one has to take what comes next.
+		// The pool did not read the last ads that an owner took, so another indexer has to own the publisher.
 		takes := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
 		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && takes {
 			roles = append(roles, r)

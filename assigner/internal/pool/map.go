@@ -17,7 +17,7 @@ import (
 // maxMapVersion is where versions of pool maps end that are taken for one.
 const maxMapVersion = 1 << 62
 
-// takeMap takes the map that n keeps if it is of before the start, and the newest one met.
+// takeMap takes the map that n keeps, if the map is from before the start and the newest so far.
 func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,7 +93,7 @@ func (p *Pool) Complete() bool {
 
 // expected is until when a member that was never read passes for an indexer that restarts, as that comes back
 // at another address in Kubernetes. No indexer has given it content, as the newest pool map does not
-// name it, or it has joined since the start. The zero time: it does not. The caller holds mu.
+// name it, or it has joined since the start. The zero time: the member passes for none. The caller holds mu.
 func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 	if n.facts != nil || n.earlier && p.hint == nil {
 		return until
@@ -139,8 +139,8 @@ func (p *Pool) useHint(n *Member) {
 }
 
 // LeaveMap leaves the pool map at all indexers within reach, and reports whether it did. An assigner
-// that stands by leaves none, as operators may have asked the other one for more. Nor does one that
-// waits for indexers with maps of before: the new map would count for more.
+// that stands by leaves none, as operators may have asked the other assigner for more. Nor does an
+// assigner that waits for indexers with earlier maps: the new map would outrank these.
 func (p *Pool) LeaveMap(ctx context.Context) bool {
 	if active, _ := p.cfg.Active(); !active {
 		return false

@@ -23,14 +23,14 @@ const (
 	// stepWorkers is how many calls run at once.
 	stepWorkers = 8
 
-	maxLookBackoff = 15 * time.Second // a look at one that is gone costs next to nothing
+	maxLookBackoff = 15 * time.Second // a look at an indexer that is gone costs next to nothing
 	maxStepBackoff = time.Minute
 	maxRefusal     = 5 * time.Minute
 	// unsureCalls is for how many call time-outs a call without an answer
 	// counts as done: long enough for an indexer to start anew and tell.
 	unsureCalls = 3
 	// slowLook is how long a look may take until its indexer gets nothing new to
-	// do: one that hangs is known to after a call time-out only.
+	// do: the pool learns only after a call time-out that an indexer hangs.
 	slowLook = time.Second
 	// joinTime is how long a member that was never read may take to start before
 	// that counts as a fault: a pool starts all at once, and an indexer may have to
@@ -154,7 +154,7 @@ func (n *Member) lookSoon() {
 // up: the last look succeeded.
 func (n *Member) up() bool { return n.facts != nil && n.err == nil && !n.hinted }
 
-// answers: nothing speaks against giving it something to do.
+// answers: nothing speaks against giving n a step.
 func (n *Member) answers(now time.Time) bool {
 	return n.up() && !now.Before(n.stepsAfter) && !n.slow(now) && !n.crashes.Looping(now)
 }
@@ -164,15 +164,15 @@ func (n *Member) slow(now time.Time) bool {
 	return !n.looking.IsZero() && now.Sub(n.looking) >= slowLook
 }
 
-// doubted: it did not answer when it was given the publisher, and does not answer
+// doubted: n did not answer when it was given the publisher, and does not answer
 // now. An indexer with roles is not waited for then: if it has taken the publisher
 // after all, there is an owner too many later, which is closed.
 func (n *Member) doubted(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.answers(now)
 }
 
-// lost: it has been down, or has crashed again and again, for so long that what it
-// has counts for nothing.
+// lost: n has been down, or has crashed again and again, for so long that its
+// content counts for nothing.
 func (n *Member) lost(now time.Time, grace time.Duration) bool {
 	at := n.lostAt(now, grace)
 	return !at.IsZero() && !now.Before(at)
@@ -195,7 +195,7 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	}
 	at := since.Add(grace)
 	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
-		// Frontends do without it by what it last said. Another owner may have less of a
+		// Frontends rely on the frozen indexer's last report. Another owner may have less of a
 		// publisher that has begun its chain anew.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {

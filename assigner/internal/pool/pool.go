@@ -1,4 +1,4 @@
-// Package pool knows who is in the pool and what each member has. It reads the members' facts,
+// Package pool knows the members of the pool and what each member has. It reads the members' facts,
 // and hands them the steps that plans make.
 //
 //	members ─look─▶ facts ─▶ plan.View ─▶ plan ─▶ steps, one queue for each member ─▶ member
@@ -117,8 +117,8 @@ type Connected struct {
 	Client Client
 }
 
-// SetMembers replaces the members. One that stays, by its admin URL, keeps what is known of it;
-// one that leaves is forgotten, unless other members lack content that it had.
+// SetMembers replaces the members. A member whose admin URL stays keeps its facts.
+// The pool forgets a member that leaves, unless other members lack content that it had.
 func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -329,7 +329,7 @@ func (p *Pool) settle(n *Member, look uint64) bool {
 		switch {
 		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
 		case u.State == StepUnsure && look > u.look && !n.facts.Plain:
-			// It has not done it, and does no harm if it still will.
+			// The indexer has not done the step, and doing it late does no harm.
 		case u.State == StepDone && look > u.look:
 			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
 				p.noteSpentHandoff(u.Step)
@@ -374,8 +374,8 @@ func (p *Pool) noteSpentHandoff(s plan.Step) {
 }
 
 // claimID makes sure that no two members pass for one indexer. A member that
-// can be reached keeps its ID; from one that cannot it is taken over, as an
-// indexer that has moved to another URL would.
+// can be reached keeps its ID. From a member that cannot be reached, n takes
+// the ID over: the indexer has moved to another URL.
 func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 	for _, other := range p.members {
 		if other == n || other.facts == nil || other.facts.ID != f.ID {
@@ -387,7 +387,7 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 		if !other.hinted {
 			p.keepForgotten(other, other.facts, f, now)
 		}
-		if other.isLostDisk() { // it was not, and answers elsewhere
+		if other.isLostDisk() { // the indexer was not lost, and answers at another address
 			p.members = slices.DeleteFunc(slices.Clone(p.members), func(o *Member) bool { return o == other })
 			continue
 		}

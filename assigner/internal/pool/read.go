@@ -13,16 +13,16 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// marksPause is how many times as long as it took to ask an indexer without the roles API for
-// its marks the next time waits: it lists all providers.
+// An indexer without the roles API lists all providers to tell its marks. So the pool waits
+// marksPause times as long as the last answer took before it asks again.
 const marksPause = 20
 
 // RefreshFacts is how old facts may become that change all the time: how far
 // publishers are, and how much comes of them. Roles are read when they change.
 const RefreshFacts = 15 * time.Second
 
-// refreshEach is how old they may become for each publisher if that is less: the facts of a
-// few cost next to nothing, and people who publish for the first time look at them.
+// refreshEach times the number of publishers replaces RefreshFacts if that is less: the facts of
+// a few publishers cost next to nothing, and people who publish for the first time look at them.
 const refreshEach = 2 * time.Millisecond
 
 // read asks an indexer for its facts, within one call time-out for all. What old has and is still so

@@ -129,7 +129,7 @@ func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 	return string(s)
 }
 
-// turn is e, which tells that n is in the state s from now on, with who asked for that.
+// turn is e, which tells that n is in the state s from now on, with the operator that asked.
 func (p *Pool) turn(n *Member, s State, e events.Event, now time.Time) events.Event {
 	why := p.askedBy(n, s, now)
 	n.told, n.wish = s, intents.Wish{}
@@ -137,7 +137,7 @@ func (p *Pool) turn(n *Member, s State, e events.Event, now time.Time) events.Ev
 	return e
 }
 
-// askedBy is who asked for the state s of n, and why. It is empty if no operator did.
+// askedBy names the operator that asked for the state s of n, and the reason; empty if none did.
 func (p *Pool) askedBy(n *Member, s State, now time.Time) intents.Wish {
 	switch s {
 	case StateDraining, StateDrained:

@@ -32,7 +32,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
-			if n.awaited(now, p.cfg.Grace) { // else it holds what another one does, or is not waited for
+			if n.awaited(now, p.cfg.Grace) { // else n duplicates another member, or its grace is over
 				v.Unread++
 			}
 			continue

@@ -1,4 +1,4 @@
-// Package roster works out who is in the pool: the members that the pool file, DNS and the
+// Package roster lists the indexers of the pool: the members that the pool file, DNS and the
 // operator name.
 package roster
 
@@ -44,9 +44,9 @@ type Config struct {
 
 // Roster has the lines of the pool file, or those it was given, and the lines that the
 // operator added. The members that the operator removed are left out. An address that vanishes
-// from DNS stays, as an indexer that is down would, until nothing is known of it: of an indexer
-// that never answered there, or answers elsewhere now, and for which the pool does not wait any
-// more. A Roster is safe for concurrent use.
+// from DNS stays, like an indexer that is down. The address goes when the pool neither knows
+// an indexer there nor waits for one, or when that indexer has nothing that the pool could
+// miss. A Roster is safe for concurrent use.
 type Roster struct {
 	cfg    Config
 	names  *members.Names
