@@ -25,5 +25,5 @@ func (s *DB) Counts() (Counts, error) {
 func (s *DB) ShownCounts() Counts {
 	s.View.RLock()
 	defer s.View.RUnlock()
-	return Counts{Postings: s.Shown.Postings, Records: s.Shown.Records, Garbage: s.Shown.Dead}
+	return Counts{Postings: s.Totals.Postings, Records: s.Totals.Records, Garbage: s.Totals.Dead}
 }

@@ -98,11 +98,8 @@ func (s *DB) flushSalvaged(ctx context.Context) (next wal.Pos, err error) {
 	next = wal.Pos(s.Index.Flushed() + 1)
 	// The index may have postings of records that the rows do not know: their IDs must not be
 	// used again.
-	id, _, err := GetRow(s.Rows, []byte(rows.KeyNextID), rows.DecodeSeq)
-	if err != nil {
-		return 0, err
-	}
-	if id = max(id, 1); next > s.damaged.rows {
+	id := s.ids.reserved
+	if next > s.damaged.rows {
 		id += uint64(next-s.damaged.rows)/idBytes + idBlock
 	}
 	if err := s.Rows.Set([]byte(rows.KeyNextID), binary.BigEndian.AppendUint64(nil, id), pebble.NoSync); err != nil {

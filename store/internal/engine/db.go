@@ -55,26 +55,23 @@ type DB struct {
 
 	Mu     sync.Mutex
 	ids    idAllocator
-	Totals rows.Totals
 	RowSeq uint64 // of the last frame of rows
 
 	posting sync.Mutex // one frame of postings at a time, in order of positions
 	Tidying sync.Mutex // held while the log is shortened, or must not be
 
 	damaged   *damagedLog // nil: the log is sound
-	logBytes  int64       // a log longer than this is shortened
 	stopTasks context.CancelFunc
 	running   sync.WaitGroup // the tasks
 
-	View  sync.RWMutex
-	Shown rows.Totals // as of the last change
+	View   sync.RWMutex
+	Totals rows.Totals // written under Mu and View
 }
 
 // New makes an engine that is not open yet.
 func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
-	s := &DB{Config: cfg, Metrics: newCounts(), logBytes: cfg.LogBytes,
-		tail: newTail(), recovered: make(chan struct{})}
+	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
 	s.Space = newSpace(cfg, s.Metrics.noSpace)
 	return s
 }
@@ -291,7 +288,6 @@ func (s *DB) loadCounts() (err error) {
 	if s.Totals, _, err = GetRow(s.Rows, []byte(rows.KeyTotals), rows.Decode[rows.Totals]); err != nil {
 		return err
 	}
-	s.Shown = s.Totals
 	return s.ids.load(s.Rows)
 }
 

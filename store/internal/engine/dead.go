@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -17,9 +18,9 @@ import (
 // not have cost postings. The set forgets an ID when the index has dropped its last posting
 // (records.reclaim). IDs are never used again.
 type deadSet struct {
-	mu    sync.Mutex // one change at a time
-	pages atomic.Pointer[[]atomic.Pointer[deadPage]]
-	Epoch atomic.Uint64 // changes before IDs become dead
+	mu    sync.Mutex                  // one change at a time
+	pages atomic.Pointer[[]*deadPage] // replaced, never edited
+	Epoch atomic.Uint64               // changes before IDs become dead
 
 	// Lookups hold Hold for reading while no ID may become dead.
 	Hold sync.RWMutex
@@ -28,7 +29,7 @@ type deadSet struct {
 	Keep atomic.Bool
 }
 
-const deadPageIDs = 1 << 15
+const deadPageIDs = 1 << 18 // a billion IDs make a list of 30 KiB
 
 type deadPage struct {
 	bits [deadPageIDs / 64]atomic.Uint64
@@ -40,7 +41,7 @@ func (d *deadSet) page(i uint64) *deadPage {
 	if pages == nil || i >= uint64(len(*pages)) {
 		return nil
 	}
-	return (*pages)[i].Load()
+	return (*pages)[i]
 }
 
 func (d *deadSet) has(id uint64) bool {
@@ -62,7 +63,11 @@ func (d *deadSet) add(ids []uint64) {
 	defer d.mu.Unlock()
 	d.Epoch.Add(1)
 	for _, id := range ids {
-		p := d.makePage(id / deadPageIDs)
+		p := d.page(id / deadPageIDs)
+		if p == nil {
+			p = &deadPage{}
+			d.setPage(id/deadPageIDs, p)
+		}
 		w := &p.bits[id%deadPageIDs/64]
 		if old := w.Or(1 << (id % 64)); old&(1<<(id%64)) == 0 {
 			p.n++
@@ -70,25 +75,13 @@ func (d *deadSet) add(ids []uint64) {
 	}
 }
 
-// makePage returns a page, made if there is none. The caller holds mu.
-func (d *deadSet) makePage(i uint64) *deadPage {
-	if p := d.page(i); p != nil {
-		return p
-	}
-	pages := d.pages.Load()
-	if pages == nil || i >= uint64(len(*pages)) {
-		grown := make([]atomic.Pointer[deadPage], (i+1)*5/4+8)
-		if pages != nil {
-			for j := range *pages {
-				grown[j].Store((*pages)[j].Load())
-			}
-		}
-		pages = &grown
-		d.pages.Store(pages)
-	}
-	p := &deadPage{}
-	(*pages)[i].Store(p)
-	return p
+// setPage replaces a page; nil frees it. The caller holds mu.
+func (d *deadSet) setPage(i uint64, p *deadPage) {
+	old := *cmp.Or(d.pages.Load(), new([]*deadPage))
+	pages := make([]*deadPage, max(uint64(len(old)), i+1))
+	copy(pages, old)
+	pages[i] = p
+	d.pages.Store(&pages)
 }
 
 // Forget ends that IDs are dead: no posting carries them any more.
@@ -106,7 +99,7 @@ func (d *deadSet) Forget(ids []uint64) {
 		w := &p.bits[id%deadPageIDs/64]
 		if old := w.And(^uint64(1 << (id % 64))); old&(1<<(id%64)) != 0 {
 			if p.n--; p.n == 0 {
-				(*d.pages.Load())[id/deadPageIDs].Store(nil)
+				d.setPage(id/deadPageIDs, nil)
 			}
 		}
 	}

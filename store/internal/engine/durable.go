@@ -120,7 +120,7 @@ func (y *syncer) run() {
 		case <-tick:
 		case <-y.kick:
 		}
-		y.s.Space.refresh() // room may come back while nothing is put
+		_ = y.s.Space.Admit(0) // room may come back while nothing is put
 		if y.unsynced.Load() > 0 {
 			_ = y.Sync() // the failure was logged where it happened
 		}

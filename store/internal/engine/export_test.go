@@ -10,7 +10,7 @@ func (s *DB) Paused() <-chan struct{} { return s.Disk.paused }
 func (s *DB) ShortenLog() { s.tasks[len(s.tasks)-1].wake <- struct{}{} }
 
 // LogLimit is how long the log may be before it is shortened.
-func (s *DB) LogLimit() int64 { return s.logBytes }
+func (s *DB) LogLimit() int64 { return s.Config.LogBytes }
 
 // MeasureSpace looks at the free space now.
 func (s *DB) MeasureSpace() { _ = s.Space.remeasure() }

@@ -219,23 +219,7 @@ func (f *Disk) Link(oldname, newname string) error {
 		}
 		f.stop("link", oldname, err)
 	}
-	return f.copyAfter(oldname, newname)
-}
-
-// copyAfter is Link after the failure: a table that was to be ingested goes on
-// to be read.
-func (f *Disk) copyAfter(oldname, newname string) error {
-	from, err := f.Open(oldname)
-	if err != nil {
-		return err
-	}
-	defer from.Close()
-	to, err := f.createAfter(newname, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(to, from)
-	return errors.Join(err, to.Close())
+	return vfs.Copy(f, oldname, newname) // into memory: Pebble goes on to read the table that it ingests
 }
 
 // Lock is for the databases. They are in a directory that DB has locked, or that is read-only.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,7 +26,7 @@ const (
 	maxFollower    = 64      // bytes of a name
 	forgetFollower = 5       // leases after which one that is silent is forgotten
 	maxTail        = 4 << 20 // keys kept
-	tailChunk      = 1 << 16 // keys that are kept, and forgotten, together
+	tailChunk      = 1 << 16 // keys whose memory is allocated together
 	// keepTail is how long keys are kept after the last follower was heard: a frontend that
 	// starts again within that time goes on where it was.
 	keepTail = 10 * time.Minute
@@ -114,14 +113,14 @@ func (s *DB) FollowKeys(ctx context.Context, epoch, follower string, from uint64
 type tail struct {
 	epoch string
 
-	mu        sync.Mutex
-	first     uint64     // number of the first key of chunks
-	chunks    [][]uint64 // all but the last are full
-	urgent    uint64     // keys before are waited for
-	followers map[string]*follower
-	heard     time.Time     // when a follower last was
-	closed    bool          // room waits for nobody any more
-	changed   chan struct{} // closed and replaced when something happened that others wait for
+	mu          sync.Mutex
+	first, next uint64 // the keys with first ≤ number < next are kept
+	ring        [maxTail / tailChunk]*[tailChunk]uint64
+	urgent      uint64 // keys before are waited for
+	followers   map[string]*follower
+	heard       time.Time     // when a follower last was
+	closed      bool          // room waits for nobody any more
+	changed     chan struct{} // closed and replaced when something happened that others wait for
 }
 
 type follower struct {
@@ -153,82 +152,61 @@ func (t *tail) wake() {
 	t.changed = make(chan struct{})
 }
 
-// next is the number of the next key. The caller holds mu.
-func (t *tail) next() uint64 {
-	n := len(t.chunks)
-	if n == 0 {
-		return t.first
+// key is the place in the ring for the key of a number. The caller holds mu.
+func (t *tail) key(number uint64) *uint64 {
+	chunk := &t.ring[number%maxTail/tailChunk]
+	if *chunk == nil {
+		*chunk = new([tailChunk]uint64)
 	}
-	return t.first + uint64(n-1)*tailChunk + uint64(len(t.chunks[n-1]))
+	return &(*chunk)[number%tailChunk]
 }
 
 // end is the number of keys so far.
 func (t *tail) end() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.next()
+	return t.next
 }
 
 // add takes keys that can be found from now on.
 func (t *tail) add(hs []postings.Hash) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	before := t.next
+	t.next += uint64(len(hs))
 	if len(t.followers) == 0 && time.Since(t.heard) > keepTail {
-		t.first, t.chunks = t.next()+uint64(len(hs)), nil
+		t.first = t.next
+		clear(t.ring[:])
 		return
 	}
-	before := t.next()
 	for i := range hs {
-		n := len(t.chunks) - 1
-		if n < 0 || len(t.chunks[n]) == tailChunk {
-			t.chunks = append(t.chunks, make([]uint64, 0, tailChunk))
-			n++
-		}
-		t.chunks[n] = append(t.chunks[n], hs[i].Prefix())
+		*t.key(before + uint64(i)) = hs[i].Prefix()
 	}
-	for len(t.chunks) > maxTail/tailChunk {
-		t.first += tailChunk
-		t.chunks = slices.Delete(t.chunks, 0, 1)
-	}
-	if before/soonKeys != t.next()/soonKeys {
+	t.first = t.next - min(t.next-t.first, maxTail)
+	if before/soonKeys != t.next/soonKeys {
 		t.wake()
 	}
-}
-
-// from returns some keys from a number on that is kept. The caller holds mu.
-func (t *tail) from(number uint64) (keys []uint64) {
-	for at := number - t.first; len(keys) < maxReply && at/tailChunk < uint64(len(t.chunks)); {
-		part := t.chunks[at/tailChunk][at%tailChunk:]
-		part = part[:min(len(part), maxReply-len(keys))]
-		if len(part) == 0 {
-			break
-		}
-		keys = append(keys, part...)
-		at += uint64(len(part))
-	}
-	return keys
 }
 
 // open has a follower begin with the next key.
 func (t *tail) open(name string) (from uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	at := t.next()
-	return at, t.join(name, at)
+	return t.next, t.join(name, t.next)
 }
 
 // resume has a follower begin with a key that is kept.
 func (t *tail) resume(name string, from uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if from < t.first || from > t.next() {
+	if from < t.first || from > t.next {
 		return t.gone(from)
 	}
 	return t.join(name, from)
 }
 
 func (t *tail) gone(from uint64) error {
-	return fmt.Errorf("keys from %d are wanted, there are those from %d to %d: %w", from, t.first, t.next(), ErrKeysGone)
+	return fmt.Errorf("keys from %d are wanted, there are those from %d to %d: %w", from, t.first, t.next, ErrKeysGone)
 }
 
 // join notes a follower. The caller holds mu.
@@ -257,12 +235,11 @@ func (t *tail) tidy(now time.Time) {
 }
 
 func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, time.Duration, error) {
-	timer := time.NewTimer(keysWait)
-	defer timer.Stop()
+	end := time.Now().Add(keysWait)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.followers[name]
-	if f == nil || from < t.first || from > t.next() || from < f.has {
+	if f == nil || from < t.first || from > t.next || from < f.has {
 		return nil, 0, t.gone(from)
 	}
 	confirmed := from == f.sent
@@ -270,17 +247,8 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	t.heard = f.heard
 	t.tidy(f.heard)
 	t.wake()
-	for waiting := true; waiting && (from >= t.urgent || from == t.next()) && t.next()-from < soonKeys; {
-		changed := t.changed
-		t.mu.Unlock()
-		select {
-		case <-changed:
-		case <-timer.C:
-			waiting = false
-		case <-ctx.Done():
-			waiting = false
-		}
-		t.mu.Lock()
+	for waiting := true; waiting && (from >= t.urgent || from == t.next) && t.next-from < soonKeys; {
+		waiting = t.wait(time.Until(end), ctx.Done()) && time.Now().Before(end)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, 0, err
@@ -288,9 +256,12 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	if from < t.first || t.followers[name] != f {
 		return nil, 0, t.gone(from)
 	}
-	keys := t.from(from)
+	keys := make([]uint64, min(t.next-from, maxReply))
+	for i := range keys {
+		keys[i] = *t.key(from + uint64(i))
+	}
 	f.sent, f.heard = from+uint64(len(keys)), time.Now()
-	if !confirmed || f.sent != t.next() {
+	if !confirmed || f.sent != t.next {
 		return keys, 0, nil
 	}
 	f.until = f.heard.Add(KeysLease)
@@ -333,7 +304,7 @@ func (t *tail) room(quit <-chan struct{}) {
 		again = false
 		t.tidy(time.Now())
 		for _, f := range t.followers {
-			again = again || t.next()-f.has > maxTail/2
+			again = again || t.next-f.has > maxTail/2
 		}
 		again = again && t.wait(KeysLease, quit)
 	}

@@ -60,15 +60,15 @@ func TestKeysAreKeptForFollowersOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail := newTail()
 		tail.add(hashesOf(0, 100))
-		if len(tail.chunks) > 0 || tail.end() != 100 {
-			t.Fatalf("%d chunks kept, %d keys", len(tail.chunks), tail.end())
+		if chunksOf(tail) > 0 || tail.end() != 100 {
+			t.Fatalf("%d chunks kept, %d keys", chunksOf(tail), tail.end())
 		}
 		at, _ := tail.open("a")
 		hs := hashesOf(0, 50_000)
 		for range maxTail/len(hs) + 4 {
 			tail.add(hs)
 		}
-		if n := tail.next() - tail.first; n > maxTail || n < maxTail-2*tailChunk {
+		if n := tail.next - tail.first; n > maxTail || n < maxTail-2*tailChunk {
 			t.Errorf("%d keys kept", n)
 		}
 		if _, _, err := tail.follow(t.Context(), "a", at); !errors.Is(err, ErrKeysGone) {
@@ -98,10 +98,55 @@ func TestKeysAreKeptForFollowersOnly(t *testing.T) {
 		}
 		delete(tail.followers, "c")
 		tail.heard = time.Now().Add(-keepTail - time.Second)
-		if tail.add(hs); len(tail.chunks) != 0 {
-			t.Errorf("%d chunks are kept for nobody", len(tail.chunks))
+		if tail.add(hs); chunksOf(tail) != 0 {
+			t.Errorf("%d chunks are kept for nobody", chunksOf(tail))
 		}
 	})
+}
+
+func chunksOf(tail *tail) (n int) {
+	for _, chunk := range tail.ring {
+		if chunk != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// TestAFollowerGetsTheKeysAsTheyWerePut, also where the newest replace the oldest.
+func TestAFollowerGetsTheKeysAsTheyWerePut(t *testing.T) {
+	tail := newTail()
+	tail.add(make([]postings.Hash, 77)) // before there is a follower
+	if _, err := tail.open("a"); err != nil {
+		t.Fatal(err)
+	}
+	const step = 100_003
+	hashOf := func(n uint64) postings.Hash {
+		return postings.Hash{byte(n >> 24), byte(n >> 16), byte(n >> 8), byte(n)}
+	}
+	hs := make([]postings.Hash, step)
+	for tail.end() < maxTail+2*step {
+		for i, first := 0, tail.end(); i < step; i++ {
+			hs[i] = hashOf(first + uint64(i))
+		}
+		tail.add(hs)
+	}
+	at := tail.end() - maxTail
+	if err := tail.resume("a", at-1); !errors.Is(err, ErrKeysGone) {
+		t.Fatalf("resumed at a key that was replaced: %v", err)
+	}
+	for at < tail.end() {
+		keys, _, err := tail.follow(t.Context(), "a", at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range keys {
+			if want := hashOf(at); key != want.Prefix() {
+				t.Fatalf("key %d is %x, want %x", at, key, want.Prefix())
+			}
+			at++
+		}
+	}
 }
 
 func hashesOf(from, n int) (hs []postings.Hash) {

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -124,9 +123,7 @@ const lockPatience = 3 * time.Second
 // LockDir takes the directory's lock. A directory in use by a living process
 // gives ErrInUse when the patience is over.
 func LockDir(fsys vfs.FS, dir string, patience time.Duration) (*pebble.Lock, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for {
+	for start := time.Now(); ; time.Sleep(min(50*time.Millisecond, patience-time.Since(start))) {
 		lock, err := pebble.LockDirectory(dir, fsys)
 		if err == nil {
 			return lock, nil
@@ -135,12 +132,8 @@ func LockDir(fsys vfs.FS, dir string, patience time.Duration) (*pebble.Lock, err
 		if !held && !errors.Is(err, syscall.EAGAIN) {
 			return nil, fmt.Errorf("lock store %s: %w", dir, err)
 		}
-		if held || ctx.Err() != nil {
+		if held || time.Since(start) >= patience {
 			return nil, fmt.Errorf("lock store %s: %w (%w)", dir, ErrInUse, err)
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

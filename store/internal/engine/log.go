@@ -39,7 +39,7 @@ var errLogLacks = fmt.Errorf("files are missing or cut: %w", rows.ErrCorrupt)
 
 func (s *DB) logConfig() wal.Config {
 	cfg := wal.Config{FS: s.Disk, Dir: s.Disk.PathJoin(s.Config.Dir, logDir), Before: wal.Pos(s.safe.Load()),
-		SegmentBytes: min(s.logBytes/logSegments, 64<<20), Logger: s.Config.Logger}
+		SegmentBytes: min(s.Config.LogBytes/logSegments, 64<<20), Logger: s.Config.Logger}
 	if s.damaged != nil {
 		cfg.Dir += newLog
 	}
@@ -226,10 +226,10 @@ func (s *DB) shortenLog() *Task {
 	var seen state // when the log was last shortened
 	return NewTask("log could not be shortened, it is tried again", func(ctx context.Context) error {
 		size, now := s.Log.Size(), state{s.Log.Next(), s.Index.Flushed()}
-		if size < s.logBytes || now == seen {
+		if size < s.Config.LogBytes || now == seen {
 			return nil
 		}
 		seen = now
-		return s.TidyLog(ctx, size > 2*s.logBytes)
+		return s.TidyLog(ctx, size > 2*s.Config.LogBytes)
 	})
 }

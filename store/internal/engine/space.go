@@ -46,67 +46,41 @@ type space struct {
 	log     *slog.Logger
 	gauge   prometheus.Gauge
 
-	budget atomic.Int64 // bytes that may be put before the next look
-	due    atomic.Int64 // time of the next look, Unix nanoseconds
-	state  atomic.Pointer[spaceState]
+	budget atomic.Int64          // bytes that may be put before the next look
+	due    atomic.Int64          // time of the next look, Unix nanoseconds
+	low    atomic.Pointer[error] // nil: there was room at the last look
 
 	mu sync.Mutex // one look at a time
 }
 
-// spaceState is the free space at the last look.
-type spaceState struct {
-	free uint64 // bytes
-	low  bool
-}
-
 func newSpace(cfg Config, gauge prometheus.Gauge) *space {
-	w := &space{fs: cfg.FS, dir: cfg.Dir, reserve: uint64(max(cfg.ReserveBytes, 0)), log: cfg.Logger, gauge: gauge}
-	w.state.Store(&spaceState{})
-	return w
+	return &space{fs: cfg.FS, dir: cfg.Dir, reserve: uint64(max(cfg.ReserveBytes, 0)), log: cfg.Logger, gauge: gauge}
 }
 
 // Admit decides whether n more bytes of content may be put: nil, or an error
 // that wraps ErrNoSpace.
 func (w *space) Admit(n int) error {
-	if w.reserve == 0 {
-		return nil
-	}
-	if w.budget.Add(-int64(n)) < 0 {
+	if w.reserve > 0 && (w.budget.Add(-int64(n)) < 0 || time.Now().UnixNano() >= w.due.Load()) {
 		w.measure()
-	} else {
-		w.refresh()
 	}
 	return w.err()
 }
 
 // err is nil if the store may take content, according to the last look.
 func (w *space) err() error {
-	s := w.state.Load()
-	if !s.low {
-		return nil
+	if low := w.low.Load(); low != nil {
+		return *low
 	}
-	return fmt.Errorf("%w: %d MiB free where %s is, %d MiB wanted: make room there, or give the store a larger disk; "+
-		"content is taken again by itself", ErrNoSpace, s.free>>20, w.dir, w.enough()>>20)
+	return nil
 }
 
 // enough is the free space from which content is taken again.
 func (w *space) enough() uint64 { return w.reserve + w.reserve/spaceSlack }
 
-// refresh looks if the last look was long ago.
-func (w *space) refresh() {
-	if w.reserve > 0 && time.Now().UnixNano() >= w.due.Load() {
-		w.measure()
-	}
-}
-
 // remeasure is err after a fresh look.
 func (w *space) remeasure() error {
-	if w.reserve == 0 {
-		return nil
-	}
 	w.due.Store(0)
-	w.measure()
-	return w.err()
+	return w.Admit(0)
 }
 
 // measure measures free space. A file system that cannot say has enough; after
@@ -126,14 +100,16 @@ func (w *space) measure() {
 }
 
 func (w *space) note(free uint64) {
-	was := w.state.Load().low
-	low := free < w.reserve || (was && free < w.enough())
-	w.state.Store(&spaceState{free: free, low: low})
+	was := w.err() != nil
 	switch {
-	case low && !was:
-		w.gauge.Set(1)
-		w.log.Warn("disk nearly full: no content is taken, everything else goes on", "dir", w.dir, "free", free, "reserve", w.reserve)
-	case was && !low:
+	case free < w.reserve || was && free < w.enough():
+		w.low.Store(new(fmt.Errorf("%w: %d MiB free where %s is, %d MiB wanted: make room there, or give the store a larger disk; "+
+			"content is taken again by itself", ErrNoSpace, free>>20, w.dir, w.enough()>>20)))
+		if w.gauge.Set(1); !was {
+			w.log.Warn("disk nearly full: no content is taken, everything else goes on", "dir", w.dir, "free", free, "reserve", w.reserve)
+		}
+	case was:
+		w.low.Store(nil)
 		w.gauge.Set(0)
 		w.log.Info("disk has room again: content is taken", "dir", w.dir, "free", free, "reserve", w.reserve)
 	}

@@ -28,15 +28,13 @@ func TestRoomThatComesBackIsNoticed(t *testing.T) {
 		}
 		for range 3 {
 			time.Sleep(spaceEvery)
-			w.refresh()
-			if err := w.err(); !errors.Is(err, ErrNoSpace) {
+			if err := w.Admit(0); !errors.Is(err, ErrNoSpace) {
 				t.Errorf("half of the reserve is free: %v", err)
 			}
 		}
 		leave(fs, 1<<21)
 		time.Sleep(spaceEvery)
-		w.refresh()
-		if err := w.err(); err != nil {
+		if err := w.Admit(0); err != nil {
 			t.Errorf("twice the reserve is free: %v", err)
 		}
 		if n := strings.Count(log.String(), "\n"); n != 2 {

@@ -44,9 +44,8 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	if err := s.apply(t.Batch); err != nil {
 		return 0, err
 	}
-	s.ids, s.Totals = t.ids, t.Totals
 	s.View.Lock()
-	s.Shown = t.Totals
+	s.ids, s.Totals = t.ids, t.Totals
 	for _, f := range t.applied {
 		f()
 	}

@@ -44,10 +44,8 @@ func ReclaimRemoved(ctx context.Context, s *state.State) error {
 	if err := sweepRemoved(ctx, s); err != nil {
 		return err
 	}
-	s.Mu.Lock()
-	t := s.Totals
-	s.Mu.Unlock()
-	if t.Dead < cmp.Or(s.Config.MinReclaim, minReclaim) || float64(t.Dead) < reclaimShare*float64(t.Dead+t.Postings) {
+	t := s.ShownCounts()
+	if t.Garbage < cmp.Or(s.Config.MinReclaim, minReclaim) || float64(t.Garbage) < reclaimShare*float64(t.Garbage+t.Postings) {
 		return nil
 	}
 	err := reclaim(ctx, s)
