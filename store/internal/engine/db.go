@@ -62,7 +62,7 @@ type DB struct {
 
 	damaged   *damagedLog // nil: the log is sound
 	stopTasks context.CancelFunc
-	running   sync.WaitGroup // the tasks
+	running   sync.WaitGroup // the tasks and the syncer
 
 	View   sync.RWMutex
 	Totals rows.Totals // written under Mu and View
@@ -73,6 +73,7 @@ func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
 	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
 	s.Space = newSpace(cfg, s.Metrics.noSpace)
+	s.Syncer = &syncer{s: s, kick: make(chan struct{}, 1), moved: make(chan struct{})}
 	return s
 }
 
@@ -132,12 +133,16 @@ func (s *DB) openLocked() error {
 	if err != nil || !exists { // a new store has nothing to look up
 		err = errors.Join(s.Disk.Err(), err)
 	}
+	if err == nil {
+		err = s.Metrics.register(s)
+	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.closeParts())
 	}
-	if err := s.start(); err != nil {
-		return errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.closeParts())
-	}
+	s.beginLife()
+	ctx, stop := context.WithCancel(context.Background())
+	s.stopWatch = stop
+	s.watcher.Go(func() { s.watch(ctx) })
 	return nil
 }
 
@@ -260,25 +265,23 @@ func (s *DB) closeParts() error {
 	return errors.Join(errs...)
 }
 
-// start starts the background work of a store that was just opened.
-func (s *DB) start() error {
-	s.Syncer = startSyncer(s)
-	if err := s.Metrics.register(s); err != nil {
-		return errors.Join(err, s.Syncer.stop())
-	}
-	s.startTasks()
+// beginLife starts the syncer and the tasks on parts that were just opened. It returns how many
+// commits of the life before are lost.
+func (s *DB) beginLife() (lost Seq) {
 	ctx, stop := context.WithCancel(context.Background())
-	s.stopWatch = stop
-	s.watcher.Go(func() { s.watch(ctx) })
-	return nil
-}
-
-func (s *DB) startTasks() {
-	ctx, stop := context.WithCancel(context.Background())
-	s.stopTasks = stop
+	s.stopTasks, lost = stop, s.Syncer.begin(ctx.Done())
+	s.running.Go(s.Syncer.run)
 	for _, t := range s.tasks {
 		s.running.Go(func() { s.perform(ctx, t) })
 	}
+	return lost
+}
+
+// endLife ends what beginLife has started, and closes the parts. The caller holds life.
+func (s *DB) endLife() error {
+	s.stopTasks()
+	s.running.Wait()
+	return errors.Join(s.Syncer.snap.Close(), s.closeParts())
 }
 
 // loadCounts reads the counts and where record IDs go on.
@@ -311,10 +314,10 @@ func (s *DB) Close() error {
 		if err = s.Disk.Err(); err == nil {
 			err = s.Syncer.Sync()
 		}
-		s.stopTasks()
-		s.running.Wait()
+		err = errors.Join(err, s.endLife())
 	}
-	err = errors.Join(err, s.Syncer.stop(), s.closeParts(), s.unlock())
+	s.Syncer.stop()
+	err = errors.Join(err, s.unlock())
 	s.Config.Logger.Info("closed store", "dir", s.Config.Dir, "elapsed", time.Since(start), "err", err)
 	return err
 }

@@ -33,8 +33,7 @@ type syncer struct {
 	seq      Seq // last commit; guarded by DB.Mu
 	unsynced atomic.Int64
 	kick     chan struct{}
-	quit     chan struct{}
-	done     chan struct{}
+	quit     <-chan struct{} // closed when this life ends
 
 	mu      sync.RWMutex
 	durable Seq
@@ -63,35 +62,12 @@ type dying struct {
 	ids []uint64
 }
 
-func startSyncer(s *DB) *syncer {
-	y := &syncer{s: s, kick: make(chan struct{}, 1), moved: make(chan struct{})}
-	y.start()
-	return y
-}
-
-// start begins a life: what is in the database is durable.
-func (y *syncer) start() {
-	y.disk, y.snap = y.s.Disk, y.s.Rows.NewSnapshot()
-	y.quit, y.done = make(chan struct{}), make(chan struct{})
-	go y.run()
-}
-
-// suspend ends the background work of a life that failed. The caller holds
-// DB.life, as for resume.
-func (y *syncer) suspend() error {
-	close(y.quit)
-	<-y.done
-	snap := y.snap
-	y.snap = nil
-	return snap.Close()
-}
-
-// resume begins the next life, and returns how many commits the one before had
-// that are lost. Numbers go on behind theirs.
-func (y *syncer) resume() (lost Seq) {
+// begin begins a life, in which all that the database has is durable. It returns how many commits
+// of the life before are lost. Numbers go on behind theirs.
+func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	y.start()
+	y.disk, y.snap, y.quit = y.s.Disk, y.s.Rows.NewSnapshot(), quit
 	y.unsynced.Store(0)
 	y.dying, y.waiting, y.syncing = nil, time.Time{}, time.Time{}
 	if lost = y.seq - y.durable; lost > 0 {
@@ -111,7 +87,6 @@ func (y *syncer) resume() (lost Seq) {
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
 func (y *syncer) run() {
-	defer close(y.done)
 	tick := time.Tick(y.s.Config.SyncEvery)
 	for {
 		select {
@@ -223,19 +198,12 @@ func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
 	return old
 }
 
-// stop ends the background work for good and wakes all that wait.
-func (y *syncer) stop() (err error) {
-	y.reading.RLock()
-	running := y.snap != nil // false after a failure that was not recovered from
-	y.reading.RUnlock()
-	if running {
-		err = y.suspend()
-	}
+// stop wakes all that wait, after the last life.
+func (y *syncer) stop() {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	y.stopped = true
 	close(y.moved)
-	return err
 }
 
 // lag is the age of the oldest commit that is not durable.

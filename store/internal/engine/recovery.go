@@ -158,10 +158,7 @@ func (s *DB) reopen(cause error) error {
 	start := time.Now()
 	if s.down == nil {
 		s.down = cause
-		s.stopTasks()
-		s.running.Wait()
-		// Their errors are those of the failed disk.
-		_ = errors.Join(s.Syncer.suspend(), s.closeParts())
+		_ = s.endLife() // its errors are those of the failed disk
 	}
 	if err := s.lockDir(); err != nil { // it was read-only
 		return err
@@ -170,8 +167,7 @@ func (s *DB) reopen(cause error) error {
 	if err := errors.Join(s.openParts(), s.Disk.Err()); err != nil {
 		return errors.Join(err, s.closeParts())
 	}
-	lost := s.Syncer.resume()
-	s.startTasks()
+	lost := s.beginLife()
 	s.down = nil
 	s.Lives++
 	s.Changes.Add(2) // some may be taken back
