@@ -27,14 +27,10 @@ const (
 // power loss when Durable has reached the returned number. ErrFull: the store keeps heads of
 // MaxAnnounced unknown publishers, and knows nothing else of this one either.
 func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
-	if err := c.s.EnterWrite(); err != nil {
-		return 0, err
-	}
-	defer c.s.Exit()
 	if err := checkAnnounced(a); err != nil {
 		return 0, err
 	}
-	seq, err := c.s.Update(func(t *state.Tx) error {
+	return c.s.ChangeSeq("keep head announced for", a.Publisher, func(t *state.Tx) error {
 		known, err := t.Has(rows.Key(&a, a.Publisher))
 		if err != nil {
 			return err
@@ -47,10 +43,6 @@ func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 		}
 		return t.Put(a.Publisher, &a)
 	})
-	if err != nil {
-		return 0, fmt.Errorf("keep head %s announced for %s: %w", a.Head, a.Publisher, err)
-	}
-	return seq, nil
 }
 
 // isUnknown tells whether an announcement is all that is known of a publisher.

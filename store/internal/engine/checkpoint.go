@@ -12,14 +12,7 @@ import (
 // Checkpoint writes a copy of the store to dir, which must not exist while its
 // parent must.
 func (s *DB) Checkpoint(dir string) error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
-	if err := s.checkpoint(dir); err != nil {
-		return fmt.Errorf("checkpoint store to %s: %w", dir, err)
-	}
-	return nil
+	return s.Write("checkpoint store to "+dir, nil, func() error { return s.checkpoint(dir) })
 }
 
 // checkpoint copies the log last, and holds off that it is shortened: so it

@@ -350,6 +350,26 @@ func (s *DB) EnterWrite() error {
 // Exit ends what Enter or EnterWrite began.
 func (s *DB) Exit() { s.life.RUnlock() }
 
+// Write runs fn between EnterWrite and Exit, and gives the error of fn to Named.
+func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
+	if err := s.EnterWrite(); err != nil {
+		return err
+	}
+	defer s.Exit()
+	return Named(what, of, fn())
+}
+
+// Named begins an error with what a method does, and to which peer or ad. of may be nil.
+func Named(what string, of fmt.Stringer, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case of == nil:
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return fmt.Errorf("%s %s: %w", what, of, err)
+}
+
 func (s *DB) onFailure(err error) {
 	s.Metrics.failed.Set(1)
 	s.Config.Logger.Error("write to disk failed: lookups go on, writes when the disk is well again", "dir", s.Config.Dir, "err", err)

@@ -269,24 +269,8 @@ func (s *DB) SyncSoon() { s.Syncer.soon() }
 // Flush hands all commits made before the call to the operating system, so that
 // they survive the end of the process, however sudden.
 func (s *DB) Flush() error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
-	if err := s.Log.Flush(); err != nil {
-		return fmt.Errorf("flush store: %w", err)
-	}
-	return nil
+	return s.Write("flush store", nil, func() error { return s.Log.Flush() }) // not before Write: a recovery replaces Log
 }
 
 // Sync makes all commits made before the call durable.
-func (s *DB) Sync() error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
-	if err := s.Syncer.Sync(); err != nil {
-		return fmt.Errorf("sync store: %w", err)
-	}
-	return nil
-}
+func (s *DB) Sync() error { return s.Write("sync store", nil, s.Syncer.Sync) }

@@ -114,19 +114,16 @@ func TestCloseOfAFailedStoreDoesNotWait(t *testing.T) {
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), "m"), storetest.Content, storetest.MH(uint64(i)))
 		storetest.Must(t, s.Rows.Flush())
 	}
-	broken.On()
-	_, _ = storetest.TryWrite(s, c.Next("x", "m"), storetest.Metadata)
-	_ = s.Sync()
-	<-s.Paused()
-	if err := s.Enter(); err != nil { // as a method that compacts would
-		t.Fatal(err)
-	}
 	closed := make(chan error)
-	go func() { closed <- s.Close() }()
-	ctx, cancel := s.UntilFailure(t.Context())
-	err = s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, false)
-	cancel()
-	s.Exit()
+	_ = s.UntilFailure(t.Context(), "compact", func(ctx context.Context) error {
+		broken.On()
+		_, _ = storetest.TryWrite(s, c.Next("x", "m"), storetest.Metadata)
+		_ = s.Sync()
+		<-s.Paused()
+		go func() { closed <- s.Close() }()
+		err = s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, false)
+		return err
+	})
 	if !errors.Is(err, engine.ErrFailed) && !errors.Is(err, context.Canceled) {
 		t.Errorf("compaction: %v, want ErrFailed", err)
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,29 +85,24 @@ func (s *DB) pause() {
 	s.Disk.pause()
 }
 
-// UntilFailure is ctx until the disk fails. A method that waits for a compaction, inside
-// life, must wait under it, as compactions stand still in a failed store and
-// the next life needs all to have left the last one. Pass its error to Ended.
-func (s *DB) UntilFailure(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	disk := s.Disk
-	go func() {
-		select {
-		case <-disk.failed:
-			cancel(disk.Err())
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, func() { cancel(nil) }
-}
-
-// Ended adds to the error of work under a context of UntilFailure why that has ended. Work that
-// a failed disk ends may say only that a part is closed, a moment before the context ends.
-func (s *DB) Ended(ctx context.Context, err error) error {
-	if failure := s.Disk.Err(); failure != nil {
-		return errors.Join(err, failure)
-	}
-	return errors.Join(err, context.Cause(ctx))
+// UntilFailure is Write for long work, whose context also ends when the disk fails. A method that
+// waits for a compaction must use it: compactions stand still in a failed store, and the next life
+// begins only when all methods have returned.
+func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Context) error) error {
+	return s.Write(what, nil, func() error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		disk := s.Disk
+		go func() {
+			select {
+			case <-disk.failed:
+				cancel(disk.Err())
+			case <-ctx.Done():
+			}
+		}()
+		// After a failure work may say only that a part is closed, a moment before ctx ends.
+		return errors.Join(work(ctx), cmp.Or(disk.Err(), context.Cause(ctx)))
+	})
 }
 
 // tryRecovery waits and then makes one attempt to recover.

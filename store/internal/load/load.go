@@ -43,22 +43,19 @@ func (c Store) Loader(name string) (bulk.Loader, error) {
 	if name == "" || len(name) > rows.MaxLoadName {
 		return nil, fmt.Errorf("name of a load has %d bytes, 1 to %d are allowed: %w", len(name), rows.MaxLoadName, rows.ErrInvalid)
 	}
-	if err := c.s.EnterWrite(); err != nil {
-		return nil, err
-	}
-	defer c.s.Exit()
-	c.s.Dead.Keep.Store(true)
-	l := &loader{s: c.s, name: name, life: c.s.Lives}
-	_, err := c.s.Update(func(t *state.Tx) error {
+	l := &loader{s: c.s, name: name}
+	begin := func(t *state.Tx) error {
+		c.s.Dead.Keep.Store(true)
+		l.life = c.s.Lives
 		row, known, err := engine.GetRow(t.Batch, l.key(0), rows.Decode[rows.Cursor])
 		if l.cursor, l.peers = row.Cursor, uint32(row.Puts); err != nil || known {
 			return err
 		}
 		l.peers = t.Totals.LastPeer + 1
 		return l.setCursor(t, nil)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("begin load %s: %w", name, err)
+	}
+	if err := c.s.Write("begin load "+name, nil, func() error { _, err := c.s.Update(begin); return err }); err != nil {
+		return nil, err
 	}
 	return l, nil
 }
@@ -93,21 +90,15 @@ func (l *loader) drop(t *state.Tx, id uint64) error {
 
 // do runs fn unless the store has recovered from a failure since Loader: what was put may be lost.
 func (l *loader) do(what string, fn func() error) error {
-	if err := l.s.EnterWrite(); err != nil {
-		return err
-	}
-	defer l.s.Exit()
-	err := fmt.Errorf("begin it again, the store has recovered since: %w", engine.ErrFailed)
-	if l.life == l.s.Lives {
-		err = fn()
-	}
-	if failed := l.s.Disk.Err(); err != nil && failed != nil {
-		err = failed
-	}
-	if err != nil {
-		return fmt.Errorf("%s load %s: %w", what, l.name, err)
-	}
-	return nil
+	return l.s.Write(what+" load "+l.name, nil, func() error {
+		if l.life != l.s.Lives {
+			return fmt.Errorf("begin it again, the store has recovered since: %w", engine.ErrFailed)
+		}
+		if err := fn(); err != nil {
+			return cmp.Or(l.s.Disk.Err(), err)
+		}
+		return nil
+	})
 }
 
 // ifTaken runs fn if the store takes so many bytes of content, and keeps it from being frozen meanwhile.

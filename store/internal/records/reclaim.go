@@ -178,19 +178,12 @@ func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 // whole index once, and needs as much free space as the largest part it rewrites. ctx
 // can stop it at any time; what it did stays.
 func (c *Store) Compact(ctx context.Context) error {
-	s := c.s
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
 	start := time.Now()
-	ctx, cancel := s.UntilFailure(ctx)
-	defer cancel()
-	if err := s.Ended(ctx, compact(ctx, s)); err != nil {
-		return fmt.Errorf("compact store: %w", err)
+	err := c.s.UntilFailure(ctx, "compact store", func(ctx context.Context) error { return compact(ctx, c.s) })
+	if err == nil {
+		c.s.Config.Logger.Info("compacted store", "bytes", c.s.DiskUsage(), "elapsed", time.Since(start))
 	}
-	s.Config.Logger.Info("compacted store", "bytes", s.Bytes(), "elapsed", time.Since(start))
-	return nil
+	return err
 }
 
 func compact(ctx context.Context, s *state.State) error {

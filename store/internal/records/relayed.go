@@ -2,7 +2,6 @@ package records
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -45,15 +44,11 @@ func SetRelayed(t *state.Tx, ad Ad, id, count uint64) error {
 // RemoveRelayed removes what Relay has stored under a context ID of a provider. It is durable
 // as Relay is.
 func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, error) {
-	if err := c.s.EnterWrite(); err != nil {
-		return 0, err
-	}
-	defer c.s.Exit()
 	ad := RelayedAd(provider, contextID, nil)
 	if err := CheckRecord(ad); err != nil {
 		return 0, err
 	}
-	seq, err := c.s.Update(func(t *state.Tx) error {
+	return c.s.ChangeSeq("remove what was relayed of", provider, func(t *state.Tx) error {
 		id, rec, err := Record(t, ad.Provider, ad.ContextID)
 		if err != nil || id == 0 {
 			return err
@@ -63,8 +58,4 @@ func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, e
 		}
 		return errors.Join(endGeneration(t, id, &rec, rec.Own), dropRecord(t, id, rec))
 	})
-	if err != nil {
-		return 0, fmt.Errorf("remove what was relayed of %s: %w", provider, err)
-	}
-	return seq, nil
 }

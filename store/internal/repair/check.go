@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -25,21 +26,14 @@ func (d Damage) String() string { return fmt.Sprintf("%s: %s: %v", d.Part, d.Wha
 // with their checksums, compares what must agree, and calls fn for what is
 // damaged.
 func Check(ctx context.Context, s *state.State, fn func(Damage) error) error {
-	if err := s.Enter(); err != nil {
-		return err
-	}
-	defer s.Exit()
-	ctx, cancel := s.UntilFailure(ctx) // else the check would delay the recovery
-	defer cancel()
-	if err := s.Ended(ctx, check(ctx, s, fn)); err != nil {
-		return fmt.Errorf("check store: %w", err)
-	}
-	return nil
+	return s.UntilFailure(ctx, "check store", func(ctx context.Context) error { return check(ctx, s, fn) })
 }
 
 func check(ctx context.Context, s *state.State, fn func(Damage) error) error {
-	if err := checkLog(s, fn); err != nil {
-		return err
+	for _, d := range checkLog(s) {
+		if err := fn(d); err != nil {
+			return err
+		}
 	}
 	s.ForgetBlocks()
 	snap := s.Rows.NewSnapshot()
@@ -64,47 +58,31 @@ func postingsDamage(d postings.Damage) Damage {
 // Repair replaces damaged files of the postings, and returns what was damaged. If the log is
 // damaged, Repair writes all that it had to tables, and drops it but for its newest file.
 func Repair(ctx context.Context, s *state.State) (taken []Damage, err error) {
-	if err := s.EnterWrite(); err != nil {
-		return nil, err
-	}
-	defer s.Exit()
-	ctx, cancel := s.UntilFailure(ctx)
-	defer cancel()
-	err = checkLog(s, func(d Damage) error { taken = append(taken, d); return nil })
-	if len(taken) > 0 {
-		err = s.TidyLog(ctx, true)
-	}
-	if err == nil {
-		var found []postings.Damage
-		found, err = s.Index.Salvage(ctx)
+	err = s.UntilFailure(ctx, "repair store", func(ctx context.Context) error {
+		if taken = checkLog(s); len(taken) > 0 {
+			if err := s.TidyLog(ctx, true); err != nil {
+				return err
+			}
+		}
+		found, err := s.Index.Salvage(ctx)
 		for _, d := range found {
 			taken = append(taken, postingsDamage(d))
 		}
-	}
-	if err := s.Ended(ctx, err); err != nil {
-		return taken, fmt.Errorf("repair store: %w", err)
-	}
-	return taken, nil
+		return err
+	})
+	return taken, err
 }
 
 // MarkWhole forgets that postings were lost.
 func MarkWhole(s *state.State) error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
-	if err := s.Index.MarkWhole(); err != nil {
-		return fmt.Errorf("mark store as whole: %w", err)
-	}
-	return s.Disk.Err()
+	return s.Write("mark store as whole", nil, func() error { return cmp.Or(s.Index.MarkWhole(), s.Disk.Err()) })
 }
 
-func checkLog(s *state.State, fn func(Damage) error) error {
+func checkLog(s *state.State) []Damage {
 	s.Tidying.Lock() // nothing is dropped under the reader
 	defer s.Tidying.Unlock()
-	err := s.Log.Replay(0, func(wal.Pos, byte, []byte) error { return nil })
-	if err != nil {
-		return fn(Damage{Part: "log", What: "frames", Err: err})
+	if err := s.Log.Replay(0, func(wal.Pos, byte, []byte) error { return nil }); err != nil {
+		return []Damage{{Part: "log", What: "frames", Err: err}}
 	}
 	return nil
 }

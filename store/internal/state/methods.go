@@ -22,29 +22,22 @@ func (s *State) Look(what string, of fmt.Stringer, fn func(engine.Reader) error)
 	}
 	defer s.Exit()
 	snap := s.Rows.NewSnapshot()
-	err := errors.Join(fn(snap), snap.Close())
-	if err != nil && of != nil {
-		what += " " + of.String()
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	return nil
+	return engine.Named(what, of, errors.Join(fn(snap), snap.Close()))
 }
 
 // Change is Update for a change of what the rows say of a peer.
 func (s *State) Change(what string, p peer.ID, fn func(*Tx) error) error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
 	if err := rows.CheckPeer("peer", p); err != nil {
 		return err
 	}
-	if _, err := s.Update(fn); err != nil {
-		return fmt.Errorf("%s %s: %w", what, p, err)
-	}
-	return nil
+	_, err := s.ChangeSeq(what, p, fn)
+	return err
+}
+
+// ChangeSeq is Change for a peer ID that the caller has checked. It returns the commit's number.
+func (s *State) ChangeSeq(what string, p peer.ID, fn func(*Tx) error) (seq engine.Seq, err error) {
+	err = s.Write(what, p, func() (err error) { seq, err = s.Update(fn); return err })
+	return seq, err
 }
 
 // Administer runs change, which calls Update, and no other change of roles meanwhile. All is on
@@ -57,21 +50,16 @@ func (s *State) Administer(what string, change func() error) error {
 
 // durably runs change, and makes durable what that has changed.
 func (s *State) durably(what string, change func() error) error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit() // not before the sync: a store that recovers in between may have lost the change
-	err := change()
-	if errors.Is(err, engine.ErrStop) {
-		return nil
-	}
-	if err == nil {
-		err = s.Syncer.Sync()
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	return nil
+	return s.Write(what, nil, func() error { // with the sync: a store that recovers in between may have lost the change
+		err := change()
+		if errors.Is(err, engine.ErrStop) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		return s.Syncer.Sync()
+	})
 }
 
 // AdministerPeer makes one change about a peer as Administer does.
