@@ -52,7 +52,7 @@
 // # Layers
 //
 // This package has the names that programs use. The work is done below internal/, where a
-// layer calls only those under it. A Store has the methods of records, chains and roles:
+// layer calls only those under it. A Store has the methods of engine, records, chains and roles:
 //
 //	apply    one ad: Begin, Put, Commit        repair  check, quarantine
 //	roles    owner, holder, frozen, handover

@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -17,8 +18,9 @@ import (
 )
 
 // Store is an open data directory. It is safe for concurrent use. Besides the methods here it has
-// those of [records.Store], [chains.Store] and [roles.Store].
+// those of [engine.Store], [records.Store], [chains.Store] and [roles.Store].
 type Store struct {
+	engineMethods
 	recordMethods
 	chainMethods
 	roleMethods
@@ -26,6 +28,7 @@ type Store struct {
 }
 
 type (
+	engineMethods = engine.Store
 	recordMethods = records.Store
 	chainMethods  = chains.Store
 	roleMethods   = roles.Store
@@ -41,7 +44,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := roles.FetchLacking(s); err != nil && !errors.Is(err, ErrFailed) {
 		return nil, errors.Join(err, s.Close())
 	}
-	return &Store{*records.On(s), *chains.On(s), *roles.On(s), s}, nil
+	return &Store{s.Store, *records.On(s), *chains.On(s), *roles.On(s), s}, nil
 }
 
 func init() {

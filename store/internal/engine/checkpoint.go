@@ -9,10 +9,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Checkpoint writes a copy of the store to dir, which must not exist while its
-// parent must.
-func (s *DB) Checkpoint(dir string) error {
-	return s.Write("checkpoint store to "+dir, nil, func() error { return s.checkpoint(dir) })
+// Checkpoint writes a copy of the store to dir, which must not exist, while its parent
+// must. The copy is what a crash during the call would have left, with all commits
+// before the call. Open opens it, with the same secret, which is not in it. Everything
+// goes on meanwhile. Files are linked where the file system can, so a copy on the same
+// one costs little until the originals are replaced. After an error the caller has to
+// remove dir.
+func (c *Store) Checkpoint(dir string) error {
+	return c.s.Write("checkpoint store to "+dir, nil, func() error { return c.s.checkpoint(dir) })
 }
 
 // checkpoint copies the log last, and holds off that it is shortened: so it

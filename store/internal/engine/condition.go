@@ -15,19 +15,19 @@ type Condition struct {
 	DurableLag time.Duration
 }
 
-// Condition returns the present failures.
-func (s *DB) Condition() (c Condition) {
-	c.NoSpace = s.Space.err()
-	err := s.Enter()
+// Condition returns the present failures. Of a closed store it is zero.
+func (c *Store) Condition() (now Condition) {
+	now.NoSpace = c.s.Space.err()
+	err := c.s.Enter()
 	if err != nil {
-		s.life.RLock()
-		c.Failed = s.down
-		s.life.RUnlock()
-		return c
+		c.s.life.RLock()
+		now.Failed = c.s.down
+		c.s.life.RUnlock()
+		return now
 	}
-	defer s.Exit()
-	c.Failed = s.Disk.Err()
-	c.DurableLag = s.Syncer.lag()
-	c.LostShare = s.Index.LostShare()
-	return c
+	defer c.s.Exit()
+	now.Failed = c.s.Disk.Err()
+	now.DurableLag = c.s.Syncer.lag()
+	now.LostShare = c.s.Index.LostShare()
+	return now
 }

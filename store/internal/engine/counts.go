@@ -13,12 +13,12 @@ type Counts struct {
 }
 
 // Counts returns the exact counts.
-func (s *DB) Counts() (Counts, error) {
-	if err := s.Enter(); err != nil {
+func (c *Store) Counts() (Counts, error) {
+	if err := c.s.Enter(); err != nil {
 		return Counts{}, err
 	}
-	defer s.Exit()
-	return s.ShownCounts(), nil
+	defer c.s.Exit()
+	return c.s.ShownCounts(), nil
 }
 
 // ShownCounts is Counts for a caller that has entered.

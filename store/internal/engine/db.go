@@ -25,6 +25,7 @@ import (
 // writing by Close and while the parts are opened anew), Mu (one change of rows at a
 // time), View (what readers see). The layers above keep state under Mu and View too.
 type DB struct {
+	Store
 	Config  Config
 	Disk    *Disk
 	Space   *space
@@ -68,11 +69,14 @@ type DB struct {
 	Totals rows.Totals // written under Mu and View
 }
 
+// Store has the methods of a store that are about durability, the disk and the keys of multihashes.
+type Store struct{ s *DB }
+
 // New makes an engine that is not open yet.
 func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
 	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
-	s.Space = newSpace(cfg, s.Metrics.noSpace)
+	s.Store, s.Space = Store{s}, newSpace(cfg, s.Metrics.noSpace)
 	s.Syncer = &syncer{s: s, kick: make(chan struct{}, 1), moved: make(chan struct{})}
 	return s
 }
@@ -375,14 +379,14 @@ func (s *DB) onFailure(err error) {
 	s.Config.Logger.Error("write to disk failed: lookups go on, writes when the disk is well again", "dir", s.Config.Dir, "err", err)
 }
 
-// DiskUsage returns the bytes the store takes on disk, the write-ahead log
-// included; 0 when closed.
-func (s *DB) DiskUsage() int64 {
-	if s.Enter() != nil {
+// DiskUsage returns the bytes that the store takes on disk, with the write-ahead log; 0 when
+// closed.
+func (c *Store) DiskUsage() int64 {
+	if c.s.Enter() != nil {
 		return 0
 	}
-	defer s.Exit()
-	return s.Bytes()
+	defer c.s.Exit()
+	return c.s.Bytes()
 }
 
 // Bytes is DiskUsage for a caller that has entered.

@@ -225,18 +225,19 @@ func (y *syncer) Read(fn func(pebble.Reader) error) error {
 	return fn(y.snap)
 }
 
-// Durable returns the last commit that survives power loss, and with it all
-// before, less those of which WaitDurable says ErrFailed.
-func (s *DB) Durable() Seq {
-	s.Syncer.mu.RLock()
-	defer s.Syncer.mu.RUnlock()
-	return s.Syncer.durable
+// Durable returns the last commit that survives power loss. All before do too, except
+// those of which WaitDurable says ErrFailed.
+func (c *Store) Durable() Seq {
+	c.s.Syncer.mu.RLock()
+	defer c.s.Syncer.mu.RUnlock()
+	return c.s.Syncer.durable
 }
 
-// WaitDurable returns nil when commit seq and all before are durable, less
-// those that a failure has lost.
-func (s *DB) WaitDurable(ctx context.Context, seq Seq) error {
-	y := s.Syncer
+// WaitDurable returns nil when commit seq and all before are durable, except those that
+// a failure has lost. It does not hasten the sync. Errors: that of ctx; ErrFailed if
+// the commit is lost, or if the store has failed before it was durable; ErrClosed.
+func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
+	y := c.s.Syncer
 	for {
 		y.mu.RLock()
 		durable, lost, stopped, moved, disk := y.durable, y.wasLost(seq), y.stopped, y.moved, y.disk
@@ -262,15 +263,17 @@ func (s *DB) WaitDurable(ctx context.Context, seq Seq) error {
 	}
 }
 
-// SyncSoon has all commits made before the call made durable as soon as the
-// disk allows, and does not wait for it.
-func (s *DB) SyncSoon() { s.Syncer.soon() }
+// SyncSoon makes all commits before the call durable as soon as the disk allows, and does not
+// wait for it. Callers that then use WaitDurable share a sync with all commits that are made
+// while the sync before is under way.
+func (c *Store) SyncSoon() { c.s.Syncer.soon() }
 
-// Flush hands all commits made before the call to the operating system, so that
-// they survive the end of the process, however sudden.
-func (s *DB) Flush() error {
-	return s.Write("flush store", nil, func() error { return s.Log.Flush() }) // not before Write: a recovery replaces Log
+// Flush hands all commits before the call to the operating system, so that they survive
+// the end of the process, however sudden. Power loss needs more: see Durable. It does
+// not wait for the disk.
+func (c *Store) Flush() error {
+	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() }) // not before Write: a recovery replaces Log
 }
 
-// Sync makes all commits made before the call durable.
-func (s *DB) Sync() error { return s.Write("sync store", nil, s.Syncer.Sync) }
+// Sync makes all commits before the call durable.
+func (c *Store) Sync() error { return c.s.Write("sync store", nil, c.s.Syncer.Sync) }

@@ -42,70 +42,79 @@ type Keys struct {
 	Entries uint64 // about how many keys there are
 }
 
-// OpenKeys begins to follow the keys of all multihashes that are put: those put
-// before are in what ScanKeys gives from now on, all others come by FollowKeys.
-func (s *DB) OpenKeys(ctx context.Context, follower string) (Keys, error) {
-	if err := s.Enter(); err != nil {
+// OpenKeys begins to follow the keys of all multihashes that are put. ScanKeys gives
+// those put before, FollowKeys all others. A follower that has begun before begins
+// anew.
+func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
+	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
 	}
-	defer s.Exit()
-	from, err := s.tail.open(follower)
+	defer c.s.Exit()
+	from, err := c.s.tail.open(follower)
 	if err != nil {
 		return Keys{}, err
 	}
-	if err := s.Index.Flush(ctx); err != nil {
+	if err := c.s.Index.Flush(ctx); err != nil {
 		return Keys{}, fmt.Errorf("open keys: %w", err)
 	}
-	return Keys{Epoch: s.tail.epoch, From: from, Entries: s.Index.Entries()}, nil
+	return Keys{Epoch: c.s.tail.epoch, From: from, Entries: c.s.Index.Entries()}, nil
 }
 
-// ResumeKeys follows the keys from a number on that an earlier follower had reached. It
-// returns ErrKeysGone if keys since then are not kept.
-func (s *DB) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
-	if err := s.Enter(); err != nil {
+// ResumeKeys has a follower go on with FollowKeys where another one has stopped: at from, of
+// that epoch. ErrKeysGone: keys put since then are not kept, so open them anew.
+func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
+	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
 	}
-	defer s.Exit()
-	if epoch != s.tail.epoch {
+	defer c.s.Exit()
+	if epoch != c.s.tail.epoch {
 		return Keys{}, fmt.Errorf("the store was opened anew: %w", ErrKeysGone)
 	}
-	if err := s.tail.resume(follower, from); err != nil {
+	if err := c.s.tail.resume(follower, from); err != nil {
 		return Keys{}, err
 	}
-	return Keys{Epoch: epoch, From: from, Entries: s.Index.Entries()}, nil
+	return Keys{Epoch: epoch, From: from, Entries: c.s.Index.Entries()}, nil
 }
 
 // KeyRegions is how many regions ScanKeys has. The first byte of a key is its region.
 const KeyRegions = postings.Regions
 
-// ScanKeys calls fn with the keys of a region, ascending, some of them several
-// times.
-func (s *DB) ScanKeys(region int, fn func(key uint64)) error {
+// ScanKeys calls fn with the keys of a region, ascending, with some of them several
+// times. A key is the first 64 bits of the keyed hash of a multihash. After an error
+// some may be missing.
+func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	if region < 0 || region >= KeyRegions {
 		return fmt.Errorf("region %d of %d: %w", region, KeyRegions, rows.ErrInvalid)
 	}
-	return s.ScanKeysFrom(uint64(region)<<56, func(key uint64) bool { fn(key); return true })
+	return c.ScanKeysFrom(uint64(region)<<56, func(key uint64) bool { fn(key); return true })
 }
 
-// ScanKeysFrom is ScanKeys for those keys of a region that are from or more, until fn returns
-// false.
-func (s *DB) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
-	if err := s.Enter(); err != nil {
+// ScanKeysFrom calls fn with the keys of a region from one of them on, until fn returns false.
+// What ScanKeys says of keys is true of these.
+func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
+	if err := c.s.Enter(); err != nil {
 		return err
 	}
-	defer s.Exit()
-	return s.Index.ScanFrom(from, fn)
+	defer c.s.Exit()
+	return c.s.Index.ScanFrom(from, fn)
 }
 
 // AwaitFollowers waits until LoadPostings may add keys without outrunning a follower.
 func (s *DB) AwaitFollowers() { s.tail.room(s.Disk.failed) }
 
-// FollowKeys returns the keys put since from, and where the next call goes on.
-func (s *DB) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
-	if epoch != s.tail.epoch {
+// FollowKeys returns the keys put since from, and waits up to half a second for some.
+// With the next call, whose from is the end of this answer, the follower confirms that
+// it has them.
+//
+// lease is how long from the beginning of the call the follower may go by the keys it
+// has then. It is 0 if the follower has not got all keys yet, or did not confirm the
+// answer before. No ad becomes durable before all followers with a lease have its keys.
+// ErrKeysGone: open them anew.
+func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
+	if epoch != c.s.tail.epoch {
 		return nil, 0, fmt.Errorf("the store was opened anew: %w", ErrKeysGone)
 	}
-	return s.tail.follow(ctx, follower, from)
+	return c.s.tail.follow(ctx, follower, from)
 }
 
 // tail is the end of the sequence of all keys ever put: the last ones, as long as there are

@@ -37,12 +37,13 @@ const (
 	ProbeFile  = "PROBE"
 )
 
-// Recovered returns a channel that is closed when the store recovers next from
-// a failure (see ErrFailed).
-func (s *DB) Recovered() <-chan struct{} {
-	s.life.RLock()
-	defer s.life.RUnlock()
-	return s.recovered
+// Recovered returns a channel that is closed when the store recovers next from a failure
+// (ErrFailed). Commits that were not durable are gone then, as after a restart, so the caller
+// must not rely on what it read before.
+func (c *Store) Recovered() <-chan struct{} {
+	c.s.life.RLock()
+	defer c.s.life.RUnlock()
+	return c.s.recovered
 }
 
 // watch brings the store back after each failure, until ctx ends. The store waits longer before it

@@ -115,6 +115,6 @@ func (w *space) note(free uint64) {
 	}
 }
 
-// MinFree is how much must be free where the store is, in bytes, for content to
-// be taken for good: somewhat more than the reserve. 0 without a reserve.
-func (s *DB) MinFree() int64 { return int64(s.Space.enough()) }
+// MinFree is how many bytes must be free where the store is, so that it takes content
+// for good: somewhat more than the reserve. 0 without a reserve.
+func (c *Store) MinFree() int64 { return int64(c.s.Space.enough()) }
