@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -58,9 +59,6 @@ func Begin(s *state.State, ad records.Ad) (*AdWriter, error) {
 // Repetition is harmless. After ErrFrozen, ErrNoSpace and ErrInvalid, which says that a
 // multihash is too long, nothing was added. After ErrFailed the ad has to be begun again.
 func (w *AdWriter) Put(mhs []multihash.Multihash) error {
-	if w.ended {
-		return errEnded
-	}
 	if err := w.enter(); err != nil {
 		return err
 	}
@@ -85,12 +83,7 @@ func checkAll(mhs []multihash.Multihash) error {
 }
 
 func (w *AdWriter) put(mhs []multihash.Multihash) error {
-	err := w.whileThawed(func() error {
-		if err := w.s.Space.Admit(len(mhs) * len(postings.Hash{})); err != nil {
-			return err
-		}
-		return w.prepare(len(mhs))
-	})
+	err := w.s.Admit(w.ad.Publisher, len(mhs)*len(postings.Hash{}), func() error { return w.prepare(len(mhs)) })
 	if err != nil || w.written.ID == 0 {
 		return err
 	}
@@ -98,12 +91,9 @@ func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	defer buf.release()
 	buf.hs = w.s.Index.HashAll(buf.hs[:0], mhs)
 	hs := buf.dedupe()
-	err = w.whileThawed(func() error {
+	err = w.s.Admit(w.ad.Publisher, 0, func() error { // the store may have frozen during the hashing
 		err := w.s.LogPostings(w.written.ID, hs)
-		if failed := w.s.Disk.Err(); failed != nil {
-			return failed
-		}
-		return err
+		return cmp.Or(w.s.Disk.Err(), err)
 	})
 	if err != nil {
 		return err
@@ -111,17 +101,6 @@ func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	w.written.Count += uint64(len(hs))
 	w.s.Metrics.Puts.Add(float64(len(hs)))
 	return nil
-}
-
-// whileThawed runs fn unless the latch is set, and keeps it from being set
-// meanwhile.
-func (w *AdWriter) whileThawed(fn func() error) error {
-	w.s.Latch.RLock()
-	defer w.s.Latch.RUnlock()
-	if !w.s.Takes(w.ad.Publisher) {
-		return engine.ErrFrozen
-	}
-	return fn()
 }
 
 // prepare finds or makes the generation the ad belongs to, on the first Put.
@@ -159,9 +138,6 @@ func (w *AdWriter) Abort() {
 // Commit refuses content with ErrFrozen as Put does, even if all Puts came before the freeze.
 // Removals, metadata and addresses go on.
 func (w *AdWriter) Commit(e records.Effect) (engine.Seq, error) {
-	if w.ended {
-		return 0, errEnded
-	}
 	if err := w.enter(); err != nil {
 		return 0, err
 	}
@@ -281,9 +257,12 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	return chains.SetLedger(t, ad.Publisher, ad.AdRef, e.Verdict, e.Reason)
 }
 
-// enter is EnterWrite for a writer. If the store has recovered from a failure since Begin, enter
+// enter is EnterWrite for a writer that has not ended. If the store has recovered from a failure since Begin, enter
 // refuses the writer, as its multihashes may be lost.
 func (w *AdWriter) enter() error {
+	if w.ended {
+		return errEnded
+	}
 	if err := w.s.EnterWrite(); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -32,18 +33,11 @@ func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	defer w.s.Exit()
 	row := rows.Cursor{Ad: w.ad.Ad, ID: w.written.ID, First: w.written.First, Puts: w.written.Count, Cursor: cursor}
 	_, err := w.s.Update(func(t *state.Tx) error {
-		key := rows.PeerPosKey(rows.PrefixCursor, w.ad.Publisher, w.ad.Pos)
-		known, err := t.Has(key)
-		if err != nil {
-			return err
-		}
-		if !known && w.resumable {
+		known, err := chains.SetCursor(t, w.ad.Publisher, w.ad.Pos, row)
+		if err == nil && !known && w.resumable {
 			return engine.ErrConflict
 		}
-		if !known {
-			t.After(func() { t.State.Cursors++ })
-		}
-		return t.Set(key, rows.Encode(&row))
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("remember how far ad %s is put: %w", w.ad.Ad, err)

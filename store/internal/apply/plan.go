@@ -32,7 +32,7 @@ type Plan struct {
 // Plan tells what is left to do of an ad whose effect would be kind. again is true for an ad
 // of AgainBacklog. The caller calls Plan before the first Put.
 func (w *AdWriter) Plan(kind records.EffectKind, again bool) (p Plan, err error) {
-	if w.ended || w.prepared {
+	if w.prepared {
 		return p, errEnded
 	}
 	if err := w.enter(); err != nil {

@@ -27,15 +27,15 @@ func finishLater(s *state.State, pub peer.ID) {
 // ResumeMoves finds the moves that a crash has interrupted.
 func ResumeMoves(s *state.State) error {
 	s.Moving = make(map[peer.ID]bool)
-	t := &state.Tx{State: s, Tx: engine.Tx{Batch: s.Rows.NewIndexedBatch()}}
-	var errs []error
-	for pub := range s.Publishers {
-		_, more, err := nextAbove(t, pub)
-		if errs = append(errs, err); more {
-			finishLater(s, pub)
+	return s.Read(func(t *state.Tx) (errs error) {
+		for pub := range s.Publishers {
+			_, more, err := nextAbove(t, pub)
+			if errs = errors.Join(errs, err); more {
+				finishLater(s, pub)
+			}
 		}
-	}
-	return errors.Join(append(errs, t.Batch.Close())...)
+		return errs
+	})
 }
 
 // MoveMarks finishes the moves of marks.

@@ -245,6 +245,15 @@ func CheckEpoch(t *state.Tx, ad records.Ad) error {
 	return nil
 }
 
+// SetCursor notes how far an ad is put, and returns whether that was noted before.
+func SetCursor(t *state.Tx, pub peer.ID, pos rows.Position, row rows.Cursor) (known bool, err error) {
+	key := rows.PeerPosKey(rows.PrefixCursor, pub, pos)
+	if known, err = t.Has(key); !known {
+		t.After(func() { t.State.Cursors++ })
+	}
+	return known, errors.Join(err, t.Set(key, rows.Encode(&row)))
+}
+
 // DropCursor forgets how far an ad was put, and returns whether that was known.
 func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err error) {
 	if t.State.Cursors == 0 { // as with small ads

@@ -158,7 +158,7 @@ func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 // TopWithin is Top for the progress that rows have.
 func TopWithin(r engine.Reader, pub peer.ID, w rows.Progress) (rows.Position, error) {
 	top := max(w.Mark.Pos, w.Epoch)
-	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending, rows.PrefixScan, rows.PrefixAgain} {
+	for _, prefix := range rows.Counted {
 		err := engine.ScanBack(r, rows.PeerPosKey(prefix, pub, top+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), func(k, _ []byte) error {
 			_, pos, err := rows.ParsePeerPosKey(prefix, k)
 			if top = max(top, pos); err == nil {

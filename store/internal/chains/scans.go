@@ -120,9 +120,5 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 // DropScan forgets the walk that goes on at a position, if there is one. The ads that it has
 // passed stay pending.
 func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
-	return c.s.Change("change scan of", publisher, func(t *state.Tx) error {
-		noLongerWaits(t, publisher)
-		_, err := drop(t, rows.PrefixScan, publisher, pos)
-		return err
-	})
+	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return moveScan(t, publisher, pos, nil) })
 }

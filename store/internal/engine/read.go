@@ -61,11 +61,6 @@ func Each[T any, P interface {
 	})
 }
 
-// Bounds are the options of an iterator over start ≤ key < end.
-func Bounds(start, end []byte) *pebble.IterOptions {
-	return &pebble.IterOptions{LowerBound: start, UpperBound: end}
-}
-
 // ErrStop ends a scan early without being an error.
 var ErrStop = errors.New("stop")
 
@@ -81,11 +76,11 @@ func ScanBack(r pebble.Reader, start, end []byte, fn func(key, value []byte) err
 }
 
 func scan(r pebble.Reader, start, end []byte, first, next func(*pebble.Iterator) bool, fn func(key, value []byte) error) error {
-	it, err := r.NewIter(Bounds(start, end))
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
 	if err != nil {
 		return err
 	}
-	for valid := first(it); valid && err == nil; valid = next(it) {
+	for valid := first(it); valid; valid = err == nil && next(it) {
 		var value []byte
 		if value, err = it.ValueAndErr(); err == nil {
 			err = fn(it.Key(), value)

@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -70,12 +71,9 @@ func (l *loader) key(id uint64) []byte {
 var loadAd = cid.NewCidV1(cid.Raw, multihash.Multihash{multihash.IDENTITY, 0})
 
 func (l *loader) set(t *state.Tx, id uint64, row rows.Cursor) error {
-	known, err := t.Has(l.key(id))
-	if err == nil && !known {
-		t.After(func() { t.State.Cursors++ })
-	}
 	row.Ad = loadAd
-	return errors.Join(err, t.Set(l.key(id), rows.Encode(&row)))
+	_, err := chains.SetCursor(t, rows.Load(l.name), rows.Position(id), row)
+	return err
 }
 
 // setCursor writes the row that has the caller's cursor.
@@ -84,8 +82,8 @@ func (l *loader) setCursor(t *state.Tx, cursor []byte) error {
 }
 
 func (l *loader) drop(t *state.Tx, id uint64) error {
-	t.After(func() { t.State.Cursors-- })
-	return t.Delete(l.key(id))
+	_, err := chains.DropCursor(t, rows.Load(l.name), rows.Position(id))
+	return err
 }
 
 // do runs fn unless the store has recovered from a failure since Loader: what was put may be lost.
@@ -99,19 +97,6 @@ func (l *loader) do(what string, fn func() error) error {
 		}
 		return nil
 	})
-}
-
-// ifTaken runs fn if the store takes so many bytes of content, and keeps it from being frozen meanwhile.
-func (l *loader) ifTaken(bytes int, fn func() error) error {
-	l.s.Latch.RLock()
-	defer l.s.Latch.RUnlock()
-	if !l.s.Takes("") {
-		return engine.ErrFrozen
-	}
-	if err := l.s.Space.Admit(bytes); err != nil {
-		return err
-	}
-	return fn()
 }
 
 // Cursor implements bulk.Loader.
@@ -132,7 +117,7 @@ const (
 func (l *loader) Add(rs []bulk.LoadRecord) (ids []uint64, err error) {
 	err = l.do("add records to", func() error {
 		for part := range slices.Chunk(rs, addRecords) {
-			err := l.ifTaken(len(part)*recordBytes, func() error {
+			err := l.s.Admit("", len(part)*recordBytes, func() error {
 				_, err := l.s.Update(func(t *state.Tx) error {
 					made, err := l.add(t, part)
 					ids = append(ids, made...)
@@ -197,7 +182,7 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 	return l.do("put postings into", func() error {
 		for part := range slices.Chunk(ps, putPostings) {
 			l.s.AwaitFollowers()
-			err := l.ifTaken(len(part)*len(postings.Hash{}), func() error {
+			err := l.s.Admit("", len(part)*len(postings.Hash{}), func() error {
 				number, err := l.s.LoadPostings(part)
 				l.newest.number = max(l.newest.number, number)
 				return err
@@ -258,13 +243,7 @@ func (l *loader) End() error {
 		if err := l.count(); err != nil {
 			return err
 		}
-		_, err := l.s.Update(func(t *state.Tx) error {
-			known, err := t.Has(l.key(0))
-			if err != nil || !known {
-				return err
-			}
-			return l.drop(t, 0)
-		})
+		_, err := l.s.Update(func(t *state.Tx) error { return l.drop(t, 0) })
 		return errors.Join(err, l.s.Syncer.Sync())
 	})
 }

@@ -48,15 +48,8 @@ func (c *Change) ChangeRecord(w Written, e Effect) error {
 			return err
 		}
 	}
-	held := c.Rec.Held()
 	if err := c.effect(w, e); err != nil {
 		return err
-	}
-	switch {
-	case c.Rec.Held() && !held:
-		c.Totals.Records++
-	case held && !c.Rec.Held():
-		c.Totals.Records -= min(1, c.Totals.Records)
 	}
 	return c.setRecord()
 }
@@ -80,7 +73,7 @@ func (c *Change) effect(w Written, e Effect) error {
 		return nil
 	}
 	if rec.Accepts(c.Ad.Publisher, c.Ad.Pos, c.Again) {
-		rec.Publisher, rec.Pos, rec.Metadata = c.Ad.Publisher, c.Ad.Pos, c.Ad.Metadata
+		setMetadata(c.Tx, rec, c.Ad)
 	}
 	rec.Note(c.Ad.Publisher, c.Ad.Pos)
 	return nil
@@ -135,7 +128,7 @@ func (c *Change) remove() error {
 		return err
 	}
 	if (rec.Publisher == pub && rec.Pos <= pos) || (rec.Publisher != pub && newest) {
-		rec.Publisher, rec.Pos, rec.Metadata = "", 0, nil
+		setMetadata(c.Tx, rec, Ad{})
 	}
 	if newest {
 		for i := range rec.SeenList {

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -97,12 +98,7 @@ func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 // oldest: millions of contexts name a common block, such as an empty directory.
 const defaultMaxFound = 16384
 
-func maxFound(s *state.State) int {
-	if n := s.Config.MaxFound; n != 0 {
-		return n
-	}
-	return defaultMaxFound
-}
+func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxFound) }
 
 // maxFindTries bounds how often a lookup begins again because IDs became dead
 // meanwhile, which happens at most once a sync. During the last try no ID can become dead, so
@@ -231,7 +227,7 @@ func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 			return rec, nil
 		}
 	}
-	recID, row, ok, err := l.record(id)
+	recID, row, ok, err := follow(l.rows(), id)
 	if err != nil || !ok || !row.Held() {
 		return nil, err
 	}
@@ -253,11 +249,11 @@ func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 	return rec, nil
 }
 
-// record follows the ID of a posting to its record; ok is false if that was
-// removed.
-func (l *lookup) record(id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
+// follow follows the ID of a posting to its record; ok is false if the posting's generation
+// was removed.
+func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
 	recID = id
-	row, ok, err := engine.GetRow(l.rows(), rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rec rows.Record, err error) {
+	row, ok, err := engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rec rows.Record, err error) {
 		if rows.IsForward(b) {
 			recID, err = rows.DecodeForward(b)
 			return rec, err
@@ -271,7 +267,7 @@ func (l *lookup) record(id uint64) (recID uint64, rec rows.Record, ok bool, err 
 		// The row of a record whose own generation was removed may still be there.
 		return id, row, row.Own.ID == id, nil
 	}
-	row, ok, err = readRecord(l.rows(), recID)
+	row, ok, err = ReadRecord(r, recID)
 	if err == nil && !ok {
 		err = fmt.Errorf("record %d, that of ID %d, is missing: %w", recID, id, rows.ErrCorrupt)
 	}

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -60,23 +61,13 @@ func GenerationAt(t *state.Tx, recID uint64, rec rows.Record, pub uint32, pos ro
 	if rec.Others == 0 {
 		return gen, ok, nil
 	}
-	it, err := t.Batch.NewIter(engine.Bounds(rows.GenerationPrefix(recID, pub), rows.KeyEnd(rows.GenerationKey(recID, pub, pos))))
-	if err != nil {
-		return rows.Generation{}, false, err
-	}
-	if it.Last() {
-		var other rows.Generation
-		var value []byte
-		if value, err = it.ValueAndErr(); err == nil {
-			_, other, err = rows.DecodeGenerationRow(it.Key(), value)
-		}
+	err = engine.ScanBack(t.Batch, rows.GenerationPrefix(recID, pub), rows.KeyEnd(rows.GenerationKey(recID, pub, pos)), func(k, v []byte) error {
+		_, other, err := rows.DecodeGenerationRow(k, v)
 		if !ok || other.First > gen.First {
 			gen, ok = other, true
 		}
-	}
-	if cerr := it.Close(); err == nil {
-		err = cerr
-	}
+		return cmp.Or(err, engine.ErrStop)
+	})
 	return gen, ok && err == nil, err
 }
 

@@ -51,21 +51,13 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	if same || !rec.Accepts(ad.Publisher, ad.Pos, true) {
 		return gen.ID, made, nil
 	}
-	if !rec.Held() {
-		t.Totals.Records++
-	}
-	rec.Publisher, rec.Pos, rec.Metadata = ad.Publisher, ad.Pos, ad.Metadata
+	setMetadata(t, &rec, ad)
 	return gen.ID, made, writeRecord(t, recID, rec)
 }
 
 // CountLoaded notes how many postings carry an ID that Load has made, if the caller did not know.
 func CountLoaded(t *state.Tx, id, postings uint64) error {
-	recID, known, err := engine.GetRow(t.Batch, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (uint64, error) {
-		if rows.IsForward(b) {
-			return rows.DecodeForward(b)
-		}
-		return id, nil
-	})
+	recID, _, known, err := follow(t.Batch, id)
 	if err != nil || !known { // it is removed
 		return err
 	}

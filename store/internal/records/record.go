@@ -57,14 +57,15 @@ func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, err
 
 // recordOf reads the row of a record ID.
 func recordOf(t *state.Tx, id uint64) (rows.Record, bool, error) {
-	rec, ok, err := readRecord(t.Batch, id)
+	rec, ok, err := ReadRecord(t.Batch, id)
 	if ok && rec.Held() {
 		rec.Publisher, err = t.State.Peers.Name(t.Batch, rec.Writer)
 	}
 	return rec, ok, err
 }
 
-func readRecord(r engine.Reader, id uint64) (rows.Record, bool, error) {
+// ReadRecord reads the row of a record as it is, without the name of its publisher.
+func ReadRecord(r engine.Reader, id uint64) (rows.Record, bool, error) {
 	return engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rows.Record, error) { return rows.DecodeRecord(id, b) })
 }
 
@@ -93,6 +94,17 @@ func writeRecord(t *state.Tx, id uint64, rec rows.Record) (err error) {
 		}
 	}
 	return t.Set(rows.IDKey(rows.PrefixRecord, id), rows.Encode(&rec))
+}
+
+// setMetadata gives a record the metadata of an ad, and counts the records that have metadata. The zero Ad
+// takes the metadata away. The caller writes the record.
+func setMetadata(t *state.Tx, rec *rows.Record, ad Ad) {
+	if rec.Held() {
+		t.Totals.Records -= min(1, t.Totals.Records)
+	}
+	if rec.Publisher, rec.Pos, rec.Metadata = ad.Publisher, ad.Pos, ad.Metadata; rec.Held() {
+		t.Totals.Records++
+	}
 }
 
 // dropRecord deletes the rows of a record that says nothing any more.

@@ -32,12 +32,9 @@ func SetRelayed(t *state.Tx, ad Ad, id, count uint64) error {
 	if err != nil || now == 0 || id != now && (id != 0 || !rec.Held()) {
 		return err
 	}
-	if !rec.Held() {
-		t.Totals.Records++
-	}
 	rec.Own.Postings += count
 	t.Totals.Postings += count
-	rec.Publisher, rec.Pos, rec.Metadata = ad.Publisher, ad.Pos, ad.Metadata
+	setMetadata(t, &rec, ad)
 	return writeRecord(t, now, rec)
 }
 
@@ -53,9 +50,7 @@ func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, e
 		if err != nil || id == 0 {
 			return err
 		}
-		if rec.Held() {
-			t.Totals.Records -= min(1, t.Totals.Records)
-		}
+		setMetadata(t, &rec, Ad{})
 		return errors.Join(endGeneration(t, id, &rec, rec.Own), dropRecord(t, id, rec))
 	})
 }

@@ -112,8 +112,6 @@ func sweepRecord(t *state.Tx, id uint64) error {
 	if err := Generations(t.Batch, id, rec, func(g rows.Generation) error { return endGeneration(t, id, &rec, g) }); err != nil {
 		return err
 	}
-	if rec.Held() {
-		t.Totals.Records -= min(1, t.Totals.Records)
-	}
+	setMetadata(t, &rec, Ad{})
 	return t.Delete(rows.IDKey(rows.PrefixRecord, id))
 }

@@ -50,7 +50,7 @@ func recordsOnlyBy(ctx context.Context, s *state.State, r engine.Reader, provide
 		if err = errors.Join(ctx.Err(), err); err != nil {
 			return err
 		}
-		rec, ok, err := readRecord(r, id)
+		rec, ok, err := ReadRecord(r, id)
 		if err != nil || !ok {
 			return err
 		}

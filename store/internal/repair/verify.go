@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -74,16 +76,18 @@ func wrong(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), rows.ErrCorrupt)
 }
 
-// decodes checks a row of which each peer has one at most.
-func decodes[T any, P interface {
-	*T
-	rows.Row
-}](k, value []byte) error {
-	_, err := rows.ParsePeerKey(k[0], k)
-	if err == nil {
-		_, err = rows.Decode[T, P](value)
+// decoded makes the check of a kind of row: key and value must decode, and agree with other rows as
+// far as each of agree knows.
+func decoded[K, V any](parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), agree ...func(k []byte, key K, value V) error) func(k, value []byte) error {
+	return func(k, b []byte) error {
+		key, keyErr := parse(k[0], k)
+		value, err := decode(b)
+		err = cmp.Or(keyErr, err)
+		for i := 0; i < len(agree) && err == nil; i++ {
+			err = agree[i](k, key, value)
+		}
+		return err
 	}
-	return err
 }
 
 // check returns the function that checks the rows of a prefix.
@@ -93,28 +97,28 @@ func (v *verifier) check(prefix byte) func(k, value []byte) error {
 		rows.PrefixPending:    v.waits,
 		rows.PrefixScan:       v.waits,
 		rows.PrefixAgain:      v.waits,
-		rows.PrefixContext:    v.context,
+		rows.PrefixContext:    decoded(rows.ParseHashKey, rows.DecodeID, v.context),
 		rows.PrefixRecord:     v.record,
 		rows.PrefixGeneration: v.generation,
-		rows.PrefixDead:       v.dead,
+		rows.PrefixDead:       decoded(rows.ParseIDKey, rows.DecodeCount, v.dead),
 		rows.PrefixExtended:   v.extended,
-		rows.PrefixLedger:     v.ledger,
-		rows.PrefixNumber:     v.number,
-		rows.PrefixPeer:       v.peer,
-		rows.PrefixProgress:   v.counts,
-		rows.PrefixProvider:   decodes[rows.Provider],
-		rows.PrefixPublisher:  decodes[rows.Publisher],
-		rows.PrefixAnnounced:  decodes[rows.Announced],
-		rows.PrefixAssignment: decodes[rows.Assignment],
-		rows.PrefixState:      decodes[rows.PublisherState],
-		rows.PrefixRevisit:    decodes[rows.Revisit],
-		rows.PrefixPlaces:     decodes[rows.Runs],
-		rows.PrefixRegistered: decodes[rows.Registered],
+		rows.PrefixLedger:     decoded(rows.ParseHashKey, rows.Decode[rows.Ledger], v.ledger),
+		rows.PrefixNumber:     decoded(rows.ParsePeerKey, rows.Decode[rows.Number], v.number),
+		rows.PrefixPeer:       decoded(rows.ParseNumberKey, rows.DecodePeer, v.peer),
+		rows.PrefixProgress:   decoded(rows.ParsePeerKey, rows.Decode[rows.Progress], v.counts),
+		rows.PrefixProvider:   decoded(rows.ParsePeerKey, rows.Decode[rows.Provider]),
+		rows.PrefixPublisher:  decoded(rows.ParsePeerKey, rows.Decode[rows.Publisher]),
+		rows.PrefixAnnounced:  decoded(rows.ParsePeerKey, rows.Decode[rows.Announced]),
+		rows.PrefixAssignment: decoded(rows.ParsePeerKey, rows.Decode[rows.Assignment]),
+		rows.PrefixState:      decoded(rows.ParsePeerKey, rows.Decode[rows.PublisherState]),
+		rows.PrefixRevisit:    decoded(rows.ParsePeerKey, rows.Decode[rows.Revisit]),
+		rows.PrefixPlaces:     decoded(rows.ParsePeerKey, rows.Decode[rows.Runs]),
+		rows.PrefixRegistered: decoded(rows.ParsePeerKey, rows.Decode[rows.Registered]),
 		rows.PrefixElsewhere:  func(_, _ []byte) error { return nil }, // not read any more
 		rows.PrefixTombstone:  func(_, _ []byte) error { return nil },
 		rows.PrefixLeans:      func(k, _ []byte) error { _, _, err := rows.ParseLeansKey(k); return err },
 		rows.PrefixRemoved:    func(k, _ []byte) error { _, err := rows.ParseNumberKey(prefix, k); return err },
-		rows.PrefixRenumbered: decodes[rows.Number],
+		rows.PrefixRenumbered: decoded(rows.ParsePeerKey, rows.Decode[rows.Number]),
 		rows.PrefixCursor: func(k, value []byte) error {
 			_, _, err := rows.ParsePeerPosKey(prefix, k)
 			_, verr := rows.Decode[rows.Cursor](value)
@@ -141,25 +145,15 @@ func (v *verifier) check(prefix byte) func(k, value []byte) error {
 }
 
 // peer checks that the store has given out the number.
-func (v *verifier) peer(k, value []byte) error {
-	n, err := rows.ParseNumberKey(rows.PrefixPeer, k)
-	if err == nil && n > v.lastPeer {
-		err = wrong("number %d was not given out", n)
+func (v *verifier) peer(_ []byte, n uint32, _ peer.ID) error {
+	if n > v.lastPeer {
+		return wrong("number %d was not given out", n)
 	}
-	_, verr := rows.DecodePeer(value)
-	return errors.Join(err, verr)
+	return nil
 }
 
 // counts checks that there are as many rows as the publisher's progress counts.
-func (v *verifier) counts(k, value []byte) error {
-	pub, err := rows.ParsePeerKey(rows.PrefixProgress, k)
-	if err != nil {
-		return err
-	}
-	w, err := rows.Decode[rows.Progress](value)
-	if err != nil {
-		return err
-	}
+func (v *verifier) counts(_ []byte, pub peer.ID, w rows.Progress) error {
 	for _, prefix := range rows.Counted {
 		want, n, key := *w.Count(prefix), uint64(0), rows.PeerKey(prefix, pub)
 		err := engine.ScanPrefix(v.r, key, func(_, _ []byte) error { n++; return nil })
@@ -215,24 +209,12 @@ func (v *verifier) waits(k, value []byte) error {
 }
 
 // context checks that the row of (provider, context) leads to the record.
-func (v *verifier) context(k, value []byte) error {
-	n, err := rows.ParseHashKey(rows.PrefixContext, k, true)
-	if err != nil {
-		return err
-	}
-	id, err := rows.DecodeID(value)
-	if err != nil {
-		return err
-	}
-	rec, ok, err := v.recordOf(id)
+func (v *verifier) context(k []byte, n uint32, id uint64) error {
+	rec, ok, err := records.ReadRecord(v.r, id)
 	if err == nil && (!ok || rec.Provider != n || !bytes.Equal(v.s.KeySecret.RecordIDKey(n, rec.ContextID), k)) {
 		err = wrong("leads to record %d, which is another or missing", id)
 	}
 	return err
-}
-
-func (v *verifier) recordOf(id uint64) (rows.Record, bool, error) {
-	return engine.GetRow(v.r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rows.Record, error) { return rows.DecodeRecord(id, b) })
 }
 
 // record checks that the context leads back to the record, that there are as many generations
@@ -293,7 +275,7 @@ func (v *verifier) generation(k, value []byte) error {
 	}
 	v.generations++
 	v.counted.Postings += gen.Postings
-	if _, ok, err := v.recordOf(recID); err != nil || !ok {
+	if _, ok, err := records.ReadRecord(v.r, recID); err != nil || !ok {
 		return errors.Join(err, wrong("generation of record %d, which is missing", recID))
 	}
 	back, _, err := engine.GetRow(v.r, rows.IDKey(rows.PrefixRecord, gen.ID), rows.DecodeForward)
@@ -312,13 +294,9 @@ func (v *verifier) lives(id uint64) error {
 	return err
 }
 
-func (v *verifier) dead(k, value []byte) error {
-	if _, err := rows.ParseIDKey(rows.PrefixDead, k); err != nil {
-		return err
-	}
-	n, err := rows.DecodeCount(value)
-	v.counted.Dead += n
-	return err
+func (v *verifier) dead(_ []byte, _, postings uint64) error {
+	v.counted.Dead += postings
+	return nil
 }
 
 func (v *verifier) extended(k, value []byte) error {
@@ -327,26 +305,12 @@ func (v *verifier) extended(k, value []byte) error {
 	return errors.Join(err, verr)
 }
 
-func (v *verifier) ledger(k, value []byte) error {
-	if _, err := rows.ParseHashKey(rows.PrefixLedger, k, false); err != nil {
-		return err
-	}
-	w, err := rows.Decode[rows.Ledger](value)
-	if err == nil {
-		_, err = v.s.Peers.Name(v.r, w.Publisher)
-	}
+func (v *verifier) ledger(_ []byte, _ uint32, w rows.Ledger) error {
+	_, err := v.s.Peers.Name(v.r, w.Publisher)
 	return err
 }
 
-func (v *verifier) number(k, value []byte) error {
-	p, err := rows.ParsePeerKey(rows.PrefixNumber, k)
-	if err != nil {
-		return err
-	}
-	n, err := rows.Decode[rows.Number](value)
-	if err != nil {
-		return err
-	}
+func (v *verifier) number(_ []byte, p peer.ID, n rows.Number) error {
 	name, ok, err := engine.GetRow(v.r, rows.NumberKey(rows.PrefixPeer, uint32(n)), rows.DecodePeer)
 	if err == nil && (!ok || name != p) {
 		err = wrong("number %d is that of %q", n, string(name))

@@ -79,7 +79,7 @@ func beginAnew(t *state.Tx, pub peer.ID) error {
 	if err != nil {
 		return err
 	}
-	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending, rows.PrefixScan, rows.PrefixAgain} {
+	for _, prefix := range rows.Counted {
 		if err := t.DeletePrefix(rows.PeerKey(prefix, pub)); err != nil {
 			return err
 		}

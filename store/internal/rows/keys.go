@@ -179,9 +179,9 @@ func parseGenerationKey(k []byte) (record uint64, publisher uint32, first Positi
 }
 
 // ParseHashKey returns the number before the hash of a key, if the key has one.
-func ParseHashKey(prefix byte, k []byte, numbered bool) (n uint32, err error) {
+func ParseHashKey(prefix byte, k []byte) (n uint32, err error) {
 	c := keyReader(prefix, k)
-	if numbered {
+	if prefix == PrefixContext {
 		n = uint32(c.uintPart(4))
 	}
 	c.take(keyHashBytes)

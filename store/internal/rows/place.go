@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"slices"
 
@@ -35,15 +36,7 @@ type Runs []Run
 
 // At returns the place of a position at or below the mark.
 func (rs Runs) At(pos Position) Place {
-	n, found := slices.BinarySearchFunc(rs, pos, func(r Run, pos Position) int {
-		switch {
-		case r.Pos < pos:
-			return -1
-		case r.Pos > pos:
-			return 1
-		}
-		return 0
-	})
+	n, found := slices.BinarySearchFunc(rs, pos, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
 	if found && rs[n].Height > 0 {
 		return rs[n].Place
 	}

@@ -146,3 +146,17 @@ func (s *State) Takes(publisher peer.ID) bool {
 	defer s.View.RUnlock()
 	return !s.Latched && s.Publisher(publisher).Assignment.Role != rows.RoleHolder
 }
+
+// Admit runs put if the store takes so many bytes of a publisher's content. The store does not freeze or
+// close the publisher meanwhile.
+func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
+	s.Latch.RLock()
+	defer s.Latch.RUnlock()
+	if !s.Takes(publisher) {
+		return engine.ErrFrozen
+	}
+	if err := s.Space.Admit(bytes); err != nil {
+		return err
+	}
+	return put()
+}
