@@ -1,7 +1,7 @@
 package chains
 
 import (
-	"fmt"
+	"cmp"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -27,7 +27,8 @@ const (
 // power loss when Durable has reached the returned number. ErrFull: the store keeps heads of
 // MaxAnnounced unknown publishers, and knows nothing else of this one either.
 func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
-	if err := checkAnnounced(a); err != nil {
+	err := cmp.Or(rows.CheckPeer("publisher", a.Publisher), rows.CheckCID("head", a.Head), rows.CheckAddrsWithin(a.Addrs, MaxAnnouncedAddrs, MaxAnnouncedAddrBytes))
+	if err != nil {
 		return 0, err
 	}
 	return c.s.ChangeSeq("keep head announced for", a.Publisher, func(t *state.Tx) error {
@@ -49,24 +50,6 @@ func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 func isUnknown(t *state.Tx, pub peer.ID) bool {
 	p := t.Publisher(pub)
 	return !p.Progress.Chain() && len(p.Info.Addrs) == 0
-}
-
-func checkAnnounced(a rows.Announced) error {
-	if err := rows.CheckPeer("publisher", a.Publisher); err != nil {
-		return err
-	}
-	if err := rows.CheckCID("head", a.Head); err != nil {
-		return err
-	}
-	if len(a.Addrs) > MaxAnnouncedAddrs {
-		return fmt.Errorf("%d announced addresses: %w", len(a.Addrs), rows.ErrInvalid)
-	}
-	for _, addr := range a.Addrs {
-		if len(addr) > MaxAnnouncedAddrBytes {
-			return fmt.Errorf("announced address of %d bytes: %w", len(addr), rows.ErrInvalid)
-		}
-	}
-	return nil
 }
 
 // Announced returns the announced heads, in the order of publishers.

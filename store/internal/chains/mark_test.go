@@ -61,11 +61,13 @@ func TestMarkOnItsWayArrivesByItselfAlsoAfterACrash(t *testing.T) {
 	cfg := storetest.Config(fs.CrashClone(vfs.CrashCloneCfg{}))
 	cfg.Tuning.MoveRows = 10
 	arrived := make(chan struct{})
-	cfg.Tuning.OnMoved = func() { close(arrived) }
 	last := rows.Position(11)
 	cfg.Passed = func(_ peer.ID, ad rows.AdRef) {
 		if last++; ad != storetest.Link(last, last-1) {
 			t.Errorf("the mark passed %d after %d", ad.Pos, last-1)
+		}
+		if ad.Pos == n {
+			close(arrived)
 		}
 	}
 	s, err := open.Store(cfg)

@@ -63,11 +63,7 @@ func MoveMarks(ctx context.Context, s *state.State) error {
 	if len(marks) > 0 {
 		s.SyncSoon() // work that is done has probably been waiting for it
 	}
-	err := errors.Join(errs...)
-	if len(marks) > 0 && err == nil && s.Config.OnMoved != nil {
-		s.Config.OnMoved()
-	}
-	return err
+	return errors.Join(errs...)
 }
 
 // advanceOnce moves a mark on over at most moveRows rows.

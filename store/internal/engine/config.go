@@ -37,8 +37,6 @@ type Tuning struct {
 	MaxRegistered    int    // providers that only registered
 	MinReclaim       uint64 // dead postings that are worth a pass
 	MoveRows         int    // rows that one change moves a mark over
-	OnReclaimed      func() // called after a pass that began by itself
-	OnMoved          func() // called when marks that were on their way have arrived
 }
 
 // Defaults of Config.

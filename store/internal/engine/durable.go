@@ -32,7 +32,7 @@ type syncer struct {
 
 	seq      Seq // last commit; guarded by DB.Mu
 	unsynced atomic.Int64
-	kick     chan struct{}
+	kick     wake            // has the syncer sync before its time
 	quit     <-chan struct{} // closed when this life ends
 
 	mu      sync.RWMutex
@@ -108,15 +108,7 @@ func (y *syncer) run() {
 // wrote counts bytes that went to the log.
 func (y *syncer) wrote(n int) {
 	if y.unsynced.Add(int64(n)) >= y.s.Config.SyncBytes {
-		y.soon()
-	}
-}
-
-// soon has the syncer sync without waiting for its time.
-func (y *syncer) soon() {
-	select {
-	case y.kick <- struct{}{}:
-	default:
+		y.kick.Soon()
 	}
 }
 
@@ -266,7 +258,7 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 // SyncSoon makes all commits before the call durable as soon as the disk allows, and does not
 // wait for it. Callers that then use WaitDurable share a sync with all commits that are made
 // while the sync before is under way.
-func (c *Store) SyncSoon() { c.s.Syncer.soon() }
+func (c *Store) SyncSoon() { c.s.Syncer.kick.Soon() }
 
 // Flush hands all commits before the call to the operating system, so that they survive
 // the end of the process, however sudden. Power loss needs more: see Durable. It does

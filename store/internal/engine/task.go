@@ -8,7 +8,7 @@ import (
 // Task is background work of the layers above the engine. A task runs in each life after each
 // sync, and when Soon wakes the task. After a failure it waits for taskRetry.
 type Task struct {
-	wake    chan struct{} // capacity 1
+	wake
 	run     func(context.Context) error
 	failure string // the log message when run fails
 }
@@ -17,13 +17,16 @@ const taskRetry = time.Minute
 
 // NewTask makes a task for Open. failure is the log message when run fails.
 func NewTask(failure string, run func(context.Context) error) *Task {
-	return &Task{wake: make(chan struct{}, 1), run: run, failure: failure}
+	return &Task{wake: make(wake, 1), run: run, failure: failure}
 }
 
-// Soon has the task run without waiting for a sync.
-func (t *Task) Soon() {
+// wake is what background work waits for. Its capacity is 1.
+type wake chan struct{}
+
+// Soon has the work run without waiting for its time.
+func (w wake) Soon() {
 	select {
-	case t.wake <- struct{}{}:
+	case w <- struct{}{}:
 	default:
 	}
 }

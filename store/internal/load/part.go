@@ -65,11 +65,8 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 		}
 		n = len(a.Ranges) - 1
 	}
-	for n > 0 && a.Ranges[n-1].To.Defined() && a.Ranges[n-1].To.Equals(a.Ranges[n].From) {
-		n--
-	}
 	after := rows.Position(0)
-	if p.From = a.Ranges[n].From; p.From.Defined() {
+	if p.From = (rows.Assignment{Ranges: a.Ranges[:n+1]}).Run()[0].From; p.From.Defined() {
 		after, err = positionOf(t, a, p.From)
 	}
 	placed := inLedger && (after > 0 || !p.From.Defined())

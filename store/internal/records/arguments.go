@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -25,14 +26,9 @@ func checkExtended(set rows.ExtendedSet) error {
 		return fmt.Errorf("%d extended providers: %w", len(set.Providers), rows.ErrInvalid)
 	}
 	for _, p := range set.Providers {
-		if err := rows.CheckPeer("extended provider", p.ID); err != nil {
+		size := rows.CheckSize("extended provider metadata", len(p.Metadata), 0, rows.MaxMetadataBytes)
+		if err := cmp.Or(rows.CheckPeer("extended provider", p.ID), rows.CheckAddrs(p.Addrs), size); err != nil {
 			return err
-		}
-		if err := rows.CheckAddrs(p.Addrs); err != nil {
-			return err
-		}
-		if len(p.Metadata) > rows.MaxMetadataBytes {
-			return fmt.Errorf("extended provider metadata of %d bytes: %w", len(p.Metadata), rows.ErrInvalid)
 		}
 	}
 	return nil
@@ -57,10 +53,8 @@ func CheckProvider(p Provider) error {
 		return err
 	}
 	for _, set := range p.Contextual {
-		if len(set.ContextID) == 0 || len(set.ContextID) > rows.MaxContextIDBytes {
-			return fmt.Errorf("context ID of %d bytes: %w", len(set.ContextID), rows.ErrInvalid)
-		}
-		if err := checkExtended(set.ExtendedSet); err != nil {
+		size := rows.CheckSize("context ID", len(set.ContextID), 1, rows.MaxContextIDBytes)
+		if err := cmp.Or(size, checkExtended(set.ExtendedSet)); err != nil {
 			return err
 		}
 	}

@@ -48,11 +48,7 @@ func ReclaimRemoved(ctx context.Context, s *state.State) error {
 	if t.Garbage < cmp.Or(s.Config.MinReclaim, minReclaim) || float64(t.Garbage) < reclaimShare*float64(t.Garbage+t.Postings) {
 		return nil
 	}
-	err := reclaim(ctx, s)
-	if s.Config.OnReclaimed != nil {
-		s.Config.OnReclaimed()
-	}
-	return err
+	return reclaim(ctx, s)
 }
 
 // reclaim drops the postings of the records that are removed now.

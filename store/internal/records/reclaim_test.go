@@ -1,7 +1,9 @@
 package records_test
 
 import (
+	"bytes"
 	"fmt"
+	"log/slog"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,6 +16,16 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
+// reclaimLog is a log that tells when a pass has ended, well or not.
+type reclaimLog chan struct{}
+
+func (l reclaimLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("reclaimed")) {
+		l <- struct{}{}
+	}
+	return len(line), nil
+}
+
 // TestSpaceComesBackByItself removes half of the records of a frozen store and waits for what
 // the store does then without being asked.
 func TestSpaceComesBackByItself(t *testing.T) {
@@ -21,8 +33,8 @@ func TestSpaceComesBackByItself(t *testing.T) {
 	cfg := storetest.Config(vfs.NewMem())
 	cfg.MemoryBytes = 16 << 20
 	cfg.Tuning.MinReclaim = 1000
-	reclaimed := make(chan struct{}, 1)
-	cfg.Tuning.OnReclaimed = func() { reclaimed <- struct{}{} }
+	reclaimed := make(reclaimLog, 1)
+	cfg.Logger = slog.New(slog.NewTextHandler(reclaimed, nil))
 	s := storetest.OpenWith(t, cfg)
 	const n, each = 20, 2000
 	c := storetest.NewChain("pub", "prov")

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -117,16 +118,9 @@ func dropRecord(t *state.Tx, id uint64, rec rows.Record) error {
 
 // CheckRecord refuses an ad whose provider, context ID or metadata no record has.
 func CheckRecord(ad Ad) error {
-	if err := rows.CheckPeer("provider", ad.Provider); err != nil {
-		return err
-	}
-	if len(ad.ContextID) > rows.MaxContextIDBytes {
-		return fmt.Errorf("context ID of %d bytes: %w", len(ad.ContextID), rows.ErrInvalid)
-	}
-	if len(ad.Metadata) > rows.MaxMetadataBytes {
-		return fmt.Errorf("metadata of %d bytes: %w", len(ad.Metadata), rows.ErrInvalid)
-	}
-	return nil
+	return cmp.Or(rows.CheckPeer("provider", ad.Provider),
+		rows.CheckSize("context ID", len(ad.ContextID), 0, rows.MaxContextIDBytes),
+		rows.CheckSize("metadata", len(ad.Metadata), 0, rows.MaxMetadataBytes))
 }
 
 // RemovedAt tells whether the store remembers a removal of (provider, context) at or

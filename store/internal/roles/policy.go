@@ -2,7 +2,6 @@ package roles
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -22,7 +21,7 @@ func (c *Store) Policy() (policy []byte, err error) {
 // SetPolicy stores the caller's policy, which says which publisher may publish for which
 // provider: JSON, at most MaxPolicyBytes. It is on disk when SetPolicy returns nil.
 func (c *Store) SetPolicy(policy []byte) error {
-	if len(policy) > rows.MaxPolicyBytes || !json.Valid(policy) {
+	if rows.CheckPolicy(policy) != nil {
 		return fmt.Errorf("policy of %d bytes: %w", len(policy), rows.ErrInvalid)
 	}
 	return c.s.ChangeNow("set policy", func(t *state.Tx) error { return t.Set([]byte(rows.KeyPolicy), policy) })

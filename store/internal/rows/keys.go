@@ -234,6 +234,14 @@ func (c *codec) contextPart() []byte {
 	return append([]byte(nil), ctx...)
 }
 
+// CheckSize refuses n bytes unless least ≤ n ≤ most; what names them in the error.
+func CheckSize(what string, n, least, most int) error {
+	if n < least || n > most {
+		return fmt.Errorf("%s of %d bytes: %w", what, n, ErrInvalid)
+	}
+	return nil
+}
+
 // CheckPeer refuses a peer ID that no key holds; what names it in the error.
 func CheckPeer(what string, p peer.ID) error {
 	if len(p) == 0 || len(p) > MaxPeerBytes {

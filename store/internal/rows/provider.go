@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -103,14 +104,15 @@ const (
 )
 
 // CheckAddrs refuses addresses that no row holds.
-func CheckAddrs(addrs []string) error {
-	if len(addrs) > maxAddrs {
+func CheckAddrs(addrs []string) error { return CheckAddrsWithin(addrs, maxAddrs, maxAddrBytes) }
+
+// CheckAddrsWithin refuses more than most addresses, and one of more than mostBytes.
+func CheckAddrsWithin(addrs []string, most, mostBytes int) (err error) {
+	if len(addrs) > most {
 		return fmt.Errorf("%d addresses: %w", len(addrs), ErrInvalid)
 	}
 	for _, a := range addrs {
-		if len(a) > maxAddrBytes {
-			return fmt.Errorf("address of %d bytes: %w", len(a), ErrInvalid)
-		}
+		err = cmp.Or(err, CheckSize("address", len(a), 0, mostBytes))
 	}
-	return nil
+	return err
 }
