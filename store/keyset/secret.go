@@ -30,7 +30,7 @@ func (s *Secret) Key(mh []byte) uint64 {
 // bytes as two words in little-endian order.
 func Hash128(k0, k1 uint64, p []byte) (uint64, uint64) { return siphash.Hash128(k0, k1, p) }
 
-// Token shows that somebody has the pool's index secret, and does not tell it.
+// Token proves that its sender has the pool's index secret, without revealing the secret.
 func Token(secret []byte) string {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("signpost key set"))

@@ -11,15 +11,15 @@ import (
 // changed.
 //
 // New values go into a table; a full one is united with the parts of mid, and a
-// part of mid that is an eighth of its part of base with that. A value is where
-// it goes to before it is gone where it was, and Has looks in that order.
+// part of mid that is an eighth of its part of base with that. A value is in its new
+// place before it leaves the old one, and Has looks in the old one first.
 type Set struct {
 	space Space
 	table atomic.Pointer[hashset.Set]
 	mid   [Regions]atomic.Pointer[Part]
 	base  [Regions]atomic.Pointer[Part]
 
-	mu sync.Mutex // of what changes it
+	mu sync.Mutex // one change at a time
 }
 
 // Sizes of tables, in values: a 128th of the set.

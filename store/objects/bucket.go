@@ -40,7 +40,7 @@ func openBucket(ctx context.Context, p Place, cfg Config) (*bucket, error) {
 	is, err := core.BucketExists(ctx, b.name)
 	switch {
 	case minio.ToErrorResponse(err).StatusCode == http.StatusForbidden:
-		err = nil // who may read and write files need not be permitted to ask
+		err = nil // a user who may read and write files may still be forbidden to ask
 	case err == nil && !is:
 		err = errors.New("no such bucket")
 	}
@@ -70,7 +70,7 @@ func (b *bucket) Put(ctx context.Context, r io.ReadSeeker, name func(sum string)
 	}
 	limit := b.stall + TimeFor(n)
 	if b.pace != nil {
-		limit += time.Duration(float64(n) / float64(b.pace.Limit()) * 8 * float64(time.Second)) // others share it
+		limit += time.Duration(float64(n) / float64(b.pace.Limit()) * 8 * float64(time.Second)) // other uploads share the rate
 	}
 	ctx, cancel := context.WithTimeout(ctx, MaxTries*limit)
 	defer cancel()

@@ -49,7 +49,7 @@ func openDirectory(root string, cfg Config) (*directory, error) {
 	return d, nil
 }
 
-// sweep removes copies that a crash has left behind. Others may be at work in the same directory,
+// sweep removes copies that a crash has left behind. Other processes may write to the same directory,
 // so age decides.
 func (d *directory) sweep() {
 	copies := filepath.Join(d.root, incoming)

@@ -13,7 +13,7 @@
 // # Promises
 //
 //  1. A snapshot is there when its manifest is, which is written last and at
-//     once. Whatever was interrupted before leaves files nobody names; the next
+//     once. Whatever was interrupted before leaves files that no manifest names; the next
 //     Take with Keep removes them.
 //
 //  2. A file that is at the place already is not copied again. One that is as the
@@ -24,7 +24,7 @@
 //     name when all of it is there and on disk; a Restore that was killed leaves a
 //     directory that no node opens and the next Restore begins anew.
 //
-//  4. A place belongs to one node, so that pruning removes nobody else's files.
+//  4. A place belongs to one node, so that pruning removes no other node's files.
 //
 // What it leaves to others: that the files do not change while they are copied,
 // and that one Take at a time is at work with a place (the node lends its

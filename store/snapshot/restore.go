@@ -218,7 +218,7 @@ func writeSum(to string, r io.Reader, f File) error {
 // besideStore are the files that get their names before the store does.
 var besideStore = []string{IdentityFile, SecretFile, restoredFile}
 
-// moveIn gives all its name, the store last.
+// moveIn moves the restored files into the data directory, the store last.
 func moveIn(dir, tmp string) error {
 	for _, name := range append(slices.Clone(besideStore), storeDir) {
 		err := os.Rename(filepath.Join(tmp, name), filepath.Join(dir, name))

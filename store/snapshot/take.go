@@ -115,7 +115,7 @@ func (t *taker) take(ctx context.Context) (err error) {
 	if err := t.place.put(ctx, bytes.NewReader(b), func(string) string { return manifestName(m.ID) }); err != nil {
 		return err
 	}
-	// Had another begun meanwhile, it may have removed what this one names.
+	// If another Take has begun meanwhile, it may have removed files that this manifest names.
 	if err := errors.Join(t.place.flush(), t.cfg.Held(ctx)); err != nil {
 		return errors.Join(err, t.place.Remove(context.WithoutCancel(ctx), manifestName(m.ID)))
 	}
@@ -218,7 +218,7 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	return f, nil
 }
 
-// have tells whether the place has a file. One of another size is not it.
+// have tells whether the place has a file. A file of another size does not count.
 func (t *taker) have(sum string, sizeBytes int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

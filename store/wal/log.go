@@ -75,8 +75,8 @@ type Log struct {
 	bytes   atomic.Int64  // of all segment files
 }
 
-// Next returns the position that the next frame will have, if nobody appends
-// or syncs in between. It is above that of every frame there is.
+// Next returns the position that the next frame will have, if no Append
+// or Sync comes in between. It is above the position of every frame in the log.
 func (l *Log) Next() Pos {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +112,7 @@ func (l *Log) Drop(before Pos) error {
 		l.mu.Lock()
 		l.segments = l.segments[1:]
 		if synced != nil {
-			_ = l.fail("sync directory", synced) // state returns it
+			_ = l.fail("sync directory", synced) // state returns the error
 		}
 		l.mu.Unlock()
 		l.bytes.Add(-segments[0].size)

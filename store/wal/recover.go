@@ -124,7 +124,7 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 		if err != nil {
 			return err
 		}
-		if mark != 0 { // it says that the bad frame was durable
+		if mark != 0 { // the mark says that the bad frame was durable
 			return corrupt(s.number, scan.off, "bad frame, which was durable")
 		}
 		l.cfg.Logger.Warn("log ends in the middle of a write, this is left out",

@@ -25,10 +25,10 @@ type AdWriter struct {
 	life uint64 // of the store, when the ad was begun
 	ad   records.Ad
 
-	leansOn  peer.ID         // has the ad's content in its chain, if Plan said so
+	leansOn  peer.ID         // the publisher whose chain has the ad's content, if Plan found one
 	prepared bool            // written is known
 	written  records.Written // id 0: nothing may be added any more
-	// resumable: a row says how far the ad is put. Once that is gone, multihashes may be lost.
+	// resumable: a row says how far the ad is put. If that row is gone, multihashes may be lost.
 	resumable bool
 
 	ended   bool

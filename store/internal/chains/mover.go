@@ -61,7 +61,7 @@ func MoveMarks(ctx context.Context, s *state.State) error {
 		}
 	}
 	if len(marks) > 0 {
-		s.SyncSoon() // work that is done has probably been waiting for it
+		s.SyncSoon() // finished work probably waits for the new mark to be durable
 	}
 	return errors.Join(errs...)
 }

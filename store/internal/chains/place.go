@@ -66,7 +66,7 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 		if pos < a.Tail {
 			after = a.Run()[0].From
 		}
-		if last == from.Pos && t.Takes(pub) && !rows.BearsOnMark(t.Revisit(pub)) { // all of it is here
+		if last == from.Pos && t.Takes(pub) && !rows.BearsOnMark(t.Revisit(pub)) { // the store has the whole branch
 			name = rows.ChainOf(pub, after, from.Ad)
 		}
 		p.Runs = p.Runs.Leave(pos, last, to.Pos, name)
@@ -75,8 +75,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	return nil
 }
 
-// lastBetween returns the position before an ad if ads between the mark and that are done, or noted to be
-// applied again, and else the mark's.
+// lastBetween returns to.Pos-1 if an ad between the mark and to is done, or noted to be
+// applied again. Otherwise it returns the mark's position.
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {

@@ -34,7 +34,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 	if newer.All {
 		w.Missed, w.Lost = false, false
 	}
-	w.Ads = slices.Clip(w.Ads) // others read it
+	w.Ads = slices.Clip(w.Ads) // the old request still uses the array
 	for _, ad := range newer.Ads {
 		if !slices.Contains(w.Ads, ad) {
 			w.Ads = append(w.Ads, ad)
@@ -221,8 +221,8 @@ func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
 }
 
-// MissAgain ends that an ad is to be applied again if the store has its content: that stays
-// as it is, and the request stays for what may be lost of it. lost: the publisher does not
+// MissAgain gives up applying an ad again if the store has its content. The content stays
+// as it is, and the request stays for postings that may be lost. lost: the publisher does not
 // serve the ad's entries any more. MissAgain returns false, and changes nothing, for any other ad.
 func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error) {
 	noted, err := has(t, rows.PrefixAgain, pub, ad.Pos)
@@ -247,7 +247,7 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 	return true, DropAgainAt(t, pub, ad.Pos)
 }
 
-// GiveUpAgain ends that an ad of AgainBacklog is to be applied again, because the publisher does
+// GiveUpAgain takes an ad out of AgainBacklog, because the publisher does
 // not serve its entries any more. It returns false, and changes nothing, if the store does not have the
 // ad's content. Content that the store has stays.
 func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err error) {

@@ -69,8 +69,8 @@ func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) err
 	return set(t, rows.PrefixScan, pub, next.Pos, known, next)
 }
 
-// noLongerWaits has the task look for a branch: a walk for which it waited has ended, or an ad or a
-// walk before it fails.
+// noLongerWaits has the task look for a branch to which the mark can move: a walk before the branch
+// has ended, or an ad or a walk before the branch fails.
 func noLongerWaits(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
 		t.After(func() { finishLater(t.State, pub) })

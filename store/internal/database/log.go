@@ -11,7 +11,7 @@ import (
 )
 
 // Logger passes Pebble's own messages on. Fatalf is for failures that Pebble cannot go on after.
-// Those of the disk do not come here.
+// Failed writes do not come here: the engine's Disk hides them.
 type Logger struct{ Log *slog.Logger }
 
 func (l Logger) Infof(format string, args ...any) {
@@ -29,8 +29,8 @@ func (l Logger) Fatalf(format string, args ...any) {
 }
 
 // MakeDir makes a directory, and makes its name durable, and the names of all above it: one of
-// them may be new, or left unsynced by a process that ended right here. One that this process
-// may not open, or cannot sync, was not made by it.
+// them may be new, or left unsynced by a process that ended right here. MakeDir passes over
+// a parent that it cannot open or sync: this process did not make that one.
 func MakeDir(fs vfs.FS, dir string) error {
 	err := fs.MkdirAll(dir, 0o755)
 	if errors.Is(err, syscall.EROFS) {

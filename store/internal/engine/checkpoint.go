@@ -19,8 +19,8 @@ func (c *Store) Checkpoint(dir string) error {
 	return c.s.Write("checkpoint store to "+dir, nil, func() error { return c.s.checkpoint(dir) })
 }
 
-// checkpoint copies the log last, and holds off that it is shortened: so it
-// has all that the databases' copies lack.
+// checkpoint copies the log last, and keeps the log from being shortened: so its
+// copy has every change that the copies of the databases lack.
 func (s *DB) checkpoint(dir string) error {
 	disk := s.Disk
 	if _, err := disk.Stat(dir); err == nil {

@@ -81,7 +81,7 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 	return inPart("log", err)
 }
 
-// lostBefore has the index remember that postings are lost, if it may lack some that stood in the
+// lostBefore marks postings as lost if two things hold: the index may lack postings that stood in the
 // log before pos, and the rows have changes after seq, which came later than these postings.
 func (s *DB) lostBefore(pos wal.Pos, seq uint64) error {
 	if s.Index == nil || s.RowSeq <= seq || uint64(pos) <= s.Index.Flushed()+1 || s.Index.LostShare() == 1 {

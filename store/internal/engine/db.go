@@ -47,7 +47,7 @@ type DB struct {
 	life      sync.RWMutex
 	closed    bool
 	Lives     uint64        // how often the parts were opened anew
-	down      error         // why they are not open: ErrFailed
+	down      error         // why the parts are not open: ErrFailed
 	recovered chan struct{} // closed and replaced with each life
 
 	safe      atomic.Uint64 // the log is durable below, for certain
@@ -96,7 +96,7 @@ func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	if err := database.MakeDir(fs, dir); err != nil {
 		return fmt.Errorf("make store directory %s: %w", dir, err)
 	}
-	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // nobody writes there
+	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // no process writes there
 		return err
 	}
 	s.load, s.tasks = load, append(tasks, s.shortenLog())
@@ -159,8 +159,8 @@ func (s *DB) NewDisk() *Disk {
 
 // openParts opens the rows, the log and the index, in this order, and loads what is kept
 // in memory. The rows are brought up to the end of the log before the index is opened:
-// compactions of the index ask which record IDs are dead, and the rows tell. All that it
-// has read is durable, as is all that the log replays. If the disk takes no writes, such as a
+// compactions of the index ask which record IDs are dead, and the rows tell. The rows
+// as read are durable, as is all that the log replays. If the disk takes no writes, such as a
 // full one, openParts succeeds all the same: then Disk has failed, and lookups can go on.
 func (s *DB) openParts() (err error) {
 	fs, dir := s.Disk, s.Config.Dir
@@ -205,12 +205,12 @@ func (s *DB) openParts() (err error) {
 	return inPart("rows", errors.Join(s.loadCounts(), s.load()))
 }
 
-// ForgetBlocks has all rows that are read next come from the files.
+// ForgetBlocks empties the cache of rows, so that the next reads come from the files.
 func (s *DB) ForgetBlocks() { s.blocks.Reserve(int(s.blocks.MaxSize()))() }
 
-// syncLog makes the log durable, unless it is. A table written before there is
-// a log says nothing that is not durable. The log is on the disk that hides
-// failures (Disk), so that is asked last.
+// syncLog makes the log durable. A table that is written before the log is open
+// holds only durable changes. Disk hides failed writes from the log, so syncLog
+// asks Disk last.
 func (s *DB) syncLog() error {
 	log := s.logged.Load()
 	if log == nil {
@@ -230,8 +230,8 @@ func (s *DB) syncLog() error {
 	return nil
 }
 
-// syncLogIfAble is syncLog, but nil once the disk has failed: what is written then stays in
-// memory, so that it waits for nothing.
+// syncLogIfAble is syncLog, but returns nil once the disk has failed: new tables then stay in
+// memory, and need not wait for the log.
 func (s *DB) syncLogIfAble() error {
 	if err := s.syncLog(); s.Disk.Err() == nil {
 		return err
@@ -302,7 +302,7 @@ func (s *DB) loadCounts() (err error) {
 func (s *DB) Close() error {
 	s.tail.close()
 	s.stopWatch()
-	s.watcher.Wait() // it takes life
+	s.watcher.Wait() // the watcher locks life
 	s.life.Lock()
 	defer s.life.Unlock()
 	if s.closed {

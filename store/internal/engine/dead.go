@@ -52,7 +52,7 @@ func (d *deadSet) has(id uint64) bool {
 // alive answers the index (postings.Config.Alive).
 func (d *deadSet) alive(id uint64) bool { return !d.has(id) }
 
-// add makes IDs dead. It waits for lookups that hold that up.
+// add makes IDs dead. It waits for the lookups that have locked Hold.
 func (d *deadSet) add(ids []uint64) {
 	if len(ids) == 0 {
 		return
@@ -84,7 +84,7 @@ func (d *deadSet) setPage(i uint64, p *deadPage) {
 	d.pages.Store(&pages)
 }
 
-// Forget ends that IDs are dead: no posting carries them any more.
+// Forget takes IDs out of the set: no posting carries them any more.
 func (d *deadSet) Forget(ids []uint64) {
 	if d.Keep.Load() {
 		return

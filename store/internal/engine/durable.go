@@ -82,7 +82,7 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	return lost
 }
 
-// wasLost tells whether a failure has lost a commit. It also says so of the commits between two
+// wasLost tells whether a failure has lost a commit. It is also true of the commits between two
 // failures, whose callers have long had their answer. The caller holds mu.
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
@@ -153,8 +153,8 @@ func (y *syncer) Sync() error {
 	return y.publish(seq, snap).Close()
 }
 
-// capture takes a snapshot of what the sync will cover: what is visible in it
-// has its place in the log already.
+// capture takes a snapshot of the rows that the sync will cover: each change in the
+// snapshot is in the log already.
 func (y *syncer) capture() (Seq, *pebble.Snapshot) {
 	y.s.Mu.Lock()
 	defer y.s.Mu.Unlock()
@@ -190,7 +190,7 @@ func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
 	return old
 }
 
-// stop wakes all that wait, after the last life.
+// stop wakes the callers of WaitDurable, after the last life.
 func (y *syncer) stop() {
 	y.mu.Lock()
 	defer y.mu.Unlock()

@@ -311,7 +311,7 @@ func (f *failStopFile) SyncTo(length int64) (fullSync bool, err error) {
 	return fullSync, err
 }
 
-// Close hides errors: what mattered was synced before.
+// Close stops the disk instead of returning an error: Pebble has synced the file before.
 func (f *failStopFile) Close() error {
 	if err := f.File.Close(); err != nil {
 		f.fs.stop("close", f.name, err)

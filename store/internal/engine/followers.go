@@ -24,15 +24,15 @@ const KeysLease = 2 * time.Second
 const (
 	maxFollowers   = 256
 	maxFollower    = 64      // bytes of a name
-	forgetFollower = 5       // leases after which one that is silent is forgotten
+	forgetFollower = 5       // leases after which a silent follower is forgotten
 	maxTail        = 4 << 20 // keys kept
 	tailChunk      = 1 << 16 // keys whose memory is allocated together
 	// keepTail is how long keys are kept after the last follower was heard: a frontend that
 	// starts again within that time goes on where it was.
 	keepTail = 10 * time.Minute
 	maxReply = 256 << 10
-	soonKeys = 64 << 10               // so many are not held back
-	keysWait = 500 * time.Millisecond // as long as there is nothing urgent
+	soonKeys = 64 << 10               // so many new keys are sent at once
+	keysWait = 500 * time.Millisecond // fewer wait so long, unless a sync needs them
 )
 
 // Keys are what OpenKeys found.
@@ -125,11 +125,11 @@ type tail struct {
 	mu          sync.Mutex
 	first, next uint64 // the keys with first ≤ number < next are kept
 	ring        [maxTail / tailChunk]*[tailChunk]uint64
-	urgent      uint64 // keys before are waited for
+	urgent      uint64 // a sync waits until followers have the keys before this one
 	followers   map[string]*follower
-	heard       time.Time     // when a follower last was
-	closed      bool          // room waits for nobody any more
-	changed     chan struct{} // closed and replaced when something happened that others wait for
+	heard       time.Time     // the last request of any follower
+	closed      bool          // room waits for no follower any more
+	changed     chan struct{} // closed and replaced by wake
 }
 
 type follower struct {
@@ -155,7 +155,7 @@ func newTail() *tail {
 	return &tail{epoch: rand.Text(), followers: make(map[string]*follower), changed: make(chan struct{})}
 }
 
-// wake wakes all that wait. The caller holds mu.
+// wake has follow, await and room look again. The caller holds mu.
 func (t *tail) wake() {
 	close(t.changed)
 	t.changed = make(chan struct{})
@@ -304,8 +304,8 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	}
 }
 
-// room waits while a follower lacks half of the keys that are kept, so that it gets them before they are
-// gone. It gives up on a follower that is silent, and returns when quit is closed or the store closes.
+// room waits while a follower lacks half of the ring, so that no key is replaced before the follower has
+// it. room gives up on a silent follower, and returns when quit is closed or the store closes.
 func (t *tail) room(quit <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -327,7 +327,7 @@ func (t *tail) close() {
 	t.wake()
 }
 
-// wait lets go of mu until something happens that others wait for, or so long; false if quit is closed.
+// wait unlocks mu until the next wake, for most at the longest; false if quit is closed.
 func (t *tail) wait(most time.Duration, quit <-chan struct{}) bool {
 	changed := t.changed
 	t.mu.Unlock()

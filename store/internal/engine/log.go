@@ -190,8 +190,8 @@ func (s *DB) replay(from wal.Pos, fn func(pos wal.Pos, kind byte, payload []byte
 	return inPart("log", err)
 }
 
-// TidyLog drops the part of the log that both databases have. With force it
-// makes them have it first.
+// TidyLog drops the part of the log that the tables of both databases have. With force it
+// flushes the index first, so that they have all of the log.
 func (s *DB) TidyLog(ctx context.Context, force bool) error {
 	s.Tidying.Lock()
 	defer s.Tidying.Unlock()

@@ -89,7 +89,7 @@ func (w *space) measure() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.budget.Load() >= 0 && time.Now().UnixNano() < w.due.Load() {
-		return // another call just did
+		return // another call has just measured
 	}
 	usage, err := w.fs.GetDiskUsage(w.dir)
 	w.budget.Store(int64(w.reserve / spaceParts))

@@ -17,14 +17,14 @@ type Tx struct {
 	ids     idAllocator
 	Totals  rows.Totals
 	applied []func() // what to do in memory once it is applied
-	Dead    []uint64 // record IDs it removes
-	Records []uint64 // whose rows it writes
+	Dead    []uint64 // record IDs that the change removes
+	Records []uint64 // IDs of the records whose rows the change writes
 }
 
 // Begin begins a change. The caller holds Mu until Commit has returned.
 func (s *DB) Begin(t *Tx) error {
 	if err := s.Disk.Err(); err != nil {
-		return err // nothing may begin after rest
+		return err // pause relies on this
 	}
 	t.Batch, t.ids, t.Totals = s.Rows.NewIndexedBatch(), s.ids, s.Totals
 	return nil

@@ -12,15 +12,15 @@ import (
 )
 
 // A store can fill the beginning of a publisher's chain with what another store has (FillByCopy). The
-// other one must have all of a part that ends with the top of the request, and says how far back that
+// source must have all of a part that ends with the top of the request, and says how far back that
 // part goes. Then the request goes on with what is older:
 //
 //	here                          ├──────► growing        top: the ad at which the range begins
-//	other store    ├─────────────────────┤                part: from its beginning up to the top
+//	source         ├─────────────────────┤                part: from its beginning up to the top
 //	here, later    ├──────────────┼──────► growing        unless that is the first ad, the next top
 //
-// The other store has applied the removals by ads up to its own mark. This one remembers those above
-// the top since the request was made. If the other one's mark was older than this one's by then, the
+// The source has applied the removals by ads up to its own mark. This store remembers the removals above
+// the top since the request was made. If the source's mark was older than this store's by then, the
 // ads in between are followed (Revisit).
 
 // FillLeft implements bulk.Store.

@@ -28,8 +28,8 @@ type loader struct {
 	name   string
 	life   uint64 // of the store, when Loader was called
 	peers  uint32 // the first number that no peer had when the load was begun; 0: not known
-	cursor []byte // that is written
-	next   place  // that is written next
+	cursor []byte // the cursor in the rows
+	next   place  // the cursor to write next
 	newest place
 }
 
@@ -61,8 +61,8 @@ func (c Store) Loader(name string) (bulk.Loader, error) {
 	return l, nil
 }
 
-// key is that of a row of the load. The first has the caller's cursor, and each other the IDs from one
-// on whose postings are to be counted.
+// key is the key of a row of the load. Row 0 has the caller's cursor. Each other row has a range of
+// record IDs, from id on, whose postings are still to be counted.
 func (l *loader) key(id uint64) []byte {
 	return rows.PeerPosKey(rows.PrefixCursor, rows.Load(l.name), rows.Position(id))
 }
@@ -167,7 +167,7 @@ func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 	return removed, err
 }
 
-// removed uses that a provider gets a new number when an operator removes it.
+// removed tells whether an operator has removed a provider since the load began: the provider has a new number then.
 func (l *loader) removed(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)

@@ -24,7 +24,7 @@ const (
 // metered is what is counted of one provider.
 type metered struct {
 	slots, largest, again uint64        // postings: all, of the largest context, and those whose hash was counted before
-	last                  postings.Hash // that was counted
+	last                  postings.Hash // the hash that was counted last
 }
 
 // Metering implements bulk.Store.
@@ -72,7 +72,7 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 		}
 		for number, m := range all {
 			p, nameErr := c.s.Peers.Name(r, number)
-			if relayed, ok := rows.CutRelayed(p); ok { // they belong to the provider itself
+			if relayed, ok := rows.CutRelayed(p); ok { // relayed records count for their provider
 				p = relayed
 			}
 			n := counts[p]

@@ -217,7 +217,7 @@ func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
 	return dst, nil
 }
 
-// held follows the ID of a posting to its record; nil if lookups do not return that.
+// held follows the ID of a posting to its record; nil if the record is removed or has no metadata.
 func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 	if l.snap == nil {
 		if rec := l.s.Records.Get(id); rec != nil {
@@ -275,8 +275,8 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 }
 
 // gone tells whether a provider's number was removed at the moment of the
-// lookup. What was removed before or after can be swept by now, or not be seen
-// by the snapshot; the snapshot decides.
+// lookup. A number that was removed just before may be swept by now, and one removed
+// just after still counts. So the snapshot decides.
 func (l *lookup) gone(provider uint32) (bool, error) {
 	if !(*l.removed[0])[provider] && !(*l.removed[1])[provider] {
 		return false, nil

@@ -58,7 +58,7 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 // CountLoaded notes how many postings carry an ID that Load has made, if the caller did not know.
 func CountLoaded(t *state.Tx, id, postings uint64) error {
 	recID, _, known, err := follow(t.Batch, id)
-	if err != nil || !known { // it is removed
+	if err != nil || !known { // the generation is removed
 		return err
 	}
 	rec, known, err := recordOf(t, recID)

@@ -137,7 +137,7 @@ func adoptRemoval(t *state.Tx, k, _ []byte) error {
 	return errors.Join(err, t.Delete(k))
 }
 
-// noteRemoval notes among the removed records one that remembers its removal.
+// noteRemoval lists a record that only remembers its removal among the removed IDs, for the next pass.
 func noteRemoval(t *state.Tx, id uint64) error {
 	key := rows.IDKey(rows.PrefixDead, id)
 	known, err := t.Has(key)
@@ -148,7 +148,7 @@ func noteRemoval(t *state.Tx, id uint64) error {
 }
 
 // forgetRemoval deletes the record of a removed ID if it only remembers removals that the marks have
-// passed. true: they have not passed all.
+// passed. true: the record stays, as a mark has not passed its removal.
 func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok || !rec.OnlyRemembers() {

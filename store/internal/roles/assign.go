@@ -91,8 +91,8 @@ func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, 
 	return errs
 }
 
-// Unassign ends that the store owns or holds a publisher, and that is on disk when it
-// returns nil. What the store has of the publisher stays, and counts if it is assigned
+// Unassign ends the store's role as owner or holder of a publisher. The change is on disk when
+// Unassign returns nil. The publisher's content stays, and counts if the publisher is assigned
 // again. It is no error if the publisher was not assigned.
 func (c *Store) Unassign(publisher peer.ID) error {
 	return c.s.AdministerPeer("unassign", publisher, func(t *state.Tx) error {

@@ -28,7 +28,7 @@ type Closed struct {
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {
-		// As closeLatch does, wait for Puts under way. So if an ad is skipped because its publisher is
+		// As setLatch does, wait for Puts under way. So if an ad is skipped because its publisher is
 		// closed, the ad is above the mark, and later in the log.
 		c.s.Latch.Lock()
 		defer c.s.Latch.Unlock()
@@ -64,7 +64,7 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		return a, err
 	}
 	a = a.Ended(a.Stop)
-	// The new stand says what the request did; what is followed stays.
+	// The new stand replaces the request for skipped and older ads; ads that are followed stay.
 	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
 		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
 		w.Number++

@@ -15,7 +15,7 @@ import (
 // writes the latch also writes each publisher's mark of that moment (rows.Publisher), so a
 // crash leaves both or neither.
 
-// Frozen tells whether the store is frozen, and that is on disk.
+// Frozen tells whether the store is frozen, with the latch on disk.
 func (c *Store) Frozen() bool { return c.s.Frozen.Load() }
 
 // FrozenSince is when the store was frozen, and the reason that FreezeFor was given;

@@ -41,7 +41,7 @@ func fetchLacking(t *state.Tx, a rows.Assignment) error {
 	if run := a.Run(); len(run) > 0 && run[0].From.Defined() && a.Tail > 0 {
 		floor = rows.Stand{Ad: run[0].From, Pos: a.Tail, Height: t.Publisher(a.Publisher).Runs.At(a.Tail).Height}
 	}
-	if a.Lacks = nil; a.Role != rows.RoleOwner { // it takes no content, so others have to
+	if a.Lacks = nil; a.Role != rows.RoleOwner { // this store takes no content, so other indexers have to
 		a.Ranges, a.Tail, a.Stop, floor = nil, 0, floor, rows.Stand{}
 	}
 	return errors.Join(t.Assign(a), chains.NoteRevisit(t, a.Publisher, rows.Revisit{Skipped: true, Floor: floor, Ads: ads}))

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Release ends that the store owns or holds a publisher, and removes the given
+// Release ends the store's role as owner or holder of a publisher, and removes the given
 // providers as RetirePublisher does. It forgets the publisher's progress, so its chain
 // is fetched anew if it is assigned again. That is durable when Release returns nil.
 // known: the store knew the publisher.
@@ -27,8 +27,8 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 	return known && err == nil, err
 }
 
-// retire removes providers, but not those for which a publisher has published of which gone is false.
-// It has the ads of publishers that lean on this one applied again.
+// retire removes each provider if gone is true of all its publishers.
+// It has the ads of publishers that lean on the retired publisher applied again.
 func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) error {
 	for _, p := range providers {
 		if err := records.RetireProvider(t, p, gone); err != nil {
@@ -43,8 +43,8 @@ func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.
 // still to be removed; done is its answer. One change, durable when RetirePublisher returns
 // nil, does all of this:
 //
-//   - It removes the given providers as RemoveProvider does, but not those for which a
-//     publisher has published of which gone is false.
+//   - It removes each of the given providers as RemoveProvider does, if gone is true of
+//     all publishers of that provider.
 //   - It forgets the publisher's addresses, and sets PhaseRemoved.
 //   - It has the ads of publishers that lean on this one applied again (LeansOn).
 func (c *Store) RetirePublisher(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(rows.PublisherState) bool) (st rows.PublisherState, done bool, err error) {
@@ -60,7 +60,7 @@ func (c *Store) RetirePublisher(publisher peer.ID, providers []peer.ID, gone fun
 		st.Removals++
 		st.Addrs, st.LastAd = info.Addrs, t.Progress(publisher).Mark.Ad
 		info.Addrs = nil
-		if w := t.Revisit(publisher); w.Fill && w.Copied { // nothing of it may come back by copying
+		if w := t.Revisit(publisher); w.Fill && w.Copied { // no copy may bring the publisher's content back
 			w.Fill, w.Copied, w.Top = false, w.Follow, rows.AdRef{}
 			w.Number++
 			if err := t.SetRevisit(publisher, w); err != nil {

@@ -69,7 +69,7 @@ func takeOver(t *state.Tx, o Takeover) error {
 		if t.Progress(pub).Chain() || !o.Mark.Ad.Defined() {
 			return engine.ErrStop
 		}
-		a.Ranges, a.Tail = nil, 0 // it has nothing yet
+		a.Ranges, a.Tail = nil, 0 // the store has nothing of the publisher yet
 	}
 	a = a.Ended(t.Stand(pub)) // the store had left the publisher: the old range ends at its stand
 	at, err := continueAt(t, o)

@@ -58,7 +58,7 @@ type codec struct {
 // whole tells whether a row was read to its end, and nothing was out of place.
 func (c *codec) whole() bool { return !c.bad && len(c.b) == 0 }
 
-// need says what is true of each row that this package writes.
+// need marks the row being read as corrupt unless a condition holds, as it does for each row written.
 func (c *codec) need(is bool) {
 	if c.reading && !is {
 		c.bad, c.b = true, nil
@@ -128,7 +128,7 @@ func (c *codec) uint32(v *uint32) {
 	}
 }
 
-// number is that of a peer.
+// number is a peer's number, which is never 0.
 func (c *codec) number(v *uint32) {
 	c.uint32(v)
 	c.need(*v != 0)
@@ -181,7 +181,7 @@ func (c *codec) pos(v *Position) {
 	}
 }
 
-// length is that of what follows, at most limit.
+// length is the length of the next field, at most limit.
 func (c *codec) length(n, limit int) int {
 	u := uint64(n)
 	c.uvarint(&u)

@@ -106,7 +106,7 @@ func (rs Runs) Next(from, to Position) Runs {
 	return rs.With(from, Run{Pos: to, Place: place})
 }
 
-// Before returns only what is below a position at or below the mark.
+// Before returns the runs below pos, which is at or below the mark.
 func (rs Runs) Before(pos, mark Position) Runs {
 	n := len(rs)
 	for n > 0 && rs[n-1].Pos >= pos {
@@ -130,7 +130,7 @@ var leftBranch = ChainID{1}
 
 func (r Run) isName() bool { return r.Height == 0 && r.Chain != ChainID{} && r.Chain != leftBranch }
 
-// LeftNames names what is left. The zero ChainID stands for what has no name.
+// LeftNames names the branches that the chain has left. The zero ChainID is a branch without a name.
 func (rs Runs) LeftNames() (names []ChainID) {
 	for n, r := range rs {
 		if !rs.isLeft(r) {
@@ -143,7 +143,7 @@ func (rs Runs) LeftNames() (names []ChainID) {
 	return names
 }
 
-// joined is one name for all; zero if one is.
+// joined makes one name of several; zero if one of them is zero.
 func joined(names []ChainID) (name ChainID) {
 	if len(names) == 1 {
 		return names[0]
@@ -213,7 +213,7 @@ func (rs Runs) LeftTo() (pos Position) {
 	return pos
 }
 
-// ForgetLeft returns runs that do not tell of these positions up to one of them.
+// ForgetLeft returns runs without the left branches that end at or below a position.
 func (rs Runs) ForgetLeft(to Position) Runs {
 	out, forget := slices.Clone(rs), false
 	for i, r := range rs {
@@ -232,7 +232,7 @@ func (rs Runs) isLeft(r Run) bool {
 	return last.Height > 0 && r.Chain != last.Chain
 }
 
-// LeftAmong tells whether there are such ads from first to last. Where the positions are not known, it is true.
+// LeftAmong tells whether ads of a left branch are between first and last; true if their positions are not known.
 func (rs Runs) LeftAmong(first, last Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
 		return rs.isLeft(r) && (r.Pos == 1 || r.Pos <= last && (r.end == 0 || first <= r.end))

@@ -84,7 +84,7 @@ func (w *Registered) fields(c *codec) {
 	c.flags(&w.Bare)
 }
 
-// Number is that of a peer.
+// Number is the row with a peer's number.
 type Number uint32
 
 func (w *Number) fields(c *codec) { c.number((*uint32)(w)) }

@@ -33,7 +33,7 @@ type Revisit struct {
 	Fill bool
 	Top  AdRef
 	// Copied: what Fill asks for comes from another indexer (FillByCopy), and the walk leaves it out. If
-	// that one did not know of some removals, Follow asks for these too, though they were applied here.
+	// that indexer did not know of some removals, Follow asks for these too, though they were applied here.
 	Copied bool
 	// Follow asks for the removals and updates by the ads above Until, up to and with Since,
 	// of records that this store has. The publisher was taken over at Since, and another

@@ -28,7 +28,7 @@ type Range struct{ From, To cid.Cid }
 // before tells whether next begins where r ends.
 func (r Range) before(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
 
-// Stand is an ad with nothing undone at or below it, and how many there are.
+// Stand is an ad with nothing undone at or below it. Height counts the ads up to there.
 type Stand struct {
 	Ad     cid.Cid // undefined: none
 	Pos    Position
@@ -51,8 +51,8 @@ func StandOf(w Progress, r Revisit) Stand {
 	return Stand{Ad: w.Mark.Ad, Pos: w.Mark.Pos, Height: w.Height}
 }
 
-// Lack is content of ads within the ranges that only the indexer has from which the
-// publisher was taken over. Only commit 50c7eec left such content there: see roles.FetchLacking.
+// Lack names ads within the ranges whose content only the publisher's previous
+// owner has. Only commit 50c7eec left such content there: see roles.FetchLacking.
 type Lack struct {
 	From peer.ID
 	Ads  []cid.Cid

@@ -48,7 +48,7 @@ func (s *State) Administer(what string, change func() error) error {
 	return s.durably(what, change)
 }
 
-// durably runs change, and makes durable what that has changed.
+// durably runs change, and then syncs the log.
 func (s *State) durably(what string, change func() error) error {
 	return s.Write(what, nil, func() error { // with the sync: a store that recovers in between may have lost the change
 		err := change()

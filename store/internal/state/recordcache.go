@@ -35,7 +35,7 @@ func (c *RecordCache) slot(id uint64) *atomic.Pointer[CachedRecord] {
 	return &c.slots[id%uint64(len(c.slots))]
 }
 
-// Get returns nil if it does not have the record.
+// Get returns nil if the cache does not have the record.
 func (c *RecordCache) Get(id uint64) *CachedRecord {
 	if r := c.slot(id).Load(); r != nil && r.ID == id {
 		return r
@@ -49,7 +49,7 @@ func (s *State) Keep(r *CachedRecord, changes uint64) {
 		return
 	}
 	defer s.Records.mu.Unlock()
-	if changes%2 == 0 && s.Changes.Load() == changes { // a change that begins now waits to drop it
+	if changes%2 == 0 && s.Changes.Load() == changes { // a change that begins now waits for mu, and then drops the record
 		s.Records.slot(r.ID).Store(r)
 	}
 }

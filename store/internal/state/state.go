@@ -28,7 +28,7 @@ type State struct {
 	admin sync.Mutex
 
 	Latch  sync.RWMutex
-	Frozen atomic.Bool // that is on disk
+	Frozen atomic.Bool // the latch is on disk
 
 	// Under Mu and View.
 	Publishers map[peer.ID]*Publisher // values are replaced, never edited
@@ -50,7 +50,7 @@ type State struct {
 type Publisher struct {
 	Assignment rows.Assignment
 	Revisit    rows.Revisit
-	// Known: there is more than these two.
+	// Known: the publisher has rows besides Assignment and Revisit.
 	Known    bool
 	Progress rows.Progress
 	Info     rows.Publisher
@@ -74,7 +74,7 @@ func New(e *engine.DB) *State {
 }
 
 // Load replaces the state in memory by that of the rows. After an error the store must not be
-// used, but for what it said of publishers and roles before.
+// used, except to read the publishers and roles of before.
 func (s *State) Load() error {
 	s.View.Lock() // some methods take only this one
 	defer s.View.Unlock()

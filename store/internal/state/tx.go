@@ -38,8 +38,8 @@ func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
 }
 
 // lock takes Mu. A change takes some ten microseconds, and a goroutine that slept takes longer to
-// wake: so lock looks for about as long before it sleeps. It does not let others run meanwhile,
-// as on a busy machine that can last for many milliseconds.
+// wake: so lock looks for about as long before it sleeps. lock does not yield meanwhile: on a
+// busy machine a goroutine that yields can wait for many milliseconds.
 func (s *State) lock() {
 	for range lockLooks {
 		if s.Mu.TryLock() {
@@ -178,7 +178,7 @@ func (t *Tx) Takes(publisher peer.ID) bool {
 func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Revisit(pub)) }
 
 // Passed returns how far a publisher's chain is done, this change included: positions up to there need
-// not be remembered. While ads are to be applied again, that is nothing: each needs to know of all
+// not be remembered. While ads are to be applied again, Passed is 0: each ad needs to know of all
 // removals above it.
 func (t *Tx) Passed(p peer.ID) rows.Position {
 	w := t.Publisher(p)
