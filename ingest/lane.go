@@ -15,9 +15,10 @@ import (
 // one turn of the processor from the signature to the commit.
 type lane struct {
 	*session
-	file    *mirrored // of the ad in work; nil if it has none
-	entries []byte    // the first block of entries of the ad in work; nil if it is to be fetched
-	turn    *slot     // of the processor; nil if the lane has none
+	file    *mirrored  // of the ad in work; nil if it has none
+	entries []byte     // the first block of entries of the ad in work; nil if it is to be fetched
+	turn    *slot      // of the processor; nil if the lane has none
+	paced   store.Turn // is taken with turn, and makes the lane give way to lookups
 }
 
 const (
@@ -94,14 +95,19 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 // takeTurn waits for the processor if the lane does not have it.
 func (l *lane) takeTurn(ctx context.Context) (err error) {
 	if l.turn == nil {
-		l.turn, err = l.i.turns.take(ctx, &l.used)
+		if l.turn, err = l.i.turns.take(ctx, &l.used); err != nil {
+			return err
+		}
+		l.paced = l.i.cfg.Store.Turn()
 	}
-	return err
+	l.paced.Take()
+	return nil
 }
 
 // endTurn is called before each wait.
 func (l *lane) endTurn() {
 	if l.turn != nil {
+		l.paced.End()
 		l.turn.leave()
 		l.turn = nil
 	}

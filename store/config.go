@@ -34,8 +34,8 @@ type Config struct {
 	// DefaultSyncBytes.
 	SyncBytes int64
 	// Processors is how many this process may use, if that is not what the runtime
-	// says (GOMAXPROCS, or the machine's if less). While there are lookups, writing
-	// content takes at most half of their time.
+	// says (GOMAXPROCS, or the machine's if less). While there are lookups, the work
+	// that takes a Turn uses half of them.
 	Processors int
 	Logger     *slog.Logger          // nil: discard
 	Registerer prometheus.Registerer // nil: no metrics

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/state"
+	"github.com/signpost-index/signpost/store/postings"
 )
 
 // Store is an open data directory. It is safe for concurrent use. Besides the methods here it has
@@ -55,6 +56,19 @@ func init() {
 // ad. ErrInvalid: no ad can be like that. Put and Commit judge Provider, ContextID and
 // Metadata, when they use them.
 func (s *Store) Begin(ad Ad) (*AdWriter, error) { return apply.Begin(s.state, ad) }
+
+// Turn is a worker's permission to use a processor while lookups come.
+type Turn = postings.Turn
+
+// Turn returns the Turn of a new worker. A worker that decodes and puts much content takes it
+// before each piece, so that lookups find a free processor.
+func (s *Store) Turn() Turn {
+	if s.state.Enter() != nil {
+		return Turn{}
+	}
+	defer s.state.Exit()
+	return s.state.Index.Turn()
+}
 
 // Relay stores a part of the index of another indexer: multihashes under a context ID of a
 // provider, and the metadata of all of them. Such records are apart from those of ads, whose

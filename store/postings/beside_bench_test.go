@@ -43,7 +43,7 @@ func beside(b *testing.B, n uint64, puts, lookups float64, paced bool) (speed fl
 			b.Fatal(err)
 		}
 		if !paced {
-			x.pace.procs = 1 << 30
+			x.pace.taken = make(chan struct{}, 1<<30)
 		}
 		stop := make(chan struct{})
 		var took []time.Duration
@@ -86,10 +86,13 @@ func fillBeside(b *testing.B, x *Index, n uint64, puts float64) {
 		for j := range mhs {
 			mhs[j] = benchMultihash(mhs[j], i+uint64(j))
 		}
+		turn := x.Turn()
+		turn.Take()
 		hs = x.HashAll(hs[:0], mhs)
 		if err := x.Put(i+1, i/benchPerRecord, hs); err != nil {
 			b.Fatal(err)
 		}
+		turn.End()
 		if puts > 0 {
 			time.Sleep(time.Duration(float64(i)/puts*1e9) - time.Since(start))
 		}

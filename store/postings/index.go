@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -281,7 +281,12 @@ func (x *Index) HashOf(mh multihash.Multihash) Hash { return x.cfg.Secret.HashOf
 
 // HashAll appends the hashes of mhs to dst.
 func (x *Index) HashAll(dst []Hash, mhs []multihash.Multihash) []Hash {
-	return x.cfg.Secret.HashAll(dst, mhs)
+	dst = slices.Grow(dst, len(mhs))
+	for piece := range slices.Chunk(mhs, putPiece) {
+		x.pace.yield()
+		dst = x.cfg.Secret.HashAll(dst, piece)
+	}
+	return dst
 }
 
 // Flushed is the position up to which, inclusive, every Put is in durable
@@ -292,9 +297,9 @@ func (x *Index) Flushed() uint64 { return x.meta.Load().flushed }
 // caller's log: above Flushed and what Flush sealed, and never lower than that
 // of the Put before. Several Puts may share a position.
 //
-// Put waits while both memtables are full, and beside lookups for a part of the
-// time that is bounded. It fails if flushing fails; then the same Put has to be
-// repeated before any other, or the index closed.
+// Put waits while both memtables are full. It takes no Turn: the caller does, for all of
+// its work. Put fails if flushing fails; then the same Put has to be repeated before any
+// other, or the index closed.
 func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -307,7 +312,7 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	}
 	for {
 		piece := hs[:min(len(hs), putPiece)]
-		x.pace.work(time.Duration(len(piece)) * putCost)
+		x.pace.yield()
 		n := x.view.Load().active.put(id, piece)
 		hs = hs[n:]
 		if len(hs) == 0 {
@@ -326,17 +331,18 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 
 // Load adds postings that are in no log, and returns the number of the call. They are found at once,
 // and are durable when Loaded has reached that number. Before that a crash may take some or all away.
-// Like Put, Load waits while both memtables are full, and beside lookups. After an error the caller can
+// Load waits while both memtables are full, and takes a Turn. After an error the caller can
 // repeat the call.
 func (x *Index) Load(ps []Posting) (number uint64, err error) {
 	if err := x.enter(); err != nil {
 		return 0, err
 	}
 	defer x.leave()
+	turn := x.Turn()
+	defer turn.End()
 	for len(ps) > 0 && err == nil {
-		n := min(len(ps), putPiece)
-		x.pace.work(time.Duration(n) * putCost)
-		ps, err = x.load(ps, n)
+		turn.Take()
+		ps, err = x.load(ps, min(len(ps), putPiece))
 	}
 	if err != nil {
 		return 0, fmt.Errorf("load %d postings: %w", len(ps), err)

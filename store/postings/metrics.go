@@ -24,7 +24,7 @@ func newCounts(x *Index) *counts {
 	metrics.Fill(m, m)
 	m.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."}, func() float64 { return float64(x.DiskBytes()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that puts, flushes and compactions of the index gave way to lookups. They keep about half of the processors' time."}, x.pace.pausedSeconds),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that ingest, flushes and compactions waited to give way to lookups, summed over workers. They keep half of the processors."}, x.pace.pausedSeconds),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_lost_ratio", Help: "Part of the index, 0 to 1, where damage on disk has cost postings. A lookup that finds nothing there fails. Replace a failing disk, then run signpost store reindex."}, x.LostShare))
 	return m
 }

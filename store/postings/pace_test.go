@@ -1,144 +1,167 @@
 package postings
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// pacedWork does work of a cost until a time has passed, on a clock of its own,
-// and returns how much was done. Between pieces it calls step.
-func pacedWork(p *pacer, cost, span time.Duration, step func(now time.Time)) (done time.Duration) {
-	now := time.Unix(1, 0)
-	for end := now.Add(span); now.Before(end); done += cost {
-		step(now)
-		now = now.Add(p.wait(now, cost))
-		now = now.Add(cost)
+// pacedWork has workers do pieces of a millisecond for a second of virtual time. It returns how many
+// pieces each has done, and the most that were under way at once.
+func pacedWork(p *pacer, workers int, lookups bool) (done []int, atOnce int) {
+	done = make([]int, workers)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	busy, end := 0, time.Now().Add(time.Second)
+	count := func(n int) {
+		mu.Lock()
+		defer mu.Unlock()
+		busy += n
+		atOnce = max(atOnce, busy)
 	}
-	return done
+	for n := range workers {
+		wg.Go(func() {
+			turn := Turn{p: p}
+			defer turn.End()
+			for ; time.Now().Before(end); done[n]++ {
+				if lookups {
+					p.lookup()
+				}
+				turn.Take()
+				count(1)
+				time.Sleep(time.Millisecond)
+				count(-1)
+			}
+		})
+	}
+	wg.Wait()
+	time.Sleep(turnLease) // the last rest ends
+	return done, atOnce
 }
 
 func TestWorkIsNotHeldBackWithoutLookups(t *testing.T) {
-	p := newPacer(0)
-	if done := pacedWork(p, time.Millisecond, time.Second, func(time.Time) {}); done != time.Second {
-		t.Errorf("did %v in a second", done)
-	}
-	if p.pausedSeconds() != 0 {
-		t.Errorf("paused %v s", p.pausedSeconds())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(2)
+		if done, atOnce := pacedWork(p, 4, false); done[0] != 1000 || atOnce != 4 || p.pausedSeconds() != 0 {
+			t.Errorf("did %v pieces, %d at once, and waited %v s", done, atOnce, p.pausedSeconds())
+		}
+	})
 }
 
-func TestWorkHasItsShareBesideLookups(t *testing.T) {
+func TestWorkersShareHalfOfTheProcessorsBesideLookups(t *testing.T) {
+	const workers = 8
 	for _, procs := range []int{1, 2, 8} {
-		for _, cost := range []time.Duration{10 * time.Microsecond, 300 * time.Microsecond, time.Millisecond} {
-			p := &pacer{procs: procs}
-			done := pacedWork(p, cost, time.Second, func(time.Time) { p.lookup() })
-			want := min(time.Second, time.Duration(float64(procs)*paceShare*float64(time.Second)))
-			if done < want-10*time.Millisecond || done > want+10*time.Millisecond {
-				t.Errorf("%d processors, pieces of %v: did %v in a second, want %v", procs, cost, done, want)
+		synctest.Test(t, func(t *testing.T) {
+			p := newPacer(procs)
+			done, atOnce := pacedWork(p, workers, true)
+			if atOnce != max(procs/2, 1) || p.pausedSeconds() == 0 {
+				t.Errorf("%d processors: %d pieces at once, waited %v s", procs, atOnce, p.pausedSeconds())
 			}
-		}
+			for _, pieces := range done {
+				if want := procs * 500 / workers; pieces < want-10 || pieces > want+10 {
+					t.Fatalf("%d processors: did %v pieces in a second, want %d each", procs, done, want)
+				}
+			}
+			if len(p.taken) != 0 {
+				t.Errorf("%d processors: %d turns were not given back", procs, len(p.taken))
+			}
+		})
 	}
 }
 
-// TestWorkersShareWhatThereIs: many workers at once are not admitted more than
-// one, and none waits long.
-func TestWorkersShareWhatThereIs(t *testing.T) {
-	p := &pacer{procs: 2}
-	p.lookup()
-	now := time.Unix(1, 0)
-	const workers, cost = 4, time.Millisecond
-	free := [workers]time.Time{}
-	for i := range free {
-		free[i] = now
-	}
-	pieces := 0
-	for ; now.Before(time.Unix(2, 0)); now = now.Add(50 * time.Microsecond) {
+// A lane that has the turn may wait for a flush, which needs one too.
+func TestAWorkerThatWaitsLosesItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(2)
 		p.lookup()
-		for i := range free {
-			if free[i].After(now) {
-				continue
-			}
-			wait := p.wait(now, cost)
-			if wait > 2*workers*cost {
-				t.Fatalf("waits %v", wait)
-			}
-			free[i] = now.Add(wait + cost)
-			pieces++
+		stuck, other, began := Turn{p: p}, Turn{p: p}, time.Now()
+		stuck.Take()
+		other.Take()
+		if waited := time.Since(began); waited != turnLease {
+			t.Errorf("waited %v", waited)
 		}
-	}
-	if pieces < 980 || pieces > 1020 {
-		t.Errorf("%d pieces of %v in a second of 2 processors", pieces, cost)
-	}
+		if stuck.End(); len(p.taken) != 1 {
+			t.Error("a worker has ended the turn of another")
+		}
+		other.End()
+	})
 }
 
 func TestWorkGoesOnSoonAfterTheLastLookup(t *testing.T) {
-	p := &pacer{procs: 2}
-	now := time.Unix(1, 0)
-	p.lookup()
-	if p.wait(now, time.Second) == 0 {
-		t.Error("not held back beside a lookup")
-	}
-	if p.wait(now.Add(paceMemory-1), time.Second) == 0 {
-		t.Error("not held back shortly after a lookup")
-	}
-	if wait := p.wait(now.Add(paceMemory), time.Second); wait != 0 {
-		t.Errorf("held back by %v after the last lookup", wait)
-	}
-	// What was done meanwhile is no debt, and what was not little credit.
-	p.lookup()
-	if wait := p.wait(now.Add(time.Hour), 6*time.Millisecond); wait != 6*time.Millisecond-paceBurst {
-		t.Errorf("waits %v", wait)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(2)
+		paced := func() bool {
+			turn := Turn{p: p}
+			defer turn.End()
+			turn.Take()
+			return len(p.taken) > 0
+		}
+		if p.lookup(); !paced() {
+			t.Error("no turn is needed beside a lookup")
+		}
+		if time.Sleep(paceMemory - 1); !paced() {
+			t.Error("no turn is needed shortly after a lookup")
+		}
+		if time.Sleep(1); paced() {
+			t.Error("a turn is needed after the last lookup")
+		}
+	})
 }
 
-// TestWhatIsPaced: writes of tables and Puts are, lookups and other files are
-// not.
+// TestWhatIsPaced: loads, flushes, settling and scans wait for a turn, and lookups do not.
 func TestWhatIsPaced(t *testing.T) {
-	x, err := Open(Config{Dir: "x", FS: vfs.NewMem()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
+	synctest.Test(t, func(t *testing.T) {
+		x, err := Open(Config{Dir: "x", FS: vfs.NewMem(), Processors: 2})
+		if err != nil {
+			t.Fatal(err)
+		}
+		hs := testHashes(0, 10)
+		for _, c := range []struct {
+			name  string
+			paced bool
+			do    func() error
+		}{
+			{"Load", true, func() error { _, err := x.Load([]Posting{{hs[0], 1}}); return err }},
+			{"Flush", true, func() error { return x.Flush(t.Context()) }},
+			{"AppendFrom", true, func() error {
+				_, _, err := x.AppendFrom(nil, hs[0], 1, func(uint64) bool { return true })
+				return err
+			}},
+			{"a file of pages", true, func() error {
+				f, err := x.cfg.FS.Create(pagesName(99), vfs.WriteCategoryUnspecified)
+				if err == nil {
+					defer f.Close()
+					_, err = f.Write([]byte{1})
+				}
+				return err
+			}},
+			{"Find", false, func() error { _, err := x.Find(hs[0]); return err }},
+			{"FindBatch", false, func() error { _, err := x.FindBatch(hs, 0); return err }},
+		} {
+			x.pace.taken <- struct{}{} // the only turn
+			if _, err := x.Find(hs[1]); err != nil {
+				t.Fatal(err)
+			}
+			var done atomic.Bool
+			var doing sync.WaitGroup
+			doing.Go(func() {
+				if err := c.do(); err != nil {
+					t.Errorf("%s: %v", c.name, err)
+				}
+				done.Store(true)
+			})
+			if synctest.Wait(); done.Load() == c.paced {
+				t.Errorf("%s is done without a turn: %v", c.name, done.Load())
+			}
+			<-x.pace.taken
+			doing.Wait()
+		}
 		if err := x.Close(); err != nil {
 			t.Error(err)
 		}
-	}()
-	x.pace.procs = 1000 // no long sleeps
-	work := func() time.Time {
-		x.pace.mu.Lock()
-		defer x.pace.mu.Unlock()
-		return x.pace.next
-	}
-	before := work()
-	hs := testHashes(0, 10)
-	if err := x.Put(1, 1, hs); err != nil {
-		t.Fatal(err)
-	}
-	put := work()
-	if !put.After(before) {
-		t.Error("a Put is not paced")
-	}
-	if _, err := x.Find(hs[0]); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := x.FindBatch(hs, 0); err != nil {
-		t.Fatal(err)
-	}
-	if !x.pace.seen.Load() {
-		t.Error("lookups are not seen")
-	}
-	if work() != put {
-		t.Error("lookups are paced")
-	}
-	if err := x.Flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if !work().After(put) {
-		t.Error("a flush is not paced")
-	}
-	if x.pace.seen.Load() {
-		t.Error("work did not look for lookups")
-	}
+	})
 }

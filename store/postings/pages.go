@@ -243,8 +243,16 @@ func (w *pagesWriter) add(top uint16, ps []posting) error {
 }
 
 // inBackground returns add for another goroutine to call, while the caller reads what comes next, and added, which
-// waits for it.
+// waits for it. If lookups leave only one processor, the caller adds.
 func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added func() error) {
+	if cap(w.x.pace.taken) == 1 && !w.x.pace.alone() {
+		var err error
+		return func(top uint16, ps []posting) {
+			if err == nil {
+				err = w.add(top, ps)
+			}
+		}, func() error { return err }
+	}
 	type call struct {
 		top uint16
 		ps  []posting

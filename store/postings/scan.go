@@ -3,7 +3,6 @@ package postings
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -25,11 +24,8 @@ type Posting struct {
 	ID   uint64
 }
 
-const (
-	// scanEntries bounds the entries that one call of AppendFrom reads, to some ten milliseconds.
-	scanEntries = 1 << 20
-	scanCost    = 10 * time.Nanosecond
-)
+// scanEntries bounds the entries that one call of AppendFrom reads, to some ten milliseconds.
+const scanEntries = 1 << 20
 
 // errEnough ends a scan early.
 var errEnough = errors.New("enough")
@@ -43,10 +39,11 @@ func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uin
 		return dst, from, err
 	}
 	defer x.leave()
-	region, read := from.region(), 0
+	region, read, turn := from.region(), 0, x.Turn()
+	defer turn.End()
 	next = Hash{byte(region + 1)}
 	err = x.eachTop(from.top(), nil, func(top uint16, ps []posting) error {
-		x.pace.work(time.Duration(len(ps)) * scanCost)
+		turn.Take()
 		for _, p := range ps {
 			if next = hashOf(top, p.suffix); next.compare(from) < 0 || !want(p.id) {
 				continue

@@ -43,6 +43,9 @@ func (w *AdWriter) relay(mhs []multihash.Multihash) (engine.Seq, error) {
 			return 0, err
 		}
 		added = newShare(w.s, rec.Own.ID, mhs)
+		turn := w.s.Index.Turn()
+		turn.Take()
+		defer turn.End()
 		if err := w.put(mhs); err != nil {
 			return 0, err
 		}
