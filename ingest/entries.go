@@ -110,6 +110,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	l.i.metrics.multihashesSkipped.Add(float64(chunk.Skipped))
 	l.st.got(len(block.Bytes), len(b.mhs))
 	behind = entriesCursor{chunks: at.chunks + 1, next: chunk.Next}
+	defer block.Recycle()
 	return behind, put(b.mhs, &behind)
 }
 

@@ -164,11 +164,11 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 	}
 	final, first := limit, int64(firstBytes) // final: the most that the body can come to
 	if resp.ContentLength >= 0 {
-		final, first = resp.ContentLength, min(resp.ContentLength, freeBytes)
+		final, first = resp.ContentLength, min(resp.ContentLength, freeBytes-1)
 	}
-	buf := make([]byte, 0, min(final, first)+1) // seeing the end takes room for one byte more
-	var took, all time.Duration                 // since the last stallBytes came, and for the whole body
-	came := 0                                   // in that time
+	buf := newBuffer(int(min(final, first)) + 1) // seeing the end takes room for one byte more
+	var took, all time.Duration                  // since the last stallBytes came, and for the whole body
+	came := 0                                    // in that time
 	stalled := time.AfterFunc(stallWindow, func() { cancel(ErrStalled) })
 	defer stalled.Stop()
 	for {
@@ -215,15 +215,14 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 	}
 }
 
-// grow moves a full buffer to one of twice the size, at most final, that the budget allows.
+// grow moves a full buffer to one of twice the size, at most about final, that the budget allows.
 func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]byte, error) {
-	size := min(int64(2*cap(buf)), final)
+	size := bufferSize(min(int64(2*cap(buf)), final))
 	if err := held.grow(ctx, reserved(int(size))); err != nil {
 		return nil, fmt.Errorf("wait for memory: %w", err)
 	}
-	grown := make([]byte, len(buf), size)
-	copy(grown, buf)
-	return grown, nil
+	defer recycle(buf)
+	return append(newBuffer(int(size)), buf...), nil
 }
 
 // reserved is what a buffer of size bytes takes of a budget.

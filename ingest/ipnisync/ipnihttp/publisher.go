@@ -156,6 +156,14 @@ type Block struct {
 // It may be called more than once, and on the zero Block.
 func (b Block) Release() { b.held.release() }
 
+// Recycle is Release that lets a later fetch overwrite Bytes. Call it once at most, when nothing refers
+// to them any more.
+func (b Block) Recycle() {
+	if b.Release(); b.held != nil { // else the bytes are not those of a fetch
+		recycle(b.Bytes)
+	}
+}
+
 // Fetch is Block within a budget, which may be nil: memory is taken from it in
 // steps while the body comes, and kept until the Block is released. After an
 // error nothing is kept. While the budget is full the fetch waits, for as long
