@@ -11,6 +11,8 @@ HELIA   ?= 2026-12-20
 HELM    ?= v4.3.2
 VULN    ?= v1.1.4
 VULNDB  ?= latest
+# The commit that side-by-side compares with.
+OTHER   ?= 6e51c4a
 # What bench and bench-long measure of the store: KIND/SIZE[/MEMORY[/WRITERS]],
 # each in a process and a directory of its own below TMPDIR.
 BENCH_CASES      ?= store/1M plain/1M store/20M plain/20M ads10/200k ads100/50k
@@ -29,7 +31,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist deb image release units chart help build test modules std quick unit race lint fuzz bench bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist deb image release units chart help build test modules std quick unit race lint fuzz bench side-by-side bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -139,11 +141,17 @@ fuzz: ## run each fuzz test for FUZZTIME
 	  done; \
 	done
 
-bench: ## print the figures of doc/reference/benchmarks.md on this machine
+bench: side-by-side ## print the figures of doc/reference/benchmarks.md on this machine
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./ingest/schema
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./store
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_CASES)'
 	SIGNPOST_BENCH=1 $(GO) test -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|Beside|Snapshot)$$' -v ./e2e
+
+side-by-side: ## compare with storetheindex and with the commit OTHER, in alternating runs
+	rm -rf bin/other && mkdir -p bin/other && git archive $(OTHER) | tar -x -C bin/other
+	cd bin/other && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-other ./cmd/signpost
+	rm -rf bin/other
+	SIGNPOST_BENCH=1 SIGNPOST_BENCH_OTHER=$(CURDIR)/bin/signpost-other $(GO) test -count 1 -timeout 1h -run '^TestBenchSideBySide$$' -v ./e2e
 
 bench-long: ## print the figures of a store of 200M and 1e9 multihashes; says first what it takes
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'

@@ -101,8 +101,13 @@ func benchChosen(t *testing.T) []benchCase {
 	if text == "" {
 		return benchCases
 	}
+	return benchNamed(t, text)
+}
+
+// benchNamed are the cases of some names, separated by commas.
+func benchNamed(t *testing.T, text string) (chosen []benchCase) {
+	t.Helper()
 	all := append(slices.Clone(benchCases), benchMillion)
-	var chosen []benchCase
 	for name := range strings.SplitSeq(text, ",") {
 		n := slices.IndexFunc(all, func(bc benchCase) bool { return bc.name == name })
 		if n < 0 {
@@ -115,13 +120,25 @@ func benchChosen(t *testing.T) []benchCase {
 
 // run makes the chains, which is not measured, and then has them fetched.
 func (bc benchCase) run(t *testing.T) benchFigures {
-	f := benchFigures{benchCase: bc}
-	chains := make([]*benchChain, bc.publishers)
-	for n := range chains {
-		chains[n] = bc.chain(t, n)
-		f.wire += chains[n].bytes
-	}
+	chains := bc.chains(t)
+	f := bc.ingest(t, chains)
 	f.roundTrip = roundTrip(t, chains[0])
+	return f
+}
+
+func (bc benchCase) chains(t *testing.T) (chains []*benchChain) {
+	for n := range bc.publishers {
+		chains = append(chains, bc.chain(t, n))
+	}
+	return chains
+}
+
+// ingest has a new indexer fetch the chains.
+func (bc benchCase) ingest(t *testing.T, chains []*benchChain) benchFigures {
+	f := benchFigures{benchCase: bc}
+	for _, c := range chains {
+		f.wire += c.bytes
+	}
 	ix := startIndexer(t, workDir(t), "indexer", "--store-memory", "1GiB", "--ingest-memory", "512MiB", "--freeze-at", "-1")
 
 	start, cpu, own := time.Now(), cpuTime(t, ix.process), ownCPU(t)

@@ -60,8 +60,7 @@ var poolVariants = []poolVariant{
 // grows: how many a second, how long one takes, and what it costs at all
 // indexers together and at the frontend. In the same run one of the indexers is
 // asked directly, and a server that has nothing to look up. Of an answer it
-// checks what it says; every lookup is of other keys. Beside a pool of one, storetheindex is asked,
-// and the signpost that SIGNPOST_BENCH_OTHER names, with the same content. Only with
+// checks what it says; every lookup is of other keys. Only with
 // SIGNPOST_BENCH=1; SIGNPOST_BENCH_POOL are the sizes of pools,
 // SIGNPOST_BENCH_POOL_MHS what each indexer holds, SIGNPOST_BENCH_POOL_ROW how
 // long a row takes.
@@ -107,7 +106,6 @@ type benchPool struct {
 	row       time.Duration
 	nodes     []*poolNode
 	frontends []*process // of the variants
-	others    []poolTarget
 	next      int   // counts ads of ingest, and loads
 	reads     int64 // bytes from disks before the first row
 }
@@ -141,9 +139,6 @@ func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
 		c := newChain(t, name)
 		c.codec = schema.DagCBOR
 		fetched := min(mhs, poolMhs)
-		if n == 1 {
-			fetched = mhs // the only way into the others
-		}
 		nd := &poolNode{chain: c, stock: stock{c.id, multihashes(name, fetched)}}
 		for from := 0; from < len(nd.stock.mhs); from += poolAd {
 			c.push(c.ad(fmt.Sprint("before ", from), c.entries(nd.stock.mhs[from:min(fetched, from+poolAd)], benchChunkSize)[0]))
@@ -159,9 +154,6 @@ func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
 		commandOK(t, "store", "compact", "--admin", nd.Admin)
 		b.nodes, all = append(b.nodes, nd), append(all, nd.indexer)
 		b.reads += diskReads(t, nd.process)
-	}
-	if n == 1 {
-		b.startOthers(dir)
 	}
 	file := writePool(t, dir, all...)
 	for i, v := range poolVariants {
@@ -209,7 +201,7 @@ func untilIdle(t *testing.T, p *process) {
 // run measures all rows.
 func (b *benchPool) run() (rows []poolFigures) {
 	pools := b.pools()
-	quiet := slices.Concat([]poolTarget{b.static(), b.direct()}, b.others, pools)
+	quiet := slices.Concat([]poolTarget{b.static(), b.direct()}, pools)
 	for _, target := range quiet {
 		b.ask(target, 0.5, poolFirst, nil)
 	}

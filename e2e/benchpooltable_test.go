@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 )
@@ -11,9 +10,6 @@ import (
 const (
 	rowStatic = "static handler"
 	rowDirect = "one indexer, directly"
-	// Those that are asked beside it.
-	rowReference = "storetheindex"
-	rowOther     = "SIGNPOST_BENCH_OTHER"
 )
 
 // poolFigures are one row.
@@ -38,9 +34,7 @@ func (f poolFigures) cost() float64 { return perUnit(f.servers+f.frontend, len(f
 
 func (f poolFigures) serverCost() float64 { return perUnit(f.servers, len(f.took)) }
 
-func (f poolFigures) isPool() bool {
-	return !slices.Contains([]string{rowStatic, rowDirect, rowReference, rowOther}, f.name)
-}
+func (f poolFigures) isPool() bool { return f.name != rowStatic && f.name != rowDirect }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }
 

@@ -52,6 +52,9 @@ func testMain(m *testing.M) int {
 	if os.Getenv(staticEnv) != "" {
 		return serveStatic()
 	}
+	if os.Getenv(apartEnv) != "" {
+		return runApart()
+	}
 	if err := useTestBuckets(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+)
+
+// apartEnv makes this test binary a load generator.
+const apartEnv = "SIGNPOST_E2E_LOAD"
+
+// apartLoad is a load of one stock, as a process of its own gets it.
+type apartLoad struct {
+	Addr     string
+	Conns    int
+	Hits     float64
+	Every    time.Duration
+	Provider peer.ID
+	Mhs      []multihash.Multihash
+}
+
+// start runs the load in a process of its own, so that its requests do not wait for this process's
+// publishers. stop ends the load and returns its figures.
+func (l apartLoad) start(t *testing.T) (stop func() loadFigures) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), os.Args[0])
+	cmd.Env, cmd.Stderr = append(os.Environ(), apartEnv+"=1"), os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	answers, began := json.NewDecoder(out), false
+	if err := json.NewEncoder(in).Encode(l); err != nil {
+		t.Fatal(err)
+	}
+	if err := answers.Decode(&began); err != nil {
+		t.Fatalf("load generator: %v", err)
+	}
+	start := time.Now()
+	return func() (f loadFigures) {
+		t.Helper()
+		in.Close()
+		f.elapsed = time.Since(start)
+		if err := answers.Decode(&f.took); err != nil {
+			t.Fatalf("load generator: %v", err)
+		}
+		if err := cmd.Wait(); err != nil {
+			t.Fatalf("load generator: %v", err)
+		}
+		return f
+	}
+}
+
+// runApart is the main function of a load generator: it asks until stdin ends.
+func runApart() int {
+	var a apartLoad
+	if err := json.NewDecoder(os.Stdin).Decode(&a); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 2
+	}
+	l := load{addr: a.Addr, conns: a.Conns, hits: a.Hits, every: a.Every, stocks: []stock{{a.Provider, a.Mhs}}, stop: new(atomic.Bool)}
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		l.stop.Store(true)
+	}()
+	fmt.Println(true)
+	f, err := l.run(time.Hour)
+	if err == nil && f.undecided > 0 {
+		err = fmt.Errorf("%d answers were 503 or partial", f.undecided)
+	}
+	if err == nil {
+		err = json.NewEncoder(os.Stdout).Encode(f.took)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return 0
+}
