@@ -79,26 +79,36 @@ type follower struct {
 	id     string
 	out    io.Writer
 	said   map[peer.ID]assigner.StepState
-	away   bool                                       // the assigner did not answer, and that was said
-	act    func(context.Context, assigner.Task) error // at each look; nil: there is nothing to do
+	away   bool // the assigner did not answer, and that was said
+
+	words []string         // of the command that restarts an indexer; none: the operator does that, or the task has no restarts
+	ran   map[peer.ID]bool // indexers for which this process ran the command
 }
 
-func newFollower(c *cli.Context, client *assigner.Client, kind assigner.TaskKind) *follower {
-	return &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, said: make(map[peer.ID]assigner.StepState)}
-}
-
-// followNew follows a task that was just begun.
-func (f *follower) followNew(c *cli.Context, done assigner.Done) error {
-	if done.Proposal != "" {
+// followTask begins a task for the indexers that the arguments name, or takes up the one under way, and follows it.
+func followTask(c *cli.Context, client *assigner.Client, kind assigner.TaskKind, words []string, begin func(indexers []string) (assigner.Done, error)) error {
+	f := &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, said: make(map[peer.ID]assigner.StepState), words: words, ran: make(map[peer.ID]bool)}
+	if c.Bool(flagResume) {
+		return f.resume(c)
+	}
+	indexers, err := wholeIDs(c.Args().Slice(), poolPeers(c.Context, client))
+	if err != nil {
+		return err
+	}
+	done, err := begin(indexers)
+	switch {
+	case err != nil:
+		return err
+	case c.Bool(flagDetach):
+		return tell(c, done)
+	case done.Proposal != "":
 		done.Note = strings.TrimPrefix(done.Note+"; once it is confirmed, give this command again with --"+flagResume, "; ")
 		return tell(c, done)
 	}
 	f.say("%s", done.Text)
-	t, err := f.newest(c.Context)
-	if err != nil {
+	if _, err := f.newest(c.Context); err != nil {
 		return err
 	}
-	f.id = t.ID
 	return f.follow(c.Context)
 }
 
@@ -107,7 +117,7 @@ func (f *follower) say(format string, args ...any) {
 	fmt.Fprintln(f.out, layoutFor(f.c, f.out).Lines(api.PlainText(fmt.Sprintf(format, args...), 0)))
 }
 
-// newest is the task of the kind that was begun last.
+// newest is the task that is followed. The first call chooses the one of the kind that was begun last.
 func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) {
 	page, err := f.client.Tasks(ctx)
 	if err != nil {
@@ -121,6 +131,7 @@ func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) 
 	if found.ID == "" {
 		return found, fmt.Errorf("%w: there is no %s", admin.ErrNotFound, f.kind)
 	}
+	f.id = found.ID
 	return found, nil
 }
 
@@ -134,7 +145,6 @@ func (f *follower) resume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	f.id = t.ID
 	switch t.State {
 	case assigner.TaskDone, assigner.TaskEnded:
 		return fmt.Errorf("%w: %s is %s; begin another one", admin.ErrRefused, t.ID, t.State)
@@ -153,8 +163,11 @@ func (f *follower) resume(c *cli.Context) error {
 func (f *follower) follow(ctx context.Context) error {
 	err := every(ctx, taskEvery, func() (bool, error) {
 		t, err := f.newest(ctx)
-		if errors.Is(err, admin.ErrUnavailable) && ctx.Err() == nil {
-			f.noteAway(err)
+		if errors.Is(err, admin.ErrUnavailable) && ctx.Err() == nil { // the assigner may be restarted, too
+			if !f.away {
+				f.say("the assigner does not answer, and is asked again: %v", err)
+			}
+			f.away = true
 			return false, nil
 		}
 		if err != nil {
@@ -167,14 +180,6 @@ func (f *follower) follow(ctx context.Context) error {
 		return fmt.Errorf("%s goes on at the assigner as far as it can; signpost pool %s --%s follows it again", f.id, f.kind, flagResume)
 	}
 	return err
-}
-
-// noteAway says once that the assigner does not answer: it may be restarted, too.
-func (f *follower) noteAway(err error) {
-	if !f.away {
-		f.say("the assigner does not answer, and is asked again: %v", err)
-	}
-	f.away = true
 }
 
 // look says what is new, and does what is to be done.
@@ -202,10 +207,8 @@ func (f *follower) look(ctx context.Context, t assigner.Task) (over bool, err er
 			}
 		}
 	}
-	if f.act == nil {
-		return false, nil
-	}
-	return false, f.act(ctx, t)
+	f.command(ctx, t)
+	return false, nil
 }
 
 const flagThenMarkWhole = "then-mark-whole"
@@ -226,26 +229,13 @@ func reindexCommand() *cli.Command {
 }
 
 func runPoolReindex(c *cli.Context, client *assigner.Client) error {
-	f := newFollower(c, client, assigner.TaskReindex)
-	if c.Bool(flagResume) {
-		if c.Bool(flagDetach) {
-			return misused("--%s follows; signpost pool tasks resume and retry do not", flagResume)
-		}
-		return f.resume(c)
+	if c.Bool(flagResume) && c.Bool(flagDetach) {
+		return misused("--%s follows; signpost pool tasks resume and retry do not", flagResume)
 	}
 	set := assigner.ReindexSettings{BackWithin: c.Duration(flagBackWithin), MarkWhole: c.Bool(flagThenMarkWhole)}
-	indexers, err := wholeIDs(c.Args().Slice(), poolPeers(c.Context, client))
-	if err != nil {
-		return err
-	}
-	done, err := client.Reindex(c.Context, set, indexers, whyOf(c))
-	if err != nil {
-		return err
-	}
-	if c.Bool(flagDetach) {
-		return tell(c, done)
-	}
-	return f.followNew(c, done)
+	return followTask(c, client, assigner.TaskReindex, nil, func(indexers []string) (assigner.Done, error) {
+		return client.Reindex(c.Context, set, indexers, whyOf(c))
+	})
 }
 
 const (
@@ -286,48 +276,29 @@ func runUpgrade(c *cli.Context, client *assigner.Client) error {
 	if c.IsSet(flagExec) && len(words) == 0 {
 		return misused("--%s: give a command", flagExec)
 	}
-	u := &upgrade{follower: newFollower(c, client, assigner.TaskUpgrade), words: words, ran: make(map[peer.ID]bool)}
-	u.act = u.command
-	if c.Bool(flagResume) {
-		return u.resume(c)
-	}
 	set := assigner.UpgradeSettings{MaxDown: c.String(flagMaxDown), MinCopies: c.Int(flagMinCopies), DownFor: c.Duration(flagDownFor),
 		BackWithin: c.Duration(flagBackWithin), Exec: len(words) > 0}
-	indexers, err := wholeIDs(c.Args().Slice(), poolPeers(c.Context, client))
-	if err != nil {
-		return err
-	}
-	done, err := client.Upgrade(c.Context, set, indexers, whyOf(c))
-	if err != nil {
-		return err
-	}
-	return u.followNew(c, done)
-}
-
-// upgrade follows an upgrade of the assigner, and runs the command when it is time.
-type upgrade struct {
-	*follower
-	words []string         // of the command; none: the operator restarts indexers
-	ran   map[peer.ID]bool // indexers for which this process ran the command
+	return followTask(c, client, assigner.TaskUpgrade, words, func(indexers []string) (assigner.Done, error) {
+		return client.Upgrade(c.Context, set, indexers, whyOf(c))
+	})
 }
 
 // command runs the command for an indexer that is ready, and tells the assigner if it fails.
-func (u *upgrade) command(ctx context.Context, t assigner.Task) error {
-	n := slices.IndexFunc(t.Steps, func(s assigner.TaskStep) bool { return s.State == assigner.StepReady && !u.ran[s.Indexer] })
-	if len(u.words) == 0 || t.State != assigner.TaskRunning || n < 0 {
-		return nil
+func (f *follower) command(ctx context.Context, t assigner.Task) {
+	n := slices.IndexFunc(t.Steps, func(s assigner.TaskStep) bool { return s.State == assigner.StepReady && !f.ran[s.Indexer] })
+	if len(f.words) == 0 || t.State != assigner.TaskRunning || n < 0 {
+		return
 	}
 	s := t.Steps[n]
-	u.ran[s.Indexer] = true
-	if failed := u.run(ctx, t, s); failed != nil { // also if it was interrupted
-		err := u.client.Command(context.WithoutCancel(ctx), t.ID, s.Indexer.String(), assigner.CommandFailed, failed.Error())
-		u.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // else it runs again when the assigner answers
+	f.ran[s.Indexer] = true
+	if failed := f.run(ctx, t, s); failed != nil { // also if it was interrupted
+		err := f.client.Command(context.WithoutCancel(ctx), t.ID, s.Indexer.String(), assigner.CommandFailed, failed.Error())
+		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // else it runs again when the assigner answers
 	}
-	return nil
 }
 
 // run runs the command, for as long as the indexer has to come back.
-func (u *upgrade) run(ctx context.Context, t assigner.Task, s assigner.TaskStep) error {
+func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep) error {
 	ctx, cancel := context.WithTimeout(ctx, t.Settings.BackWithin)
 	defer cancel()
 	at, err := url.Parse(s.Admin)
@@ -342,15 +313,15 @@ func (u *upgrade) run(ctx context.Context, t assigner.Task, s assigner.TaskStep)
 		env = append(env, "UPGRADE_"+strings.ToUpper(a[0])+"="+a[1])
 	}
 	fill := strings.NewReplacer(places...)
-	words := make([]string, 0, len(u.words))
-	for _, w := range u.words {
+	words := make([]string, 0, len(f.words))
+	for _, w := range f.words {
 		words = append(words, fill.Replace(w))
 	}
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Env = env
 	cmd.WaitDelay = time.Second // what it left running may have its output still
 	var said bytes.Buffer
-	both := io.MultiWriter(u.out, &said) // one writer for both, so that one writes at a time
+	both := io.MultiWriter(f.out, &said) // one writer for both, so that one writes at a time
 	cmd.Stdout, cmd.Stderr = both, both
 	err = cmd.Run()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {

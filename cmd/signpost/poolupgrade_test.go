@@ -41,7 +41,7 @@ func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
 		{"no-such-command-here {id}", "", "no-such-command-here"},
 	} {
 		var out bytes.Buffer
-		u := &upgrade{follower: &follower{out: &out}, words: strings.Fields(c.command)}
+		u := &follower{out: &out, words: strings.Fields(c.command)}
 		err := u.run(t.Context(), task, s)
 		if (err != nil) != (c.fails != "") || err != nil && !strings.Contains(err.Error(), c.fails) || c.fails == "" && out.String() != c.says {
 			t.Errorf("%s: %q, %v", c.command, out.String(), err)
@@ -50,7 +50,7 @@ func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
 	task.Settings.BackWithin = 20 * time.Millisecond
 	var out bytes.Buffer
 	began := time.Now()
-	if err := (&upgrade{follower: &follower{out: &out}, words: strings.Fields("sleep 100")}).run(t.Context(), task, s); err == nil || time.Since(began) > 30*time.Second {
+	if err := (&follower{out: &out, words: strings.Fields("sleep 100")}).run(t.Context(), task, s); err == nil || time.Since(began) > 30*time.Second {
 		t.Errorf("a command that hangs: %v after %v", err, time.Since(began))
 	}
 }
