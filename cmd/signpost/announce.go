@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -53,9 +54,14 @@ func runAnnounce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	head, err := announcedHead(c, info)
-	if err != nil && c.Bool(flagProbe) {
-		return probeInstead(c, info, err)
+	client, done, err := publisherClient()
+	if err != nil {
+		return err
+	}
+	defer done()
+	head, err := announcedHead(c, client, info)
+	if err != nil && c.Bool(flagProbe) { // a verdict says better why the publisher has no head
+		err = cmp.Or(printVerdict(c, "this machine, nothing was announced", new(client.Probe(c.Context, info))), err)
 	}
 	if err != nil {
 		return err
@@ -65,7 +71,7 @@ func runAnnounce(c *cli.Context) error {
 		urls = []string{defaultAnnounceURL}
 	}
 	if c.Bool(flagProbe) {
-		return announceAndProbe(c, message.Announce{Head: head, Publisher: info}, urls)
+		return announceAndProbe(c, client, message.Announce{Head: head, Publisher: info}, urls)
 	}
 	sender := message.NewSender(clients.Outside())
 	send := sender.Send
@@ -96,7 +102,7 @@ func publisherFlags(c *cli.Context) (info peer.AddrInfo, err error) {
 }
 
 // announcedHead is --head, or what the publisher's signed head names.
-func announcedHead(c *cli.Context, info peer.AddrInfo) (cid.Cid, error) {
+func announcedHead(c *cli.Context, client *ipnisync.Client, info peer.AddrInfo) (cid.Cid, error) {
 	if text := c.String(flagHead); text != "" {
 		if head, err := cid.Decode(text); err == nil {
 			return head, nil // whatever its codec: the receiver judges
@@ -107,11 +113,6 @@ func announcedHead(c *cli.Context, info peer.AddrInfo) (cid.Cid, error) {
 		}
 		return head, nil
 	}
-	client, done, err := publisherClient()
-	if err != nil {
-		return cid.Undef, err
-	}
-	defer done()
 	pub, err := client.Publisher(info)
 	if err != nil {
 		return cid.Undef, misused("--%s: %v", flagAddr, err)
@@ -151,29 +152,20 @@ func notAnnounced(to string, err error) error {
 var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 
 // announceAndProbe announces and prints what each receiver says of the
-// publisher; what one that does not probe would find is looked for from here.
-func announceAndProbe(c *cli.Context, a message.Announce, urls []string) error {
+// publisher. For a receiver that does not probe, this machine does.
+func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announce, urls []string) (bad error) {
 	sender := message.NewSender(clients.Outside())
-	bad := false
-	for _, u := range urls {
-		v, err := sendProbe(c.Context, sender, u, a)
-		from := u
-		if err == nil && v == nil {
-			from = "this machine, as " + u + " does not probe"
-			v, err = probeFromHere(c, a.Publisher)
-		}
-		if err == nil {
-			err = printVerdict(c, from, v)
-		}
+	for _, from := range urls {
+		v, err := sendProbe(c.Context, sender, from, a)
 		if err != nil {
 			return err
 		}
-		bad = bad || !v.OK
+		if v == nil {
+			from, v = "this machine, as "+from+" does not probe", new(client.Probe(c.Context, a.Publisher))
+		}
+		bad = cmp.Or(printVerdict(c, from, v), bad)
 	}
-	if bad {
-		return errProbe
-	}
-	return nil
+	return bad
 }
 
 // sendProbe announces and returns what the receiver says of the publisher; nil if it does not probe.
@@ -190,24 +182,15 @@ func sendProbe(ctx context.Context, sender *message.Sender, to string, a message
 	return v, nil
 }
 
-func probeFromHere(c *cli.Context, info peer.AddrInfo) (*ipnisync.Verdict, error) {
-	client, done, err := publisherClient()
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	v := client.Probe(c.Context, info)
-	return &v, nil
-}
-
 // seen is what a receiver, or this machine, says of a publisher.
 type seen struct {
 	From string
 	*ipnisync.Verdict
 }
 
+// printVerdict returns errProbe if the verdict is bad.
 func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
-	return show(c, seen{from, v}, func(screen.Layout) string {
+	err := show(c, seen{from, v}, func(screen.Layout) string {
 		text := fmt.Sprintf("seen from %s: %s\n", from, api.PlainText(v.Summary, 0))
 		for _, a := range v.Addresses {
 			mark := "bad"
@@ -218,21 +201,10 @@ func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
 		}
 		return text
 	})
-}
-
-// probeInstead says why a publisher has no head that could be announced.
-func probeInstead(c *cli.Context, info peer.AddrInfo, headErr error) error {
-	v, err := probeFromHere(c, info)
-	if err == nil {
-		err = printVerdict(c, "this machine, nothing was announced", v)
+	if err == nil && !v.OK {
+		return errProbe
 	}
-	if err != nil {
-		return err
-	}
-	if v.OK {
-		return headErr
-	}
-	return errProbe
+	return err
 }
 
 // whyNot announces head again and returns what the pool says is wrong with this

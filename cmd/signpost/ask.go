@@ -35,16 +35,6 @@ const (
 	forPool    = "For operators of a pool. Example:\n  signpost pool "
 )
 
-// adminFlags are the flags of a command that asks an indexer's admin API.
-func adminFlags(more ...cli.Flag) []cli.Flag {
-	return append([]cli.Flag{stringFlag(flagAdmin, defaultAdminURL, "admin `URL` of the indexer"), tokenFlag()}, more...)
-}
-
-// assignerFlags are the flags of a command that asks an assigner's admin API.
-func assignerFlags(more ...cli.Flag) []cli.Flag {
-	return append([]cli.Flag{stringFlag(flagAdmin, defaultAssignerAdmin, "admin `URL` of the assigner"), tokenFlag(), wideFlag()}, more...)
-}
-
 func tokenFlag() cli.Flag {
 	return stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API")
 }
@@ -166,7 +156,8 @@ func tell(c *cli.Context, d assigner.Done) error {
 
 // nodeCommand is a command that asks an indexer. example follows forIndexer.
 func nodeCommand(name, usage, args, example string, ask cli.ActionFunc, flags ...cli.Flag) *cli.Command {
-	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forIndexer + example, Flags: adminFlags(flags...), Action: ask}
+	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAdminURL, "admin `URL` of the indexer"), tokenFlag()}, flags...)
+	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forIndexer + example, Flags: flags, Action: ask}
 }
 
 // showing asks for something and shows it.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
 	"errors"
 	"net"
@@ -120,42 +119,43 @@ func runAssigner(s *service) error {
 	if err != nil {
 		return err
 	}
-	id, err := peer.IDFromPrivateKey(cfg.Key)
-	if err != nil {
-		return err
-	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	if cfg.Gossip, err = s.gossip(cfg.Key, reg); err != nil {
-		return err
-	}
 	cfg.Listener, cfg.Operating.Admin = s.listen(flagListen), s.listen(flagListenAdmin)
 	metrics := s.listen(flagMetrics)
-	if s.err != nil {
-		return s.err
-	}
 	cfg.Logger, cfg.Registerer = s.log, reg
-	a, err := assigner.Open(cfg)
+	a, ready, err := s.openAssigner(cfg)
 	switch {
 	case errors.Is(err, admin.ErrNotFound): // the pool file has no line, and operators have added no member
 		return misused("--%s: %v", flagPool, err)
 	case err != nil:
 		return err
 	}
-	s.closers = append(s.closers, func() error { a.Close(); return nil })
-	s.tasks = append(s.tasks, a.Run)
 	s.reload("pool", a.Reload)
-	if metrics != nil {
-		s.tasks = append(s.tasks, func(ctx context.Context) error {
-			return api.Serve(ctx, metrics, a.Health().Beside(promhttp.HandlerFor(reg, promhttp.HandlerOpts{})), s.log)
-		})
-	}
-	ready := readyLine{ID: id.String(), HTTP: baseURL(cfg.Listener), Admin: baseURL(cfg.Operating.Admin), Metrics: baseURL(metrics)}
-	ready.Page = cmp.Or(ready.Admin, ready.HTTP) + "/"
-	if cfg.Gossip != nil {
-		ready.P2P = text.All(cfg.Gossip.Addrs())
-	}
+	s.serveAt(metrics, a.Health().Beside(promhttp.HandlerFor(reg, promhttp.HandlerOpts{})))
+	ready.Metrics = baseURL(metrics)
 	return s.serve(ready, settings.Live{})
+}
+
+// openAssigner opens an assigner with its gossip node. Both run and are closed with the daemon.
+func (s *service) openAssigner(cfg assigner.Config) (a *assigner.Assigner, r readyLine, err error) {
+	id, err := peer.IDFromPrivateKey(cfg.Key)
+	if err = cmp.Or(s.err, err); err != nil {
+		return nil, r, err
+	}
+	if cfg.Gossip, err = s.gossip(cfg.Key, cfg.Registerer); err != nil {
+		return nil, r, err
+	}
+	if a, err = assigner.Open(cfg); err != nil {
+		return nil, r, err
+	}
+	s.tasks, s.closers = append(s.tasks, a.Run), append(s.closers, func() error { a.Close(); return nil })
+	r = readyLine{Ready: true, ID: id.String(), HTTP: baseURL(cfg.Listener), Admin: baseURL(cfg.Operating.Admin)}
+	r.Page = cmp.Or(r.Admin, r.HTTP) + "/"
+	if cfg.Gossip != nil {
+		r.P2P = text.All(cfg.Gossip.Addrs())
+	}
+	return a, r, nil
 }
 
 func resolverFlag() cli.Flag {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +21,6 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -79,16 +78,13 @@ func devCommand() *cli.Command {
 // devPool is a pool in one process whose parts talk over loopback like a real one.
 type devPool struct {
 	*service
-	dir        string
-	secret     []byte
-	freeze     float64
-	cacheFor   time.Duration
-	processors int // of the machine
-	denied     *deny.List
-	members    []admin.PoolMember
-	ready      readyLine
-	frontend   *frontend.Frontend
-	freezers   []func(float64) // of the indexers
+	dir      string
+	indexers indexer.Config // what all of them have in common
+	cacheFor time.Duration
+	members  []admin.PoolMember
+	ready    readyLine
+	frontend *frontend.Frontend
+	freezers []func(float64) // of the indexers
 }
 
 // devValues reads the flags and makes nothing. Its error names all that is wrong.
@@ -100,7 +96,8 @@ func devValues(c *cli.Context) (p devPool, err error) {
 	if n := c.Int(flagIndexers); n < 1 || n > maxDevIndexers {
 		errs[2] = misused("--%s %d: give a number from 1 to %d", flagIndexers, n, maxDevIndexers)
 	}
-	p.freeze, errs[3] = freezePercent(c)
+	p.indexers = indexer.Config{AssignedOnly: true, AllowPrivate: true, StoreMemory: devStoreMemory, IngestMemory: devIngestMemory, Version: version}
+	p.indexers.FreezePercent, errs[3] = freezePercent(c)
 	p.cacheFor, err = cacheFor(c)
 	return p, errors.Join(append(errs[:], err)...)
 }
@@ -111,14 +108,14 @@ func runDev(s *service) error {
 	if err != nil {
 		return err
 	}
-	p.service, p.processors = s, moreThreads()
+	p.service, p.indexers.Logger, p.indexers.Processors = s, s.log, moreThreads()
 	if c.String(flagDemo) != "" && !c.IsSet(flagLogLevel) {
 		s.level.Set(slog.LevelWarn) // the demo tells its own story
 	}
 	if p.dir, err = dataDir(c); err != nil {
 		return err
 	}
-	if p.denied, err = s.denylist(nil); err != nil {
+	if p.indexers.Denylist, err = s.denylist(nil); err != nil {
 		return err
 	}
 	if err := p.openPool(); err != nil {
@@ -128,22 +125,13 @@ func runDev(s *service) error {
 	defer cancel()
 	// The frontend asks the assigner for the indexers, and the assigner asks these. So they run first.
 	first := p.tasks
-	p.tasks = nil
+	p.tasks, p.end = nil, cancel
 	return together(append(first, func(ctx context.Context) error {
 		if err := p.openFrontend(ctx); err != nil || ctx.Err() != nil {
 			return err
 		}
-		if path := c.String(flagDemo); path != "" {
-			p.tasks = append(p.tasks, func(ctx context.Context) error {
-				err := p.demo(ctx, path)
-				if ctx.Err() != nil {
-					return nil
-				}
-				if err == nil && c.Bool(flagExit) {
-					cancel()
-				}
-				return err
-			})
+		if err := p.openDemo(c.String(flagDemo)); err != nil {
+			return err
 		}
 		if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) { // else people read both
 			p.ready.print(c)
@@ -159,7 +147,7 @@ func runDev(s *service) error {
 
 // openPool opens the indexers and the assigner.
 func (p *devPool) openPool() (err error) {
-	if p.secret, err = loadSecret(filepath.Join(p.dir, "index-secret")); err != nil {
+	if p.indexers.IndexSecret, err = loadSecret(filepath.Join(p.dir, "index-secret")); err != nil {
 		return err
 	}
 	for n := 1; n <= p.c.Int(flagIndexers); n++ {
@@ -170,36 +158,21 @@ func (p *devPool) openPool() (err error) {
 	return p.openAssigner()
 }
 
-func (p *devPool) openIndexer(n int) error {
-	dir := filepath.Join(p.dir, "indexer-"+strconv.Itoa(n))
-	key, err := loadIdentity(filepath.Join(dir, "identity.key"))
+func (p *devPool) openIndexer(n int) (err error) {
+	cfg := p.indexers
+	cfg.DataDir = filepath.Join(p.dir, "indexer-"+strconv.Itoa(n))
+	if cfg.Key, err = loadIdentity(filepath.Join(cfg.DataDir, "identity.key")); err != nil {
+		return err
+	}
+	cfg.Find, cfg.Ingest, cfg.Admin = p.listenAt("0"), p.listenAt("0"), p.listenAt("0")
+	ix, r, err := p.service.openIndexer(cfg)
 	if err != nil {
 		return err
 	}
-	cfg := indexer.Config{
-		DataDir: dir, Key: key, AssignedOnly: true, AllowPrivate: true,
-		StoreMemory: devStoreMemory, IngestMemory: devIngestMemory,
-		Processors: p.processors, FreezePercent: p.freeze, IndexSecret: p.secret, Denylist: p.denied, Version: version, Logger: p.log,
-	}
-	for _, ln := range []*net.Listener{&cfg.Find, &cfg.Ingest, &cfg.Admin} {
-		if *ln, err = p.listenAt("0"); err != nil {
-			return err
-		}
-	}
-	ix, err := indexer.Open(cfg)
-	if err != nil {
-		return err
-	}
-	p.tasks = append(p.tasks, ix.Run)
 	p.freezers = append(p.freezers, ix.SetFreezePercent)
-	p.closers = append(p.closers, ix.Close)
-	if err := p.forgetDemo(ix); err != nil {
-		return err
-	}
-	r := readyIndexer(ix, cfg)
 	p.ready.Indexers = append(p.ready.Indexers, r)
 	p.members = append(p.members, admin.PoolMember{Find: r.Find, Ingest: r.Ingest, Admin: r.Admin})
-	return nil
+	return p.forgetDemo(ix)
 }
 
 func (p *devPool) openAssigner() error {
@@ -207,51 +180,22 @@ func (p *devPool) openAssigner() error {
 	if err != nil {
 		return err
 	}
-	id, err := peer.IDFromPrivateKey(key)
-	if err != nil {
-		return err
-	}
-	gossip, err := p.gossip(key, nil)
-	if err != nil {
-		return err
-	}
-	ln, err := p.listenPreferred(flagListenAnnounce, preferredAnnounce)
-	if err != nil {
-		return err
-	}
-	adminLn, err := p.listenAt(preferredAdmin)
-	if err != nil {
-		return err
-	}
-	a, err := assigner.Open(assigner.Config{
-		Key: key, Listener: ln, Gossip: gossip, Members: p.members,
+	_, r, err := p.service.openAssigner(assigner.Config{
+		Key: key, Listener: p.listenPreferred(flagListenAnnounce, preferredAnnounce), Members: p.members,
 		Replication: 1, PollInterval: defaultPoll, Logger: p.log,
 		Announces: assigner.AnnounceConfig{Journal: filepath.Join(p.dir, "assigner", "journal")},
-		Operating: assigner.Operating{Admin: adminLn, IntentsFile: filepath.Join(p.dir, "assigner", "intents")},
+		Operating: assigner.Operating{Admin: p.listenAt(preferredAdmin), IntentsFile: filepath.Join(p.dir, "assigner", "intents")},
 	})
-	if err != nil {
-		return err
-	}
-	p.tasks = append(p.tasks, a.Run)
-	p.closers = append(p.closers, func() error { a.Close(); return nil })
-	r := readyLine{Ready: true, ID: id.String(), HTTP: baseURL(ln), Admin: baseURL(adminLn), Page: baseURL(adminLn) + "/"}
-	if gossip != nil {
-		r.P2P = text.All(gossip.Addrs())
-	}
-	p.ready.Assigner = &r
-	p.ready.ID = r.ID
-	return nil
+	p.ready.Assigner, p.ready.ID = &r, r.ID
+	return err
 }
 
 // openFrontend opens the frontend as soon as the assigner knows the whole pool: before, the frontend could
 // answer no lookup with "not found".
 func (p *devPool) openFrontend(ctx context.Context) error {
-	ln, err := p.listenPreferred(flagListen, preferredFindPort)
-	if err != nil {
-		return err
-	}
+	ln := p.listenPreferred(flagListen, preferredFindPort)
 	client, err := assigner.NewClient(p.ready.Assigner.Admin, nil, "")
-	if err != nil {
+	if err = cmp.Or(p.err, err); err != nil {
 		return err
 	}
 	wait, cancel := context.WithTimeout(ctx, poolWait)
@@ -261,7 +205,7 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 		return err == nil && !pool.Incomplete, nil
 	})
 	p.frontend, err = frontend.Open(ctx, frontend.Config{
-		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.secret, CacheFor: p.cacheFor, AllowPrivate: true, Denylist: p.denied, Version: version, Logger: p.log,
+		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.indexers.IndexSecret, CacheFor: p.cacheFor, AllowPrivate: true, Denylist: p.indexers.Denylist, Version: version, Logger: p.log,
 	})
 	if err != nil {
 		return err
@@ -273,24 +217,23 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 
 // listenPreferred opens the flag's address or, when it was not given, the
 // preferred port on loopback, or any free one if that is taken.
-func (p *devPool) listenPreferred(flag, port string) (net.Listener, error) {
+func (p *devPool) listenPreferred(flag, port string) net.Listener {
 	if p.c.String(flag) == "" {
 		return p.listenAt(port)
 	}
-	ln := p.listen(flag)
-	return ln, p.err
+	return p.listen(flag)
 }
 
-// listenAt opens a port on loopback, or any free one if that is taken.
-func (p *devPool) listenAt(port string) (net.Listener, error) {
+// listenAt opens a port on loopback, or any free one if that is taken. Its error is in p.err, as that of listen.
+func (p *devPool) listenAt(port string) net.Listener {
 	ln, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
 	if err != nil {
 		ln, err = net.Listen("tcp", "127.0.0.1:0")
 	}
-	if err == nil {
+	if p.err = cmp.Or(p.err, err); err == nil {
 		p.closeAfter(ln)
 	}
-	return ln, err
+	return ln
 }
 
 // tell prints every URL for people.
@@ -322,39 +265,28 @@ func unlessDefault(flag, url, byDefault string) string {
 // demoWait bounds how long the demo waits for the pool to index.
 const demoWait = 2 * time.Minute
 
-// demo goes the whole way of one advertisement with the path a user named:
-// publish, announce, index, find through the frontend, fetch, verify. It goes
-// on serving what it published until ctx ends.
-func (p *devPool) demo(ctx context.Context, path string) error {
+// openDemo adds the tasks that go the whole way of one advertisement, if a user named a path:
+// publish, announce, index, find through the frontend, fetch, verify. The demo's publisher
+// serves the content as long as the pool runs.
+func (p *devPool) openDemo(path string) error {
+	if path == "" {
+		return nil
+	}
 	dir := filepath.Join(p.dir, "publisher")
-	key, err := loadIdentity(filepath.Join(dir, "identity.key"))
-	if err != nil {
-		return err
-	}
-	ln, err := p.listenAt(preferredDemo) // where indexers look for it that know the last demo
-	if err != nil {
-		return err
-	}
+	ln := p.listenAt(preferredDemo) // where indexers look for it that know the last demo
+	key, keyErr := loadIdentity(filepath.Join(dir, "identity.key"))
 	addr, err := parseAddr(baseURL(ln))
-	if err != nil {
+	if err = cmp.Or(p.err, keyErr, err); err != nil {
 		return err
 	}
 	pub, err := publish.Open(publish.Config{Dir: dir, Key: key, Addrs: []multiaddr.Multiaddr{addr}, Skip: []string{p.dir}, Logger: p.log})
 	if err != nil {
 		return err
 	}
-	serving, stop := context.WithCancel(ctx)
-	defer stop()
-	err = together(
-		func(ctx context.Context) error { return api.Serve(ctx, ln, pub.Handler(), p.log) },
-		func(ctx context.Context) error {
-			if p.c.Bool(flagExit) {
-				defer stop()
-			}
-			return p.demoSteps(ctx, pub, addr, path)
-		},
-	)(serving)
-	return errors.Join(err, pub.Close())
+	p.closers = append(p.closers, pub.Close)
+	p.serveAt(ln, pub.Handler())
+	p.once(p.c.Bool(flagExit), func(ctx context.Context) error { return p.demoSteps(ctx, pub, addr, path) })
+	return nil
 }
 
 // forgetDemo has an indexer remove what an earlier demo published, as no publisher serves it
@@ -413,11 +345,7 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 	}
 	s.lap("index", "assigned, fetched, verified, stored on disk")
 
-	client, err := find.NewClient(p.ready.Frontend.HTTP, api.NewHTTPClient())
-	if err != nil {
-		return err
-	}
-	b, err := lookup(ctx, client, root.Hash())
+	b, err := lookup(ctx, watch.client, root.Hash())
 	if err == nil {
 		err = notFound(b, []multihash.Multihash{root.Hash()}, map[string]string{string(root.Hash()): root.String()})
 	}

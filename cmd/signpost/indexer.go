@@ -209,9 +209,6 @@ func runIndexer(s *service) error {
 	cfg.Reload = func() error { return syscall.Kill(os.Getpid(), syscall.SIGHUP) }
 	cfg.Find, cfg.Ingest, cfg.Admin = s.listen(flagListenFind), s.listen(flagListenIngest), s.listen(flagListenAdmin)
 	cfg.Metrics, cfg.Mirror, cfg.Relay = s.listen(flagMetrics), s.listen(flagListenMirror), s.listen(flagListenRelay)
-	if s.err != nil {
-		return s.err
-	}
 	switch {
 	case !cfg.AssignedOnly:
 		cfg.AwayFor = 0
@@ -219,19 +216,17 @@ func runIndexer(s *service) error {
 		cfg.Draining, s.leaves = c.Context.Done(), leavesWithin
 		cfg.Left = func() {
 			if c.Duration(flagDrainFor) == 0 {
-				s.left()
+				s.end()
 			}
 		}
 	}
 	cfg.Processors = moreThreads()
 	setMemory()
-	ix, err := indexer.Open(cfg)
+	ix, ready, err := s.openIndexer(cfg)
 	if err != nil {
 		return err
 	}
-	s.closers = append(s.closers, ix.Close)
-	s.tasks = append(s.tasks, ix.Run)
-	return s.serve(readyIndexer(ix, cfg), settings.Live{
+	return s.serve(ready, settings.Live{
 		flagFreezeAt: changeFreeze(ix.SetFreezePercent), flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
 	})
 }
@@ -261,8 +256,16 @@ func goMemory(cfg indexer.Config) int64 {
 	return cfg.StoreMemory + cfg.IngestMemory - cfg.OffHeapBytes() + runtimeMemoryBytes - codeBytes + 2*cfg.Denylist.MemoryBytes()
 }
 
-func readyIndexer(ix *indexer.Indexer, cfg indexer.Config) readyLine {
-	r := readyLine{
+// openIndexer opens an indexer, which runs and is closed with the daemon.
+func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyLine, err error) {
+	if s.err != nil {
+		return nil, r, s.err
+	}
+	if ix, err = indexer.Open(cfg); err != nil {
+		return nil, r, err
+	}
+	s.tasks, s.closers = append(s.tasks, ix.Run), append(s.closers, ix.Close)
+	r = readyLine{
 		Ready: true, ID: ix.ID().String(), P2P: text.All(ix.P2PAddrs()),
 		Find: baseURL(cfg.Find), Ingest: baseURL(cfg.Ingest), Admin: baseURL(cfg.Admin), Metrics: baseURL(cfg.Metrics),
 	}
@@ -272,7 +275,7 @@ func readyIndexer(ix *indexer.Indexer, cfg indexer.Config) readyLine {
 	if cfg.Mirror != nil {
 		r.Mirror = baseURL(cfg.Mirror) + indexer.MirrorPath
 	}
-	return r
+	return ix, r, nil
 }
 
 const (

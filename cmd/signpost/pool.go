@@ -122,7 +122,8 @@ type wish struct {
 
 // askCommand is a command that asks the assigner. example follows forPool.
 func askCommand(name, usage, args, example string, ask func(*cli.Context, *assigner.Client) error, flags ...cli.Flag) *cli.Command {
-	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forPool + example, Flags: assignerFlags(flags...), Action: askAssigner(ask)}
+	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAssignerAdmin, "admin `URL` of the assigner"), tokenFlag(), wideFlag()}, flags...)
+	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forPool + example, Flags: flags, Action: askAssigner(ask)}
 }
 
 // wishCommand is a command that asks the assigner for something to be done.

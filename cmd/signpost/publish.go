@@ -156,16 +156,8 @@ func runPublish(s *service) error {
 	}
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
-	s.tasks = append(s.tasks, p.keepAnnouncing, func(ctx context.Context) error {
-		err := p.work(ctx)
-		if ctx.Err() != nil {
-			return nil // told to stop
-		}
-		if err == nil && c.Bool(flagWait) {
-			cancel()
-		}
-		return err
-	})
+	s.tasks, s.end = append(s.tasks, p.keepAnnouncing), cancel
+	s.once(p.own.Wait, p.work)
 	return s.run(ctx, settings.Live{})
 }
 
@@ -209,7 +201,7 @@ func (p *publishing) listen(cfg publish.Config) error {
 			}
 		}
 	}
-	p.tasks = append(p.tasks, func(ctx context.Context) error { return api.Serve(ctx, ln, p.pub.Handler(), p.log) })
+	p.serveAt(ln, p.pub.Handler())
 	addr, done, err := socketIn(cfg.Dir)
 	if err != nil {
 		return err
@@ -321,7 +313,7 @@ func localIPFacing(urls []string) net.IP {
 	return net.IPv4(127, 0, 0, 1)
 }
 
-// work carries out the own order, and serves until ctx ends unless the order ends with it.
+// work carries out the own order, and tells the user whether the process goes on serving.
 func (p *publishing) work(ctx context.Context) error {
 	serving := map[string]any{"id": p.pub.ID().String(), "addrs": text.All(p.addrs)}
 	if p.streams != nil {
@@ -341,7 +333,6 @@ func (p *publishing) work(ctx context.Context) error {
 		return nil
 	}
 	p.say.event("waiting", nil, "serving until told to stop (Ctrl-C)")
-	<-ctx.Done()
 	return nil
 }
 

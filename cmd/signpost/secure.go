@@ -109,13 +109,11 @@ const (
 // if there is none: no init step is needed. The file holds the key in libp2p's
 // protobuf form.
 func loadIdentity(file string) (crypto.PrivKey, error) {
-	raw, err := readOrCreate(file, func() ([]byte, error) {
-		key, _, err := crypto.GenerateEd25519Key(rand.Reader)
-		if err != nil {
-			return nil, err
-		}
-		return crypto.MarshalPrivateKey(key)
-	})
+	fresh, _, _ := crypto.GenerateEd25519Key(rand.Reader) // that reader does not fail
+	raw, err := crypto.MarshalPrivateKey(fresh)
+	if err == nil {
+		raw, err = readOrCreate(file, raw)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("identity key: %w", err)
 	}
@@ -128,11 +126,9 @@ func loadIdentity(file string) (crypto.PrivKey, error) {
 
 // loadSecret returns the pool's index secret, making one if the file is absent.
 func loadSecret(file string) ([]byte, error) {
-	raw, err := readOrCreate(file, func() ([]byte, error) {
-		b := make([]byte, secretBytes)
-		_, err := rand.Read(b)
-		return b, err
-	})
+	fresh := make([]byte, secretBytes)
+	rand.Read(fresh)
+	raw, err := readOrCreate(file, fresh)
 	if err != nil {
 		return nil, fmt.Errorf("--%s: %w", flagIndexSecret, err)
 	}
@@ -142,14 +138,14 @@ func loadSecret(file string) ([]byte, error) {
 	return raw, nil
 }
 
-// readOrCreate reads file, or writes what produce returns to it with mode 0600,
+// readOrCreate reads file, or writes fresh to it with mode 0600,
 // complete or not at all. A file that others can read, as shells make it, is closed to
 // them. Its group may read it, which is how systems hand out files they own: /etc, and
 // secrets on Kubernetes.
-func readOrCreate(file string, produce func() ([]byte, error)) ([]byte, error) {
+func readOrCreate(file string, fresh []byte) ([]byte, error) {
 	info, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return create(file, produce)
+		return create(file, fresh)
 	}
 	if err != nil {
 		return nil, err
@@ -163,11 +159,7 @@ func readOrCreate(file string, produce func() ([]byte, error)) ([]byte, error) {
 	return os.ReadFile(file)
 }
 
-func create(file string, produce func() ([]byte, error)) ([]byte, error) {
-	raw, err := produce()
-	if err != nil {
-		return nil, err
-	}
+func create(file string, raw []byte) ([]byte, error) {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return nil, err
 	}
@@ -177,11 +169,8 @@ func create(file string, produce func() ([]byte, error)) ([]byte, error) {
 		return nil, err
 	}
 	// Link, not rename: of two processes that start at once, one file wins.
-	if err := os.Link(tmp, file); err != nil {
-		if errors.Is(err, fs.ErrExist) {
-			return os.ReadFile(file)
-		}
+	if err := os.Link(tmp, file); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	return raw, nil
+	return os.ReadFile(file)
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"os/signal"
 	"runtime"
@@ -42,8 +43,8 @@ type service struct {
 	reloads  []func()       // called at each SIGHUP, after the settings were read again
 	closers  []func() error // the last is called first
 	err      error          // of the first listener that could not be opened
-	leaves   time.Duration  // how long the tasks may go on after the context has ended, unless one calls left
-	left     func()         // ends the tasks' context; set before they run
+	leaves   time.Duration  // how long the tasks may go on after the context has ended, unless one calls end
+	end      func()         // ends the tasks' context; set before they run
 	hangups  chan os.Signal
 }
 
@@ -87,6 +88,13 @@ func (s *service) listen(flag string) net.Listener {
 // closeAfter closes a listener that no server has closed.
 func (s *service) closeAfter(ln net.Listener) {
 	s.closers = append(s.closers, func() error { _ = ln.Close(); return nil })
+}
+
+// serveAt adds the task that serves a listener, unless the listener is switched off.
+func (s *service) serveAt(ln net.Listener, h http.Handler) {
+	if ln != nil {
+		s.tasks = append(s.tasks, func(ctx context.Context) error { return api.Serve(ctx, ln, h, s.log) })
+	}
 }
 
 // gossip opens the node that the gossip flags ask for; nil if they ask for none.
@@ -142,9 +150,23 @@ func (s *service) reload(what string, read func() error) {
 func (s *service) serve(ready readyLine, live settings.Live) error {
 	ctx, stop := lingering(s.c.Context, max(s.c.Duration(flagDrainFor), s.leaves))
 	defer stop()
-	s.left = stop
+	s.end = stop
 	ready.print(s.c)
 	return s.run(ctx, live)
+}
+
+// once adds a task that has an end, and may be interrupted. If it is the last, the daemon ends with it.
+func (s *service) once(last bool, do task) {
+	s.tasks = append(s.tasks, func(ctx context.Context) error {
+		err := do(ctx)
+		if ctx.Err() != nil {
+			return nil // told to stop
+		}
+		if err == nil && last {
+			s.end()
+		}
+		return err
+	})
 }
 
 // run runs the tasks until ctx ends or one of them fails. At each SIGHUP the settings are read

@@ -27,25 +27,19 @@ const (
 )
 
 func snapshotCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "snapshot",
-		Usage:     "copy a running indexer's data to a directory or bucket",
-		ArgsUsage: "DEST",
-		Description: forIndexer + "snapshot ./backup/indexer-1 --keep 7\n" +
-			"  signpost snapshot 's3://BUCKET/indexer-1?region=eu-west-1' --rate 50MiB\n\n" +
-			"Run it on the indexer's machine, as the indexer's user. Each indexer needs a DEST of its\n" +
-			"own, to which the command copies only what is new. A snapshot lacks identity.key and\n" +
+	return nodeCommand("snapshot", "copy a running indexer's data to a directory or bucket", "DEST",
+		"snapshot ./backup/indexer-1 --keep 7\n"+
+			"  signpost snapshot 's3://BUCKET/indexer-1?region=eu-west-1' --rate 50MiB\n\n"+
+			"Run it on the indexer's machine, as the indexer's user. Each indexer needs a DEST of its\n"+
+			"own, to which the command copies only what is new. A snapshot lacks identity.key and\n"+
 			"the index secret: keep copies of both elsewhere. doc/manual/recovery.md has more, also on buckets.",
-		Flags: adminFlags(
-			&cli.IntFlag{Name: flagKeep, EnvVars: settings.Env(flagKeep), Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
-			stringFlag(flagRate, "0", "at most `BYTES` a second to copy; 0 for no limit"),
-			boolFlag(flagWithKeys, "add the indexer's private key and the index secret to the snapshot, unencrypted"),
-			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory", EnvVars: settings.Env(flagIndexSecret),
-				Usage: "`FILE` with the pool's index secret, for --with-keys"},
-			logLevelFlag(),
-		),
-		Action: askIndexer(runSnapshot),
-	}
+		askIndexer(runSnapshot),
+		&cli.IntFlag{Name: flagKeep, EnvVars: settings.Env(flagKeep), Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
+		stringFlag(flagRate, "0", "at most `BYTES` a second to copy; 0 for no limit"),
+		boolFlag(flagWithKeys, "add the indexer's private key and the index secret to the snapshot, unencrypted"),
+		&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory", EnvVars: settings.Env(flagIndexSecret),
+			Usage: "`FILE` with the pool's index secret, for --with-keys"},
+		logLevelFlag())
 }
 
 // snapshotResult is what snapshot prints.

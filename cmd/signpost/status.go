@@ -81,16 +81,16 @@ func runStatus(c *cli.Context) error {
 	if from.only != "" && from.node != nil {
 		return runProgress(c, from.node, from.only)
 	}
-	var shown statusReport
+	var shown statusReport // without what changes by the clock alone
 	return follow(c, func() error {
 		report, err := from.collect(c)
 		if err != nil {
 			return err
 		}
-		if report.same(shown) {
+		if reflect.DeepEqual(report.timeless(), shown) {
 			return nil
 		}
-		shown = report
+		shown = report.timeless()
 		if len(report.Missing) > 0 {
 			fmt.Fprintf(c.App.ErrWriter, "the list may be incomplete: no answer from %s\n", api.PlainText(fmt.Sprint(report.Missing), 0))
 		}
@@ -107,9 +107,6 @@ func follow(c *cli.Context, show func() error) error {
 	}
 	return err
 }
-
-// same says whether nothing has changed but what does so by the clock alone.
-func (r statusReport) same(o statusReport) bool { return reflect.DeepEqual(r.timeless(), o.timeless()) }
 
 func (r statusReport) timeless() statusReport {
 	if r.Node != nil {

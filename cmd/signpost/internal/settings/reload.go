@@ -1,9 +1,9 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 
@@ -17,14 +17,15 @@ type Live map[string]func(*cli.Context)
 // Reloader knows the values in force. One goroutine uses it.
 type Reloader struct {
 	settings *Settings // as they were read last
+	start    *Settings // as the process has started with them
 	log      *slog.Logger
 	live     Live
-	running  map[string]value
+	running  map[string]*Settings // by flag: whose value is in force, if not that of start
 }
 
 // NewReloader takes the settings that a process has started with.
 func NewReloader(s *Settings, log *slog.Logger, live Live) *Reloader {
-	return &Reloader{settings: s, log: log, live: live, running: maps.Clone(s.values)}
+	return &Reloader{settings: s, log: log, live: live, start: s, running: make(map[string]*Settings)}
 }
 
 // Reload reads the file and puts in force what differs and can be changed. All
@@ -42,9 +43,10 @@ func (r *Reloader) Reload() {
 	changed := 0
 	for _, f := range next.Command.Flags {
 		name := f.Names()[0]
-		old, new, from, change := r.running[name], next.values[name], next.Source(name), r.live[name]
+		running, from, change := cmp.Or(r.running[name], r.start), next.Source(name), r.live[name]
+		old, new := strings.Join(running.Shown(f), ","), strings.Join(next.Shown(f), ",")
 		switch {
-		case slices.Equal(old.texts, new.texts):
+		case slices.Equal(running.Texts(f), next.Texts(f)):
 			if (from == "flag" || strings.HasPrefix(from, "env ")) && r.fileDiffers(next, name) {
 				r.log.Info("setting changed in the file only: it is given before that", "setting", name, "running", old, "from", from)
 			}
@@ -59,7 +61,7 @@ func (r *Reloader) Reload() {
 			if change(next.Ctx); !told {
 				tell()
 			}
-			r.running[name] = new
+			r.running[name] = next
 			changed++
 		}
 	}

@@ -68,7 +68,6 @@ type Settings struct {
 	parent  *cli.Context      // of Ctx: that of the command line
 	args    []string          // flags and arguments, as given
 	sources map[string]string // "flag", "env VARIABLE" or path:line; not there: the default
-	values  map[string]value  // at the start
 }
 
 // Source is where the value of a flag is from.
@@ -110,14 +109,7 @@ func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...c
 	set.Visit(func(f *flag.Flag) { s.sources[f.Name] = "flag" })
 	s.Ctx = cli.NewContext(parent.App, set, parent)
 	s.Ctx.Command = cmd
-	if err := s.takeFile(); err != nil {
-		return nil, err
-	}
-	s.values = make(map[string]value)
-	for _, f := range cmd.Flags {
-		s.values[f.Names()[0]] = s.value(f)
-	}
-	return s, nil
+	return s, s.takeFile()
 }
 
 // envOf is the variable that has set a flag.
@@ -164,13 +156,6 @@ func (s *Settings) Texts(f cli.Flag) []string {
 	}
 	return []string{fmt.Sprint(s.Ctx.Value(name))}
 }
-
-// value is one setting's value, as it is and as it may be told.
-type value struct{ texts, shown []string }
-
-func (s *Settings) value(f cli.Flag) value { return value{s.Texts(f), s.Shown(f)} }
-
-func (v value) String() string { return strings.Join(v.shown, ",") }
 
 // Shown is Texts without what is secret in URLs. All other secrets are in files, which flags name.
 func (s *Settings) Shown(f cli.Flag) []string {
