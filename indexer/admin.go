@@ -82,11 +82,9 @@ func (a local) Preferred(context.Context) ([]peer.ID, error) {
 	if err := a.assignerMode(); err != nil {
 		return nil, err
 	}
-	a.ix.mu.Lock()
-	defer a.ix.mu.Unlock()
 	var out []peer.ID
 	for _, p := range a.ix.store.Publishers() {
-		if !a.ix.unassigned[p] && !a.ix.isAssigned(p) && a.ix.store.Progress(p).Mark.Ad.Defined() {
+		if _, given := a.ix.unassigned.Load(p); !given && !a.ix.isAssigned(p) && a.ix.store.Progress(p).Mark.Ad.Defined() {
 			out = append(out, p)
 		}
 	}
@@ -122,9 +120,7 @@ func (a local) Unassign(_ context.Context, publisher peer.ID) error {
 	if err := a.ix.store.Unassign(publisher); err != nil {
 		return err
 	}
-	a.ix.mu.Lock()
-	a.ix.unassigned[publisher] = true
-	a.ix.mu.Unlock()
+	a.ix.unassigned.Store(publisher, true)
 	a.ix.book.forget(publisher)
 	a.ix.log.Info("publisher unassigned", "publisher", publisher)
 	return nil

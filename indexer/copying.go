@@ -184,7 +184,7 @@ func (c *copier) wanted() (all []copies.Part) {
 // some block, or has no known address.
 func (c *copier) away(publisher peer.ID) bool {
 	failure, _ := c.ix.store.PublisherError(publisher)
-	return failure != "" || c.ix.book.fails(publisher) || len(c.ix.store.PublisherAddrs(publisher)) == 0
+	return failure != "" || unanswered(c.ix.book.state(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
 }
 
 // isWhole tells whether ranges lead from the first ad to the newest.
@@ -266,7 +266,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 			err = bulk.Of(c.ix.store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
 		default:
 			err = bulk.Of(c.ix.store).FillByCopy(w.Publisher, w.Top, false)
-			c.ix.wake(peer.AddrInfo{ID: w.Publisher})
+			c.ix.book.sync(peer.AddrInfo{ID: w.Publisher})
 		}
 		if err != nil {
 			c.ix.log.Error("older content is looked for later", "publisher", w.Publisher, "err", err)
@@ -354,7 +354,7 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 			taken[p.Publisher] = p.Left
 		}
 		if p.Behind { // there are removals that the other indexer did not know
-			c.ix.wake(peer.AddrInfo{ID: p.Publisher})
+			c.ix.book.sync(peer.AddrInfo{ID: p.Publisher})
 		}
 	}
 	c.ix.log.Info("content is copied", "from", cp.From, "publishers", len(cp.Parts))

@@ -25,10 +25,9 @@ type diskWatch struct {
 	mu      sync.Mutex // one measurement or decision at a time
 	limit   float64    // percent; negative: none
 	volumes []*fileSystem
-	near    bool
 	hold    hold
 
-	last atomic.Pointer[diskReport] // nil: there was no check yet
+	last atomic.Pointer[diskReport] // before the first check, its percent is -1
 }
 
 // diskReport is what a check has found. It is not changed any more.
@@ -61,6 +60,7 @@ func newDiskWatch(ix *Indexer) (*diskWatch, error) {
 		return nil, err
 	}
 	d.metrics.limit.Set(d.limit)
+	d.last.Store(&diskReport{percent: -1, limit: d.limit})
 	return d, nil
 }
 
@@ -77,7 +77,7 @@ func (d *diskWatch) check() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	err := d.measure()
-	if why := d.full(); why != "" && !d.latch.Frozen() {
+	if why := d.full(); why != "" {
 		if ferr := d.freeze(why); ferr != nil {
 			err = errors.Join(err, fmt.Errorf("freeze; will be tried again: %w", ferr))
 		}
@@ -117,14 +117,13 @@ func (d *diskWatch) report(trouble error) {
 		}
 		r.percent = max(r.percent, v.percent())
 		r.volumes = append(r.volumes, *v)
-		if v.near(d.limit, d.near) {
+		if v.near(d.limit, d.last.Load().near) {
 			r.near, r.nearest = true, fmt.Sprintf("%.1f %% of %s", v.percent(), map[bool]string{false: "the disk", true: "its --disk-quota"}[v.quota])
 		}
 		if left, ok := v.growth.until(v.room(d.limit)); ok && d.limit >= 0 && (!r.growing || left < r.left) {
 			r.left, r.growing = left, true
 		}
 	}
-	d.near = r.near
 	d.last.Store(r)
 	d.metrics.show(r)
 }
@@ -140,9 +139,4 @@ func (d *diskWatch) full() string {
 }
 
 // percent is the last measurement; -1 if there is none.
-func (d *diskWatch) percent() float64 {
-	if r := d.last.Load(); r != nil {
-		return r.percent
-	}
-	return -1
-}
+func (d *diskWatch) percent() float64 { return d.last.Load().percent }

@@ -70,14 +70,16 @@ func testWatch(limit float64, used func() float64, volumes ...*fileSystem) (*dis
 	if len(volumes) == 0 {
 		volumes = []*fileSystem{{dirs: []string{"/data"}, minFree: gib}}
 	}
-	return &diskWatch{
+	w := &diskWatch{
 		latch: l, limit: limit, volumes: volumes, log: slog.New(slog.NewTextHandler(log, nil)),
 		stat: func(string) (*psdisk.UsageStat, error) {
 			u := uint64(used() * gib)
 			return &psdisk.UsageStat{Used: u, Free: 100*gib - u, Total: 100 * gib}, nil
 		},
 		metrics: newDiskMetrics(prometheus.NewRegistry()),
-	}, l, log
+	}
+	w.last.Store(&diskReport{percent: -1, limit: limit})
+	return w, l, log
 }
 
 // watched runs the watch for d of virtual time.
@@ -220,7 +222,7 @@ func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 60 })
 		w.setLimit(90)
-		if w.last.Load() != nil {
+		if r := w.last.Load(); r.percent != -1 || len(r.volumes) > 0 {
 			t.Error("something is reported before anything was measured")
 		}
 		watched(t, w, time.Minute)

@@ -45,8 +45,11 @@ func (d *diskWatch) frozen() (s frozenState) {
 	return s
 }
 
-// freeze sets the latch. The caller holds mu.
+// freeze sets the latch unless it is set. The caller holds mu.
 func (d *diskWatch) freeze(why string) error {
+	if d.latch.Frozen() {
+		return nil
+	}
 	if err := d.latch.FreezeFor(time.Now(), why); err != nil {
 		return err
 	}
@@ -58,9 +61,6 @@ func (d *diskWatch) freeze(why string) error {
 func (d *diskWatch) freezeOnRequest() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.latch.Frozen() {
-		return nil
-	}
 	return d.freeze(string(admin.FrozenByRequest) + ": an operator asked for it")
 }
 
@@ -126,10 +126,8 @@ func (h hold) left(now time.Time) time.Duration {
 func (d *diskWatch) holdFor(length time.Duration, reason string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.latch.Frozen() {
-		if err := d.freeze(string(admin.FrozenByMaintenance) + ": " + reason); err != nil {
-			return err
-		}
+	if err := d.freeze(string(admin.FrozenByMaintenance) + ": " + reason); err != nil {
+		return err
 	}
 	h := hold{Until: time.Now().Add(length), Reason: reason, path: d.hold.path}
 	if !h.Until.After(d.hold.Until) {

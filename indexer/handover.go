@@ -99,7 +99,7 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 		// below the mark now. It would pass new ads over.
 		ix.ingester.Forget(t.Publisher)
 		ix.log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
-		ix.wake(infos[n])
+		ix.book.sync(infos[n])
 	}
 	return errs
 }

@@ -25,7 +25,7 @@ func (ix *Indexer) newBoard() *health.Board {
 	checks := []health.Check{
 		{Code: health.DiskFilling, Look: ix.diskFilling},
 		{Code: health.Frozen, Look: ix.frozen},
-		{Code: health.DiskUnmeasured, Look: ix.diskUnmeasured},
+		{Code: health.DiskUnmeasured, Look: func(time.Time) string { return said(ix.disk.last.Load().trouble) }},
 		{Code: health.NoSpace, Look: func(time.Time) string { return said(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return said(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: ix.storeDamaged},
@@ -62,7 +62,7 @@ func said(err error) string {
 
 func (ix *Indexer) diskFilling(time.Time) string {
 	r := ix.disk.last.Load()
-	if r == nil || !r.near || ix.store.Frozen() {
+	if !r.near || ix.store.Frozen() {
 		return ""
 	}
 	left := "it does not grow now"
@@ -70,13 +70,6 @@ func (ix *Indexer) diskFilling(time.Time) string {
 		left = "full in " + text.Took(r.left) + " if it goes on growing as now"
 	}
 	return fmt.Sprintf("%s; %s are in use, and it freezes at %.1f %%", left, r.nearest, r.limit)
-}
-
-func (ix *Indexer) diskUnmeasured(time.Time) string {
-	if r := ix.disk.last.Load(); r != nil {
-		return said(r.trouble)
-	}
-	return ""
 }
 
 func (ix *Indexer) frozen(time.Time) string {

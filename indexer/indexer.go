@@ -25,6 +25,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -164,7 +165,6 @@ type Indexer struct {
 	id        peer.ID
 	store     *store.Store
 	ingester  *ingest.Ingester
-	streams   *ipnisync.Streams // to publishers on libp2p; not gossip's host, see there
 	client    *ipnisync.Client
 	gossip    *gossip.Node
 	registry  *prometheus.Registry
@@ -195,10 +195,10 @@ type Indexer struct {
 	mirror, mirrorFrom *mirror.Mirror
 	mirrorHandler      *mirror.Handler // nil if it is not served
 
-	mu         sync.Mutex       // guards unassigned
-	unassigned map[peer.ID]bool // given up in this run; not preferred until restart
+	unassigned sync.Map // its keys are the publishers given up in this run; not preferred until restart
 
-	close func() error // once
+	closers []func() error // of the parts that are open; the last is called first
+	close   func() error   // once
 }
 
 // Open opens the data directory and joins the parts; nothing is served yet.
@@ -223,12 +223,11 @@ func Open(cfg Config) (*Indexer, error) {
 		seenProviders: seenProviders,
 		tried:         memo.New(maxTried, func(peer.ID) *rate.Limiter { return rate.NewLimiter(rate.Every(triedFor), 1) }),
 		registry:      prometheus.NewRegistry(),
-		streams:       streams,
 		client:        ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, Streams: streams, Roots: cfg.Roots}),
-		unassigned:    make(map[peer.ID]bool),
 		probes:        make(chan struct{}, maxProbes),
 		since:         time.Now().UTC(),
 	}
+	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
 	ix.close = sync.OnceValue(ix.end)
 	ix.lookups.From, ix.covered.Age, ix.extendedPeers.Age = ix.registry, coverageAge, extendedFor
 	ix.announces = newAnnounceMetrics(ix.registry)
@@ -261,6 +260,7 @@ func (ix *Indexer) open() error {
 	ix.store = st
 	ix.jobs = newStoreJobs(st, ix.log)
 	ix.checkpoints = openCheckpoints(ix)
+	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.close)
 	if err := ix.loadPolicy(); err != nil {
 		return err
 	}
@@ -288,7 +288,7 @@ func (ix *Indexer) open() error {
 	if err != nil {
 		return err
 	}
-	ix.book.syncs = ix.ingester
+	ix.book.syncs, ix.closers = ix.ingester, append(ix.closers, ix.ingester.Close)
 	ix.lag = newLagWatch(st.Publishers, st.Progress, ix.ingester.Awaited, ix.registry)
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
@@ -296,6 +296,7 @@ func (ix *Indexer) open() error {
 		if ix.gossip, err = gossip.Open(cfg); err != nil {
 			return err
 		}
+		ix.closers = append(ix.closers, ix.gossip.Close)
 	}
 	ix.restored = openRestored(ix)
 	ix.copier = newCopier(ix)
@@ -399,31 +400,13 @@ func (ix *Indexer) SetFreezePercent(percent float64) { ix.disk.setLimit(percent)
 // Close ends what Run left open. It is safe to call twice and without Run.
 func (ix *Indexer) Close() error { return ix.close() }
 
-func (ix *Indexer) end() error {
-	var errs []error
-	if ix.gossip != nil {
-		errs = append(errs, ix.gossip.Close())
+func (ix *Indexer) end() (err error) {
+	start := time.Now()
+	for _, end := range slices.Backward(ix.closers) {
+		err = errors.Join(err, end())
 	}
-	if ix.ingester != nil {
-		errs = append(errs, ix.ingester.Close())
-	}
-	ix.client.Close()
-	for _, m := range []*mirror.Mirror{ix.mirror, ix.mirrorFrom} { // perhaps the same twice
-		if m != nil {
-			errs = append(errs, m.Close())
-		}
-	}
-	errs = append(errs, ix.streams.Close())
-	if ix.store != nil {
-		ix.jobs.close()
-		if ix.checkpoints != nil {
-			errs = append(errs, ix.checkpoints.close())
-		}
-		start := time.Now()
-		errs = append(errs, ix.store.Close())
-		ix.log.Info("closed", "elapsed", time.Since(start))
-	}
-	return errors.Join(errs...)
+	ix.log.Info("closed", "elapsed", time.Since(start))
+	return err
 }
 
 // allow decides whose chains this node follows.

@@ -157,7 +157,7 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 		return
 	}
 	for _, id := range ids {
-		gone := func(p peer.ID) bool { return p == id || b.phase(p) == store.PhaseRemoved }
+		gone := func(p peer.ID) bool { return p == id || b.state(p).Phase == store.PhaseRemoved }
 		var candidates []peer.ID // also of publishers removed before, for which this one published
 		for p, providers := range byPublisher {
 			if gone(p) {
@@ -231,9 +231,7 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 func (b *publisherBook) revisitLeaning() error {
 	ids, err := b.store.Revisits()
 	for _, id := range ids {
-		if err := b.poll(peer.AddrInfo{ID: id}); err != nil {
-			b.log.Debug("publisher is looked at again later", "publisher", id, "err", err)
-		}
+		b.sync(peer.AddrInfo{ID: id})
 	}
 	return err
 }

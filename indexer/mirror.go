@@ -23,6 +23,7 @@ func (ix *Indexer) openMirrors() error {
 		if ix.mirror, err = mirror.Open(ctx, mirror.Config{URL: url, SpoolDir: spool, Logger: ix.log}); err != nil {
 			return err
 		}
+		ix.closers = append(ix.closers, ix.mirror.Close)
 	}
 	switch url := ix.cfg.MirrorFrom; url {
 	case "":
@@ -32,6 +33,7 @@ func (ix *Indexer) openMirrors() error {
 		if ix.mirrorFrom, err = mirror.Open(ctx, mirror.Config{URL: url, Logger: ix.log}); err != nil {
 			return err
 		}
+		ix.closers = append(ix.closers, ix.mirrorFrom.Close)
 	}
 	if ix.cfg.Mirror == nil {
 		return nil

@@ -9,9 +9,9 @@ import (
 )
 
 func (n local) Node(context.Context) (admin.NodeStatus, error) {
-	st, frozen := n.ix.store, n.ix.disk.frozen()
+	st, frozen, r := n.ix.store, n.ix.disk.frozen(), n.ix.disk.last.Load()
 	s := admin.NodeStatus{
-		ID: n.ix.id, Version: n.ix.cfg.Version, Started: n.ix.since, Frozen: frozen.Frozen, FrozenSince: frozen.Since, FrozenBy: frozen.By, FrozenWhy: frozen.Why, HeldSeconds: frozen.Held.Seconds(), FreezePercent: n.ix.cfg.FreezePercent, Usage: n.ix.disk.percent(),
+		ID: n.ix.id, Version: n.ix.cfg.Version, Started: n.ix.since, Frozen: frozen.Frozen, FrozenSince: frozen.Since, FrozenBy: frozen.By, FrozenWhy: frozen.Why, HeldSeconds: frozen.Held.Seconds(), FreezePercent: r.limit, NearFreeze: r.near, Usage: r.percent,
 		StoredBytes: st.DiskUsage(), QuotaBytes: n.ix.cfg.DiskQuotaBytes, MultihashesPerSecond: math.Float64frombits(n.ix.taken.Load()),
 	}
 	s.Lookups = (*admin.Lookups)(n.ix.lookups.Look(time.Now()))
@@ -28,16 +28,12 @@ func (n local) Node(context.Context) (admin.NodeStatus, error) {
 	} else {
 		n.ix.log.Error("how far a reindex is cannot be told", "err", err)
 	}
-	if r := n.ix.disk.last.Load(); r != nil {
-		s.FreezePercent = r.limit
-		s.NearFreeze = r.near
-		if r.growing {
-			s.FreezeSeconds = new(r.left.Seconds())
-		}
-		for _, v := range r.volumes {
-			if !v.quota {
-				s.Disks = append(s.Disks, diskOf(v))
-			}
+	if r.growing {
+		s.FreezeSeconds = new(r.left.Seconds())
+	}
+	for _, v := range r.volumes {
+		if !v.quota {
+			s.Disks = append(s.Disks, diskOf(v))
 		}
 	}
 	return s, nil

@@ -65,7 +65,7 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 		if err := o.ix.store.AddRevisit(p, store.Revisit{All: true}); err != nil {
 			return done, err
 		}
-		o.ix.wake(peer.AddrInfo{ID: p})
+		o.ix.book.sync(peer.AddrInfo{ID: p})
 		done.Publishers++
 	}
 	if err := o.ix.store.Sync(); err != nil {
@@ -156,9 +156,10 @@ func newStoreJobs(st *store.Store, log *slog.Logger) *storeJobs {
 }
 
 // close ends a running job.
-func (j *storeJobs) close() {
+func (j *storeJobs) close() error {
 	j.cancel()
 	j.wg.Wait()
+	return nil
 }
 
 func (j *storeJobs) last() *admin.StoreJob {

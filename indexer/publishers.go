@@ -188,28 +188,20 @@ func (b *publisherBook) showPhases() {
 // isInactive says whether what a publisher published is hidden.
 func (b *publisherBook) isInactive(publisher peer.ID) bool { return (*b.inactive.Load())[publisher] }
 
-// phase is that of a publisher; PhaseActive if it is not known.
-func (b *publisherBook) phase(publisher peer.ID) store.Phase {
+// state is that of a publisher. An unknown one is active, and no try has failed.
+func (b *publisherBook) state(publisher peer.ID) (st store.PublisherState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e := b.entries[publisher]; e != nil {
-		return e.st.Phase
+		st = e.st
 	}
-	return store.PhaseActive
-}
-
-// fails says whether a publisher could not be reached when it was tried last.
-func (b *publisherBook) fails(publisher peer.ID) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	e := b.entries[publisher]
-	return e != nil && unanswered(e.st)
+	return st
 }
 
 // isGone says whether a publisher is removed, or not indexed again yet. Its announces are
 // followed even if the store has a verdict on the announced ad: the content is gone.
 func (b *publisherBook) isGone(publisher peer.ID) bool {
-	phase := b.phase(publisher)
+	phase := b.state(publisher).Phase
 	return phase == store.PhaseRemoved || phase == store.PhaseReturning
 }
 
@@ -239,6 +231,13 @@ func (b *publisherBook) poll(info peer.AddrInfo) error {
 		return ingest.ErrUnknownPublisher
 	}
 	return b.syncs.Notify(info, cid.Undef)
+}
+
+// sync has a publisher synced if an address is known.
+func (b *publisherBook) sync(info peer.AddrInfo) {
+	if err := b.poll(info); err != nil {
+		b.log.Debug("sync not started; the next announce starts it", "publisher", info.ID, "err", err)
+	}
 }
 
 // setPolling changes how one publisher is polled. It is on disk when it

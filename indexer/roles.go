@@ -127,7 +127,7 @@ func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error
 		id := allowed[n]
 		if errs[id] = err; err == nil {
 			r.ix.book.assigned(id)
-			r.ix.wake(peer.AddrInfo{ID: id})
+			r.ix.book.sync(peer.AddrInfo{ID: id})
 			r.ix.log.Info("publisher owned", "publisher", id)
 		}
 	}
@@ -187,13 +187,6 @@ func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) er
 			return nil
 		}
 		r.ix.book.forget(id)
-	}
-}
-
-// wake has a publisher synced if an address is known.
-func (ix *Indexer) wake(info peer.AddrInfo) {
-	if err := ix.book.poll(info); err != nil {
-		ix.log.Debug("sync not started; the next announce starts it", "publisher", info.ID, "err", err)
 	}
 }
 
