@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/signpost-index/signpost/internal/durable"
@@ -144,14 +145,6 @@ func (s *spread) all(ctx context.Context) iter.Seq2[objects.Info, error] {
 
 // isName tells whether name is one that a file of a mirror can have: a CID or peer ID,
 // and a suffix.
-func isName(name string) bool {
-	stem, suffix, _ := strings.Cut(name, ".")
-	switch "." + suffix {
-	case carSuffix, carSuffix + gzipSuffix, headSuffix:
-	default:
-		return false
-	}
-	return stem != "" && len(name) <= maxName && !strings.ContainsFunc(stem, func(r rune) bool {
-		return (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
-	})
-}
+func isName(name string) bool { return len(name) <= maxName && fileName.MatchString(name) }
+
+var fileName = regexp.MustCompile(`^[0-9A-Za-z]+\.(car|car\.gz|head)$`)

@@ -71,10 +71,7 @@ func (m *Mirror) SetHead(ctx context.Context, provider peer.ID, head cid.Cid) er
 	defer f.release()
 	// No newline: the reference reads the whole text as a CID.
 	if _, err = io.WriteString(f, head.String()); err == nil {
-		err = f.close()
-	}
-	if err == nil {
-		err = m.files.Move(ctx, f.path(), name)
+		err = f.moveTo(ctx, m.files, name)
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)

@@ -7,6 +7,8 @@ import (
 	"io"
 
 	"github.com/ipfs/go-cid"
+	carv2 "github.com/ipld/go-car/v2"
+	"github.com/klauspost/compress/gzip"
 )
 
 // adWindow is how much of a file is fetched for the ad alone. An ad with a few
@@ -23,94 +25,77 @@ func (m *Mirror) Ad(ctx context.Context, ad cid.Cid) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.close()
+	defer f.Close()
 	return f.ad, nil
 }
 
 // Entries opens the file of the ad behind its first block. Its stream lives no
 // longer than ctx. Errors as of [Mirror.Ad]; a file without entries is not one.
 func (m *Mirror) Entries(ctx context.Context, ad cid.Cid) (*Entries, error) {
-	f, err := m.open(ctx, ad, 0)
-	if err != nil {
-		return nil, err
-	}
-	return &Entries{name: f.name, f: f}, nil
+	return m.open(ctx, ad, 0)
 }
 
 // Entries are the blocks of an ad's entries, in the order of the file. They are
 // read once, from front to back.
 type Entries struct {
-	name string
-	f    *carFile // nil when closed
-	err  error    // ends the stream; io.EOF at the end
+	name   string
+	ad     []byte
+	raw    *source           // nil when closed
+	left   *io.LimitedReader // decompressed; a file that reaches the bound is too long
+	zip    *gzip.Reader      // nil: uncompressed
+	blocks *carv2.BlockReader
+	read   int   // blocks so far, the ad included
+	err    error // ends the stream; io.EOF at the end
 }
 
 // Next returns the next block, and io.EOF behind the last one. It is what its
 // CID names; the caller may keep it. Other errors are those of [Mirror.Ad] and
 // stay.
-func (e *Entries) Next() (cid.Cid, []byte, error) {
-	c, block, err := e.read()
-	if err != nil {
-		return cid.Undef, nil, err
-	}
-	if err := checkBlock(c, block); err != nil {
-		return cid.Undef, nil, e.fail(err)
-	}
-	return c, block, nil
-}
+func (e *Entries) Next() (cid.Cid, []byte, error) { return e.seek(func(cid.Cid) bool { return true }) }
 
 // Block reads on to the block c, which is the next one for a caller that
 // follows the chain from its start, and returns it. Blocks before it are passed
 // over unchecked. The error matches [ErrNotFound] if there is no c from here on;
 // then every later call says so too.
 func (e *Entries) Block(c cid.Cid) ([]byte, error) {
-	for {
-		got, block, err := e.read()
-		if err == io.EOF {
-			return nil, fmt.Errorf("entries %s in %s: %w", c, e.name, ErrNotFound)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if got != c {
-			continue
-		}
-		if err := checkBlock(c, block); err != nil {
-			return nil, e.fail(err)
-		}
-		return block, nil
+	_, block, err := e.seek(c.Equals)
+	if err == io.EOF {
+		err = fmt.Errorf("entries %s in %s: %w", c, e.name, ErrNotFound)
 	}
+	return block, err
 }
 
-func (e *Entries) read() (c cid.Cid, block []byte, err error) {
-	if e.err != nil {
-		return cid.Undef, nil, e.err
+// seek reads on to the first block that is wanted, and checks that block.
+func (e *Entries) seek(wanted func(cid.Cid) bool) (cid.Cid, []byte, error) {
+	for e.err == nil {
+		c, block, err := e.next()
+		if err == nil && wanted(c) {
+			if err = checkBlock(c, block); err == nil {
+				return c, block, nil
+			}
+		}
+		if e.err = err; err != nil && err != io.EOF {
+			e.err = fmt.Errorf("read %s: %w", e.name, err)
+		}
 	}
-	if c, block, err = e.f.next(); err == io.EOF {
-		e.err = err
-	} else if err != nil {
-		err = e.fail(err)
-	}
-	return c, block, err
-}
-
-func (e *Entries) fail(err error) error {
-	e.err = fmt.Errorf("read %s: %w", e.name, err)
-	return e.err
+	return cid.Undef, nil, e.err
 }
 
 // Close frees the stream. It is safe twice.
 func (e *Entries) Close() error {
-	if e.f == nil {
+	if e.raw == nil {
 		return nil
 	}
-	f := e.f
-	e.f, e.err = nil, fmt.Errorf("read %s: closed", e.name)
-	return f.close()
+	if e.zip != nil {
+		gzipReaders.Put(e.zip)
+	}
+	r := e.raw.r
+	*e = Entries{name: e.name, err: fmt.Errorf("read %s: closed", e.name)}
+	return r.Close()
 }
 
 // open opens the first windowBytes of an ad's file, 0 for all, and reads the ad. The file has one of two names.
-func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*carFile, error) {
+func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*Entries, error) {
 	names, err := m.names(ad)
 	if err != nil {
 		return nil, err
@@ -123,13 +108,13 @@ func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*carF
 	}
 	start := m.now()
 	for _, name := range names {
-		var f *carFile
 		r, err := m.files.Get(ctx, name, windowBytes)
 		if err == nil {
-			f, err = openCAR(name, ad, r, m.cfg.MaxFileBytes)
-		}
-		if err == nil {
-			return f, nil
+			e := &Entries{name: name, raw: &source{r: r}}
+			if err = e.start(ad, m.cfg.MaxFileBytes); err == nil {
+				return e, nil
+			}
+			_ = e.Close()
 		}
 		if errors.Is(err, ErrNotFound) {
 			continue

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -64,22 +65,15 @@ func (s *server) check(ctx context.Context) (temporary bool, err error) {
 	defer cancel()
 	u := *s.base
 	u.RawQuery = "list=true&path=none" + carSuffix
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
-	if err != nil {
-		return false, err
-	}
-	resp, err := s.client.Do(req)
-	if err != nil {
+	resp, err := s.ask(ctx, &u, 0)
+	if status := fetch.StatusOf(err); err != nil && (status == 0 || status >= http.StatusInternalServerError || status == http.StatusTooManyRequests) {
 		return true, err
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		err = api.ReadStatusError(resp)
-	} else if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != api.MediaNDJSON {
-		err = fmt.Errorf("%s: the answer is %q, not a list of files", u.Redacted(), api.PlainText(kind, maxKind))
-	}
-	if resp.StatusCode >= http.StatusInternalServerError || resp.StatusCode == http.StatusTooManyRequests {
-		return true, err
+	if err == nil {
+		defer resp.Body.Close()
+		if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != api.MediaNDJSON {
+			err = fmt.Errorf("%s: the answer is %q, not a list of files", u.Redacted(), api.PlainText(kind, maxKind))
+		}
 	}
 	if err != nil {
 		return false, fmt.Errorf("%w; no CAR mirror is there: its URL looks like http://HOST:3005%s", err, Path)
@@ -99,11 +93,15 @@ func (s *server) Move(context.Context, string, string) error { return ErrReadOnl
 func (s *server) Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error) {
 	// With a limit, as the reference knows no ranges.
 	return objects.Paced(ctx, limitBytes, s.stall, s.stall, func(ctx context.Context) (io.ReadCloser, error) {
-		resp, err := s.ask(ctx, name, limitBytes)
-		if err != nil {
+		resp, err := s.ask(ctx, s.base.JoinPath(name), limitBytes)
+		switch status := fetch.StatusOf(err); {
+		case status == http.StatusNotFound:
+			return nil, ErrNotFound
+		case status == http.StatusRequestedRangeNotSatisfiable:
+			return nil, fmt.Errorf("%w: empty", ErrCorrupt)
+		case err != nil:
 			return nil, err
-		}
-		if resp.ContentLength < 0 || resp.ContentLength > limitBytes {
+		case resp.ContentLength < 0 || resp.ContentLength > limitBytes:
 			return resp.Body, nil
 		}
 		// Read to its end, the connection can serve the next request.
@@ -114,8 +112,8 @@ func (s *server) Get(ctx context.Context, name string, limitBytes int64) (io.Rea
 }
 
 // ask returns an answer that has the file, or with limitBytes > 0 at least its beginning.
-func (s *server) ask(ctx context.Context, name string, limitBytes int64) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base.JoinPath(name).String(), nil)
+func (s *server) ask(ctx context.Context, u *url.URL, limitBytes int64) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -125,19 +123,9 @@ func (s *server) ask(ctx context.Context, name string, limitBytes int64) (*http.
 		req.Header.Set("Range", fmt.Sprintf("bytes=0-%d", limitBytes-1))
 	}
 	resp, err := s.client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusPartialContent {
-		return resp, nil
+	if err != nil || resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusPartialContent {
+		return resp, err
 	}
 	defer resp.Body.Close()
-	err = api.ReadStatusError(resp)
-	switch resp.StatusCode {
-	case http.StatusNotFound:
-		return nil, ErrNotFound
-	case http.StatusRequestedRangeNotSatisfiable:
-		return nil, fmt.Errorf("%w: empty", ErrCorrupt)
-	}
-	return nil, err
+	return nil, api.ReadStatusError(resp)
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -68,7 +69,6 @@ type spoolFile struct {
 	s         *spool
 	f         *os.File
 	sizeBytes int64
-	closed    bool
 }
 
 // Write appends p, or nothing and ErrSpoolFull.
@@ -82,19 +82,17 @@ func (f *spoolFile) Write(p []byte) (int, error) {
 	return f.f.Write(p)
 }
 
-// close makes the content durable and the file complete.
-func (f *spoolFile) close() error {
-	f.closed = true
-	return errors.Join(f.f.Sync(), f.f.Close())
+// moveTo makes the content durable, and then a file of the mirror.
+func (f *spoolFile) moveTo(ctx context.Context, to files, name string) error {
+	if err := errors.Join(f.f.Sync(), f.f.Close()); err != nil {
+		return err
+	}
+	return to.Move(ctx, f.f.Name(), name)
 }
-
-func (f *spoolFile) path() string { return f.f.Name() }
 
 // release removes the file unless it was moved away, and gives its bytes back.
 func (f *spoolFile) release() {
-	if !f.closed {
-		f.f.Close()
-	}
-	removeQuietly(f.s.log, f.path())
+	f.f.Close() // perhaps for the second time
+	removeQuietly(f.s.log, f.f.Name())
 	f.s.used.Add(-f.sizeBytes)
 }

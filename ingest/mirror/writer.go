@@ -28,14 +28,14 @@ const (
 type Writer struct {
 	m       *Mirror
 	ad      cid.Cid
+	name    string  // of its file
 	entries cid.Cid // undefined: the file is to have none
 	spool   *spoolFile
 	buffer  *bufio.Writer
 	gzip    *gzip.Writer // nil: uncompressed
 	car     storage.WritableCar
 	blocks  int
-	err     error // the first one
-	ended   bool
+	err     error // the first one; errEnded after Commit or Abort
 }
 
 // Create begins the file of the ad. entries is the CID of the first block of
@@ -49,7 +49,8 @@ func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
 	if m.spool == nil {
 		return nil, ErrReadOnly
 	}
-	if _, err := m.names(ad); err != nil {
+	names, err := m.names(ad)
+	if err != nil {
 		return nil, err
 	}
 	if entries == schema.NoEntries {
@@ -59,7 +60,7 @@ func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mirror ad %s: %w", ad, err)
 	}
-	w := &Writer{m: m, ad: ad, entries: entries, spool: f}
+	w := &Writer{m: m, ad: ad, name: names[0], entries: entries, spool: f}
 	if err := w.start(); err != nil {
 		w.Abort()
 		return nil, fmt.Errorf("mirror ad %s: %w", ad, err)
@@ -102,8 +103,6 @@ func (w *Writer) Block(c cid.Cid, block []byte) error {
 
 func (w *Writer) block(c cid.Cid, block []byte) error {
 	switch {
-	case w.ended:
-		return errEnded
 	case w.blocks == 0 && c != w.ad:
 		return fmt.Errorf("first block is %s", c)
 	case w.blocks == 1 && c != w.entries:
@@ -145,8 +144,6 @@ func (w *Writer) commit(ctx context.Context) error {
 	switch {
 	case w.err != nil:
 		return w.err
-	case w.ended:
-		return errEnded
 	case w.blocks == 0:
 		return errors.New("no block")
 	case w.blocks == 1 && w.entries.Defined():
@@ -156,18 +153,6 @@ func (w *Writer) commit(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := w.finish(); err != nil {
-		return err
-	}
-	names, err := w.m.names(w.ad)
-	if err != nil {
-		return err
-	}
-	return w.m.files.Move(ctx, w.spool.path(), names[0])
-}
-
-// finish makes the spool file a whole CAR file.
-func (w *Writer) finish() error {
 	if w.gzip != nil {
 		if err := w.gzip.Close(); err != nil {
 			return err
@@ -176,16 +161,16 @@ func (w *Writer) finish() error {
 	if err := w.buffer.Flush(); err != nil {
 		return err
 	}
-	return w.spool.close()
+	return w.spool.moveTo(ctx, w.m.files, w.name)
 }
 
 // Abort ends the writer; nothing of it becomes visible. After Commit, or
 // another Abort, it does nothing.
 func (w *Writer) Abort() {
-	if w.ended {
+	if w.err == errEnded {
 		return
 	}
-	w.ended = true
+	w.err = errEnded
 	w.spool.release()
 	if w.gzip != nil {
 		w.gzip.Reset(io.Discard)

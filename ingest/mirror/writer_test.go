@@ -167,14 +167,14 @@ func TestASpoolOnAnotherFileSystemIsCopied(t *testing.T) {
 	d := m.files.(*spread)
 	blocks := adOf(1, 3)
 	w := begin(t, m, blocks)
-	if err := w.finish(); err != nil {
+	if err := errors.Join(w.gzip.Close(), w.buffer.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	names, err := m.names(blocks[0].c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := os.Open(w.spool.path())
+	f, err := os.Open(w.spool.f.Name())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +16,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/httpath"
 )
 
@@ -125,24 +126,15 @@ func (p FetchProvider) places(c cid.Cid) (all []Attempt) {
 }
 
 // fetchBlock asks one gateway and checks what it sends.
-func fetchBlock(ctx context.Context, hc *http.Client, c cid.Cid, url string) ([]byte, error) {
+func fetchBlock(ctx context.Context, hc *http.Client, c cid.Cid, from string) (block []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	u, err := url.Parse(from)
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Accept", "application/vnd.ipld.raw")
-	resp, err := hc.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("status %s", resp.Status)
-	}
-	block, err := api.ReadBody(resp.Body, maxFetchBytes)
-	if err != nil {
+	gateway := fetch.Server{Base: u, HTTP: hc, Refused: func(resp *http.Response) error { return fmt.Errorf("status %s", resp.Status) }}
+	if _, err := gateway.Do(ctx, fetch.Ask{Query: u.Query(), Header: http.Header{"Accept": {"application/vnd.ipld.raw"}}, Limit: maxFetchBytes}, &block); err != nil {
 		return nil, err
 	}
 	return block, checkBlock(c, block)

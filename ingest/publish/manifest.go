@@ -82,26 +82,19 @@ func (m *manifest) reopen() (err error) {
 // parseManifest returns the changes and the length of the lines that hold. The
 // first line is never cut short, as it is written beside the file and renamed.
 func parseManifest(data []byte) (changes []change, whole int, err error) {
-	for rest := data; len(rest) > 0; {
-		line, after, found := bytes.Cut(rest, []byte("\n"))
-		c, ok := parseLine(line)
-		if !found || !ok {
-			if len(changes) == 0 {
-				return nil, 0, errors.New("line 1 is damaged")
-			}
-			for l := range bytes.Lines(after) {
-				if _, ok := parseLine(bytes.TrimSuffix(l, []byte("\n"))); ok {
-					return nil, 0, fmt.Errorf("line %d is damaged", len(changes)+1)
-				}
-			}
-			return changes, whole, nil
-		}
-		if len(changes) == 0 && c.Format != manifestFormat {
+	cut := false // a line before did not hold
+	for line := range bytes.Lines(data) {
+		text, ended := bytes.CutSuffix(line, []byte("\n"))
+		switch c, ok := parseLine(text); {
+		case cut && ok, whole == 0 && !(ok && ended):
+			return nil, 0, fmt.Errorf("line %d is damaged", len(changes)+1)
+		case !ok || !ended:
+			cut = true
+		case whole == 0 && c.Format != manifestFormat:
 			return nil, 0, fmt.Errorf("format %d, this program knows %d", c.Format, manifestFormat)
+		default:
+			changes, whole = append(changes, c), whole+len(line)
 		}
-		changes = append(changes, c)
-		whole += len(line) + 1
-		rest = after
 	}
 	return changes, whole, nil
 }
