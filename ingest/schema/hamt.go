@@ -54,17 +54,10 @@ func WalkHAMT(ctx context.Context, root cid.Cid, fetch HAMTFetch, limits HAMTLim
 		mhs:    mhLimits.orDefault(),
 		fetch:  fetch,
 		fn:     fn,
-		todo:   []hamtLink{{root, 1}},
+		met:    1,
 	}
-	for len(w.todo) > 0 {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		next := w.todo[len(w.todo)-1]
-		w.todo = w.todo[:len(w.todo)-1]
-		if err := w.visit(ctx, next); err != nil {
-			return fmt.Errorf("HAMT %s: %w", root, err)
-		}
+	if err := w.visit(ctx, root, 1); err != nil {
+		return fmt.Errorf("HAMT %s: %w", root, err)
 	}
 	return w.flush()
 }
@@ -72,36 +65,34 @@ func WalkHAMT(ctx context.Context, root cid.Cid, fetch HAMTFetch, limits HAMTLim
 // HAMTFetch gives the bytes of block c; next are blocks after it, or nil if they are not known.
 type HAMTFetch func(ctx context.Context, c cid.Cid, next []cid.Cid) ([]byte, error)
 
-// hamtLink is a node to visit; the root has depth 1.
-type hamtLink struct {
-	c     cid.Cid
-	depth int
-}
-
 // hamtWalk visits the tree depth first, left to right.
-// visited + len(todo) ≤ limits.MaxBlocks.
 type hamtWalk struct {
-	limits  HAMTLimits
-	mhs     Limits
-	fetch   HAMTFetch
-	fn      func([]multihash.Multihash) error
-	visited int
-	todo    []hamtLink // last is next
-	batch   []multihash.Multihash
+	limits HAMTLimits
+	mhs    Limits
+	fetch  HAMTFetch
+	fn     func([]multihash.Multihash) error
+	met    int // nodes that were visited or will be; at most limits.MaxBlocks
+	batch  []multihash.Multihash
 }
 
-func (w *hamtWalk) visit(ctx context.Context, l hamtLink) error {
-	w.visited++
-	block, err := w.fetch(ctx, l.c, nil)
-	if err != nil {
-		return fmt.Errorf("fetch node %s: %w", l.c, err)
+// visit enumerates the keys at and below a node. The root has depth 1.
+func (w *hamtWalk) visit(ctx context.Context, c cid.Cid, depth int) error {
+	if err := ctx.Err(); err != nil {
+		return err
 	}
-	node, err := decodeHAMTNode(l.c, block, l.depth == 1, w.limits.MaxBlockBytes, w.mhs.MaxEntries)
+	block, err := w.fetch(ctx, c, nil)
+	if err != nil {
+		return fmt.Errorf("fetch node %s: %w", c, err)
+	}
+	node, err := decodeHAMTNode(c, block, depth == 1, w.limits.MaxBlockBytes, w.mhs.MaxEntries)
 	if err != nil {
 		return err
 	}
-	if err := w.descend(l, node.links); err != nil {
-		return err
+	if len(node.links) > 0 && depth == w.limits.MaxDepth {
+		return fmt.Errorf("%w: node %s: more than %d levels", ErrTooLarge, c, w.limits.MaxDepth)
+	}
+	if w.met += len(node.links); w.met > w.limits.MaxBlocks {
+		return fmt.Errorf("%w: node %s: more than %d nodes", ErrTooLarge, c, w.limits.MaxBlocks)
 	}
 	for _, key := range node.keys {
 		if !w.mhs.takes(key) {
@@ -113,21 +104,11 @@ func (w *hamtWalk) visit(ctx context.Context, l hamtLink) error {
 			}
 		}
 	}
-	return nil
-}
-
-func (w *hamtWalk) descend(from hamtLink, links []cid.Cid) error {
-	if len(links) == 0 {
-		return nil
-	}
-	if from.depth == w.limits.MaxDepth {
-		return fmt.Errorf("%w: node %s: more than %d levels", ErrTooLarge, from.c, w.limits.MaxDepth)
-	}
-	if w.visited+len(w.todo)+len(links) > w.limits.MaxBlocks {
-		return fmt.Errorf("%w: node %s: more than %d nodes", ErrTooLarge, from.c, w.limits.MaxBlocks)
-	}
-	for i := len(links) - 1; i >= 0; i-- {
-		w.todo = append(w.todo, hamtLink{links[i], from.depth + 1})
+	node.keys = nil // only one node's keys are in memory
+	for _, child := range node.links {
+		if err := w.visit(ctx, child, depth+1); err != nil {
+			return err
+		}
 	}
 	return nil
 }

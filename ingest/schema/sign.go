@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -132,29 +134,12 @@ func (a *Advertisement) verifyExtended(p *Provider) error {
 
 // preimage is what the ad's signature covers.
 func (a *Advertisement) preimage() []byte {
-	var b []byte
-	b = append(b, a.PreviousID.Bytes()...)
-	b = append(b, a.Entries.Bytes()...)
-	b = append(b, a.Provider...)
-	for _, addr := range a.Addresses {
-		b = append(b, addr...)
-	}
-	b = append(b, a.Metadata...)
-	return appendBool(b, a.IsRm)
+	return appendBool(slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider+strings.Join(a.Addresses, "")), a.Metadata), a.IsRm)
 }
 
 // extendedPreimage is what the signature of the extended provider p covers.
 func (a *Advertisement) extendedPreimage(p *Provider) []byte {
-	var b []byte
-	b = append(b, a.PreviousID.Bytes()...)
-	b = append(b, a.Entries.Bytes()...)
-	b = append(b, a.Provider...)
-	b = append(b, a.ContextID...)
-	b = append(b, p.ID...)
-	for _, addr := range p.Addresses {
-		b = append(b, addr...)
-	}
-	b = append(b, p.Metadata...)
+	b := slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider), a.ContextID, []byte(p.ID+strings.Join(p.Addresses, "")), p.Metadata)
 	return appendBool(b, a.ExtendedProvider.Override)
 }
 

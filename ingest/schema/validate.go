@@ -1,6 +1,10 @@
 package schema
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
 
 const (
 	// MaxContextIDBytes bounds Advertisement.ContextID. Source: the IPNI specification.
@@ -26,13 +30,14 @@ func (a *Advertisement) Validate() error {
 	if !a.Entries.Defined() {
 		return fmt.Errorf("%w: no entries link", ErrMalformed)
 	}
-	if _, err := a.ProviderID(); err != nil {
+	main, err := a.ProviderID()
+	if err != nil {
 		return err
 	}
-	return a.validateExtended()
+	return a.validateExtended(main)
 }
 
-func (a *Advertisement) validateExtended() error {
+func (a *Advertisement) validateExtended(main peer.ID) error {
 	xp := a.ExtendedProvider
 	if xp == nil {
 		return nil
@@ -42,14 +47,7 @@ func (a *Advertisement) validateExtended() error {
 		// refuses the ad, so no publisher can rely on one being accepted.
 		return fmt.Errorf("%w: extended providers on a removal", ErrMalformed)
 	}
-	if len(xp.Providers) == 0 {
-		return nil
-	}
-	main, err := a.ProviderID()
-	if err != nil {
-		return err
-	}
-	var found bool
+	found := len(xp.Providers) == 0 // an empty list removes the set
 	for i := range xp.Providers {
 		p := &xp.Providers[i]
 		id, err := parsePeerID(p.ID)
