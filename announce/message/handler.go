@@ -66,19 +66,15 @@ type handler struct {
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	switch r.Method {
-	case http.MethodPut:
-		h.put(w, r)
-	case http.MethodOptions:
+	if r.Method != http.MethodPut {
+		status := http.StatusMethodNotAllowed
+		if r.Method == http.MethodOptions {
+			status = http.StatusOK
+		}
 		w.Header().Set("Allow", http.MethodPut)
-		http.Error(w, "", http.StatusOK)
-	default:
-		w.Header().Set("Allow", http.MethodPut)
-		http.Error(w, "", http.StatusMethodNotAllowed)
+		http.Error(w, "", status)
+		return
 	}
-}
-
-func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 	a, err := readAnnounce(w, r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -115,8 +111,7 @@ func unavailable(w http.ResponseWriter, err error) {
 func (h *handler) probed(w http.ResponseWriter, r *http.Request, a Announce) {
 	v, err := h.probe(r.Context(), a)
 	if err != nil {
-		w.Header().Set("Retry-After", retryAfterSeconds)
-		http.Error(w, "the announce was taken; "+err.Error(), http.StatusServiceUnavailable)
+		unavailable(w, &UnavailableError{Text: "the announce was taken; " + err.Error()})
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -24,6 +24,7 @@
 package message
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -137,23 +138,17 @@ func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 // directMessage is the message that tells a by HTTP: every address ends in
 // /p2p/<publisher>, and if none is known that part stands alone.
 func directMessage(a Announce) (*Message, error) {
-	if err := a.Publisher.ID.Validate(); err != nil {
-		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
-	}
-	p2p, err := multiaddr.NewComponent("p2p", a.Publisher.ID.String())
-	if err != nil {
-		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
-	}
-	m := &Message{Cid: a.Head}
+	info := peer.AddrInfo{ID: a.Publisher.ID}
 	for _, addr := range a.Publisher.Addrs {
 		transport, id := peer.SplitAddr(addr)
-		if id != "" && id != a.Publisher.ID {
-			return nil, fmt.Errorf("announce %s: address %s is not of publisher %s", a.Head, addr, a.Publisher.ID)
+		if id != "" && id != info.ID {
+			return nil, fmt.Errorf("announce %s: address %s is not of publisher %s", a.Head, addr, info.ID)
 		}
-		m.Addrs = append(m.Addrs, multiaddr.Join(transport, p2p))
+		info.Addrs = append(info.Addrs, transport)
 	}
-	if len(m.Addrs) == 0 {
-		m.Addrs = []multiaddr.Multiaddr{p2p.Multiaddr()}
+	addrs, err := peer.AddrInfoToP2pAddrs(&info)
+	if err = cmp.Or(info.ID.Validate(), err); err != nil {
+		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
 	}
-	return m, nil
+	return &Message{Cid: a.Head, Addrs: addrs}, nil
 }

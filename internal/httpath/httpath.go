@@ -8,6 +8,7 @@ package httpath
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -59,12 +60,9 @@ const maxHostBytes = 253
 // /sni among them. A multiaddr without scheme component gives an http URL; to
 // be fetched from, an address must say /http or /https.
 func ToURL(a multiaddr.Multiaddr) (*url.URL, error) {
-	host, err := hostOf(a)
-	if err != nil {
-		return nil, fmt.Errorf("multiaddr %s to URL: %w", a, err)
-	}
+	host, hostErr := hostOf(a)
 	path, err := pathOf(a)
-	if err != nil {
+	if err = cmp.Or(hostErr, err); err != nil {
 		return nil, fmt.Errorf("multiaddr %s to URL: %w", a, err)
 	}
 	return &url.URL{Scheme: schemeOf(a), Host: host, Path: path}, nil
@@ -115,16 +113,7 @@ func hostOf(a multiaddr.Multiaddr) (string, error) {
 
 // ValidHost keeps out names that would be read differently inside a URL.
 func ValidHost(name string) bool {
-	if name == "" || len(name) > maxHostBytes {
-		return false
-	}
-	for _, c := range []byte(name) {
-		letter := 'a' <= c|0x20 && c|0x20 <= 'z'
-		if !letter && (c < '0' || c > '9') && c != '-' && c != '_' && c != '.' {
-			return false
-		}
-	}
-	return true
+	return name != "" && len(name) <= maxHostBytes && strings.Trim(name, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
 }
 
 func schemeOf(a multiaddr.Multiaddr) string {
@@ -133,12 +122,9 @@ func schemeOf(a multiaddr.Multiaddr) string {
 		return err == nil
 	}
 	switch {
-	case has(multiaddr.P_HTTPS):
+	case has(multiaddr.P_HTTPS), has(multiaddr.P_HTTP) && has(multiaddr.P_TLS):
 		return "https"
 	case has(multiaddr.P_HTTP):
-		if has(multiaddr.P_TLS) {
-			return "https"
-		}
 		return "http"
 	case has(multiaddr.P_WSS), has(multiaddr.P_WS) && has(multiaddr.P_TLS):
 		return "wss"

@@ -136,12 +136,12 @@ type figures struct {
 	leftOut  *prometheus.CounterVec `metric:"signpost_denylist_left_out_results_total" labels:"kind" help:"Results that this daemon's denylist left out of answers, by kind of the entry: provider or context."`
 	failures prometheus.Counter     `metric:"signpost_denylist_reload_failures_total" help:"Times that the daemon could not take a changed denylist. The log names the line and the remedy."`
 	stale    prometheus.Gauge       `metric:"signpost_denylist_stale" help:"1 while the denylist in force is older than the file, which cannot be read, does not parse or has lost most of its entries. The log says what to correct."`
-	all      []prometheus.Collector
+	all      *prometheus.Registry   // as one collector
 }
 
 func newFigures() *figures {
-	m := new(figures)
-	m.all = metrics.Fill(nil, m)
+	m := &figures{all: prometheus.NewRegistry()}
+	metrics.Fill(m.all, m)
 	for k, name := range kindNames {
 		m.denied.WithLabelValues(string(name))
 		if kind(k) == ofProvider || kind(k) == ofContext {
@@ -160,15 +160,7 @@ func (m *figures) read(s *set) {
 }
 
 // Describe and Collect make a List a prometheus.Collector.
-func (l *List) Describe(ch chan<- *prometheus.Desc) {
-	for _, v := range l.metrics.all {
-		v.Describe(ch)
-	}
-}
+func (l *List) Describe(ch chan<- *prometheus.Desc) { l.metrics.all.Describe(ch) }
 
 // Collect gives the figures of the list.
-func (l *List) Collect(ch chan<- prometheus.Metric) {
-	for _, v := range l.metrics.all {
-		v.Collect(ch)
-	}
-}
+func (l *List) Collect(ch chan<- prometheus.Metric) { l.metrics.all.Collect(ch) }

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
@@ -161,7 +160,7 @@ func (p *parser) line(n int, line string) error {
 	if key == "" {
 		return fmt.Errorf("%s names nothing; %s", shown(word), wanted)
 	}
-	switch find.DenyKind(strings.ToLower(word)) {
+	switch named := find.DenyKind(strings.ToLower(word)); named {
 	case find.DenyMultihash, "cid":
 		mh, err := find.ParseKey(key)
 		if err != nil {
@@ -174,16 +173,13 @@ func (p *parser) line(n int, line string) error {
 			return err
 		}
 		return p.entry(ofDoubleHash, d, rest)
-	case find.DenyProvider:
-		id, err := parsePeer(key)
+	case find.DenyProvider, find.DenyContext:
+		id, err := userinput.PeerID(key)
 		if err != nil {
-			return err
+			return fmt.Errorf("%s is no peer ID; want one such as 12D3KooW..., Qm... or a CID of a libp2p key", shown(key))
 		}
-		return p.entry(ofProvider, ofPeer(id), rest)
-	case find.DenyContext:
-		id, err := parsePeer(key)
-		if err != nil {
-			return err
+		if named == find.DenyProvider {
+			return p.entry(ofProvider, ofPeer(id), rest)
 		}
 		text, rest := cutWord(rest)
 		contextID, err := parseContextID(text)
@@ -248,14 +244,6 @@ func (p *parser) place(reason string) int32 {
 		p.set.texts += int64(len(reason))
 	}
 	return place
-}
-
-func parsePeer(text string) (peer.ID, error) {
-	id, err := userinput.PeerID(text)
-	if err == nil {
-		return id, nil
-	}
-	return "", fmt.Errorf("%s is no peer ID; want one such as 12D3KooW..., Qm... or a CID of a libp2p key", shown(text))
 }
 
 // parseContextID reads base64, standard or for URLs, padded or not.

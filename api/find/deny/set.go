@@ -113,14 +113,6 @@ func (m *match) before(o *match) bool {
 	return m.text < o.text
 }
 
-func (s *set) get(k kind, d digest) (reason string, ok bool) {
-	e, ok := s.entries[k][d]
-	if !ok {
-		return "", false
-	}
-	return s.reasons[e.reason], true
-}
-
 // emptyBlock and emptyDirectory are never denied: software asks for them all the time,
 // and they have no content. The first is that of no bytes, the second that of a UnixFS
 // directory without entries.
@@ -197,8 +189,8 @@ func (s *set) provider(id peer.ID) *match {
 	if len(s.entries[ofProvider]) == 0 {
 		return nil
 	}
-	if reason, ok := s.get(ofProvider, ofPeer(id)); ok {
-		return &match{ofProvider, id.String(), reason}
+	if e, ok := s.entries[ofProvider][ofPeer(id)]; ok {
+		return &match{ofProvider, id.String(), s.reasons[e.reason]}
 	}
 	return nil
 }
@@ -208,8 +200,8 @@ func (s *set) result(r *find.ProviderResult) *match {
 	if m := s.provider(r.Provider.ID); m != nil || len(s.entries[ofContext]) == 0 {
 		return m
 	}
-	if reason, ok := s.get(ofContext, ofPeerContext(r.Provider.ID, r.ContextID)); ok {
-		return &match{ofContext, r.Provider.ID.String() + " " + hex.EncodeToString(r.ContextID), reason}
+	if e, ok := s.entries[ofContext][ofPeerContext(r.Provider.ID, r.ContextID)]; ok {
+		return &match{ofContext, r.Provider.ID.String() + " " + hex.EncodeToString(r.ContextID), s.reasons[e.reason]}
 	}
 	return nil
 }
