@@ -36,7 +36,7 @@ const (
 	lookAgain = 30 * time.Second
 	// askWithin bounds the question to all members together.
 	askWithin = 10 * time.Second
-	// openWithin bounds it while the assigner waits.
+	// openWithin bounds that question while the assigner waits.
 	openWithin = 2 * time.Second
 	// A copy that gets no further looks for another source after copyTries. Without one it is given up when it
 	// has waited for as long as it has run before, or for copyPatience.
@@ -49,7 +49,7 @@ const (
 var largeSource, sourceReads uint64 = 50_000_000, 64
 
 // copier has the content of publishers that is older than the indexer's ranges copied from other members
-// of the pool. If none has it, or a publisher serves it sooner, the ingester fetches it.
+// of the pool. If no member has the content, or the publisher is faster, the ingester fetches it.
 type copier struct {
 	ix     *Indexer
 	client *copies.Client
@@ -116,7 +116,7 @@ func (c *copier) setMembers(mapped []admin.MappedMember) {
 	rouse(c.wake)
 }
 
-// offers returns what tells what another indexer needs to go on with a publisher, which stays open here.
+// offers returns a function that says what another indexer needs to go on with a publisher, which stays open here.
 func (c *copier) offers() func(peer.ID) *admin.Offer {
 	byPublisher, registryErr := c.ix.store.ProvidersByPublisher()
 	return func(publisher peer.ID) *admin.Offer {
@@ -228,11 +228,11 @@ func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.
 	return all, silent
 }
 
-// choose begins a copy from the member that has most of what is requested. What none has the publishers are
-// asked for. The copy has no parts if there is nothing to copy.
+// choose begins a copy from the member that has most of what is requested. The ingester fetches from the
+// publishers what no member has. The copy has no parts if there is nothing to copy.
 func (c *copier) choose(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
-	var failing []peer.ID // perhaps nothing ever came of them
+	var failing []peer.ID // perhaps the indexer never got anything from these publishers
 	for _, a := range c.ix.store.Assignments() {
 		if a.Role == store.RoleOwner && c.away(a.Publisher) {
 			failing = append(failing, a.Publisher)

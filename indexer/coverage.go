@@ -36,7 +36,7 @@ func (r local) coverage() (admin.Coverage, error) {
 	frozen := r.ix.disk.frozen()
 	held := max(frozen.Held-coverageAge, 0) // the answer may be as old when a frontend gets it
 	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
-	// Frontends would rely on one that is held for less after it has taken content again.
+	// If the hold is shorter, frontends would rely on it after the indexer has taken content again.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
 	version, states, err := r.states("")
 	if err != nil {

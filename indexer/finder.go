@@ -210,8 +210,8 @@ type extendedPeers struct {
 	err error
 }
 
-// extended returns what is known of a peer that provides only as another's extended provider; nil if
-// it does not. Its advertisements and publisher are that other's.
+// extended returns what is known of a peer that provides only as an extended provider; nil for
+// other peers. Advertisements and publisher are those of the main provider.
 func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
 	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
 	if info, ok := known.all[id]; ok && f.ix.policy.Load().allowed(id) {

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Close makes the node a holder. What it offers is on disk before.
+// Close makes the node a holder. What the offers say is on disk when Close returns.
 func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, error) {
 	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 			return o, err
 		}
 		if !ok || p.Publisher != c.Publisher {
-			continue // it changed meanwhile
+			continue // the provider changed meanwhile
 		}
 		b, err := json.Marshal(r.ix.providerInfo(p))
 		if err != nil {

@@ -378,7 +378,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
 	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
 	if ix.cfg.AssignedOnly {
-		if len(ix.cfg.IndexSecret) > 0 { // else anybody could make the token
+		if len(ix.cfg.IndexSecret) > 0 { // else any client could make the token
 			ix.copier.served.Ended = ctx.Done()
 			h = api.Below(copies.Path, ix.copier.served, h)
 		}

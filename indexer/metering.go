@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// meteringPath is the reference's. Like the list of providers it is for everybody, without a token:
+	// meteringPath is the reference's. Like the list of providers it is public, without a token:
 	// proxies pass it on to public statistics.
 	meteringPath = "/metering/providers"
 	// meteringRest is how long counts stay, as a multiple of the time that it took to make them: so they
-	// cost a twentieth of a processor at most, however large the index is, and nothing while nobody asks.
+	// cost a twentieth of a processor at most, however large the index is, and nothing while no client asks.
 	meteringRest = 20
 )
 

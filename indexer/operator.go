@@ -75,8 +75,8 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	return done, nil
 }
 
-// reindexing counts the publishers whose ads are yet to be applied again, and those of them of
-// which that cannot be done here.
+// reindexing counts the publishers whose ads are yet to be applied again, and how many of
+// them this indexer cannot reindex.
 func (ix *Indexer) reindexing() (left, passedOver int, err error) {
 	publishers, err := ix.store.ReapplyingOf()
 	for p, lost := range publishers {

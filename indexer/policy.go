@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// policy decides who may publish for whom. It is never changed; a change makes
-// a new one.
+// policy decides which publisher may publish for which provider. A policy is
+// immutable; a change makes a new one.
 type policy struct {
 	rules         admin.Policy
 	allowExcept   map[peer.ID]bool

@@ -98,8 +98,8 @@ func (b *publisherBook) load() error {
 	return nil
 }
 
-// entry returns what is known of a publisher, and makes it if there is
-// nothing: it then counts as heard from now. The caller holds mu.
+// entry returns what is known of a publisher, and makes an entry for an
+// unknown one, which counts as heard from now. The caller holds mu.
 func (b *publisherBook) entry(id peer.ID, now time.Time) *publisherEntry {
 	e := b.entries[id]
 	if e == nil {
@@ -114,7 +114,7 @@ func (b *publisherBook) entry(id peer.ID, now time.Time) *publisherEntry {
 // announce any.
 func (b *publisherBook) reached(id peer.ID, err error) {
 	if errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFailed) {
-		return // not its fault
+		return // not the publisher's fault
 	}
 	now := b.now()
 	b.mu.Lock()

@@ -47,7 +47,7 @@ func openRestored(ix *Indexer) *restored {
 	for id, st := range ix.book.snapshot() {
 		r.all = append(r.all, id)
 		if err == nil && st.Phase == store.PhaseActive && st.Contact.Before(file.ModTime()) {
-			ix.book.assigned(id) // it was not asked since the snapshot: that was no silence
+			ix.book.assigned(id) // no poll since the snapshot, so that time is no silence
 		}
 	}
 	slices.Sort(r.all)
@@ -69,7 +69,7 @@ func (r *restored) look() {
 		r.end("it has caught up with all publishers")
 		return
 	}
-	r.waiting.CompareAndSwap(before, &left) // unless an operator has ended it
+	r.waiting.CompareAndSwap(before, &left) // unless an operator has ended the wait
 }
 
 // settled tells whether a publisher's chain has nothing that the indexer lacks, or is no concern

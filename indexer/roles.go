@@ -106,8 +106,8 @@ func (r local) Open(ctx context.Context, publishers []peer.ID) ([]admin.Outcome,
 	return r.outcomes(publishers, r.open(ctx, publishers)), nil
 }
 
-// open makes the indexer the owner of publishers. Those that are new here come from other indexers, or
-// are synced.
+// open makes the indexer the owner of publishers. The indexer copies the content of a new publisher
+// from another indexer, or else syncs it.
 func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error {
 	errs := make(map[peer.ID]error, len(publishers))
 	var allowed []peer.ID
@@ -167,7 +167,7 @@ func (r local) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outco
 
 // release ends the publisher's sync before it looks at the providers, so that the
 // sync adds none in between. Another sync may begin until the store has given the
-// publisher up, so what that one wrote is released too.
+// publisher up, so release repeats until nothing is left.
 func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
 	r.ix.book.forget(id)
 	gone := func(p peer.ID) bool { return p == id }

@@ -14,7 +14,7 @@
 //	7n …               OrigPeer: text, peer ID of the publisher of a re-published message
 //
 // An announce is not signed and proves nothing. The signed head and the signatures
-// in the chain show later who published the advertisement. This package promises
+// in the chain show later which peer published the advertisement. This package promises
 // only that an announce is well formed and bounded. Policy and the sync itself are
 // the caller's.
 //

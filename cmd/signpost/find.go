@@ -63,7 +63,7 @@ func runFind(c *cli.Context) error {
 		return misused("--%s goes with --%s", flagOutput, flagFetch)
 	}
 	stdout := c.App.Writer
-	if c.String(flagOutput) == "-" { // it has the block alone
+	if c.String(flagOutput) == "-" { // stdout gets the block alone
 		c.App.Writer = c.App.ErrWriter
 	}
 	asked := make(map[string]string) // as given, by multihash
@@ -84,7 +84,7 @@ func runFind(c *cli.Context) error {
 		return bad
 	}
 	if len(keys) == 1 && c.Bool(flagFetch) && cids[0].Prefix().MhType == multihash.IDENTITY {
-		return fetchFound(c, stdout, cids[0], nil) // it carries its data
+		return fetchFound(c, stdout, cids[0], nil) // the CID carries the data
 	}
 	client, err := find.NewClient(c.String(flagFind), outsideClient(c))
 	if err != nil {
@@ -142,8 +142,8 @@ func parseAd(text string) (cid.Cid, error) {
 	return ad, err
 }
 
-// lookup asks about keys, and merges the results of each. A single one is asked for with GET, as
-// a frontend may know the answer still.
+// lookup asks about keys, and merges the results of each. It asks for a single key with GET,
+// because a frontend may have cached that answer.
 func lookup(ctx context.Context, client *find.Client, keys ...multihash.Multihash) (find.Batch, error) {
 	var f find.Finder = client
 	if len(keys) == 1 {

@@ -178,7 +178,7 @@ func problemLines(s screen.Layout, found []health.Problem) string {
 const (
 	// localWithin bounds what one daemon of this machine takes to answer.
 	localWithin = 5 * time.Second
-	// maxProbe bounds the answer of a daemon of which only counts that it answers.
+	// maxProbe bounds an answer that only has to show that the daemon runs.
 	maxProbe = 1 << 20
 )
 
@@ -211,8 +211,8 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 	return daemons, nil
 }
 
-// ask asks all listeners for the daemon's health at once: one has it, and another may
-// take a connection and say nothing.
+// ask asks all listeners of the daemon at once: only one serves the health, and another may
+// accept a connection and never answer.
 func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 	d.Error = "none of its listeners serves its health"
 	if len(d.listeners) == 0 {
@@ -231,7 +231,7 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 		go func() {
 			u := "http://" + at
 			r, err := health.Ask(ctx, hc, u, token)
-			if err == nil && d.Role == "dev" { // of its daemons the assigner has what all report
+			if err == nil && d.Role == "dev" { // only its assigner has the reports of all its daemons
 				err = reaches(ctx, hc, u, assigner.PoolPath)
 			}
 			answers <- answer{u, r, err, err != nil && d.Role == "frontend" && reaches(ctx, hc, u, "/health") == nil}

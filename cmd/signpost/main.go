@@ -93,7 +93,7 @@ func errorText(err error) string {
 	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
 		said += "; if you trust that authority, name its certificate with --" + flagTLSRoots
 	}
-	if strings.Contains(said, syscall.EACCES.Error()) { // as a service it is not the reader's own user
+	if strings.Contains(said, syscall.EACCES.Error()) { // a service runs as another user than the reader
 		if u, err := user.Current(); err == nil {
 			said += "; signpost runs as user " + u.Username
 		}
@@ -186,7 +186,7 @@ func completed(commands ...*cli.Command) []*cli.Command {
 	return commands
 }
 
-// checkArgs holds the number of arguments against the command's ArgsUsage. That has a word for
+// checkArgs holds the number of arguments against the command's ArgsUsage, which has a word for
 // each; from the first bracket on they may be missing, and with "..." be repeated. A LINE has any
 // number.
 func checkArgs(c *cli.Context) error {

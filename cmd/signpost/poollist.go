@@ -66,7 +66,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 			problem = fmt.Sprintf("%.2g %% of its postings may be lost: signpost pool reindex", 100*m.LostShare)
 		}
 		rate, lag := text.Rate(m.MultihashesPerSecond), humanize.Comma(int64(m.PendingAds))
-		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // it does not tell, or not now
+		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // the indexer does not report them, or not now
 			rate, lag = "", ""
 		}
 		rows = append(rows, []any{indexerName(s, m.ID, m.Admin), m.Admin, state, humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Publishers - m.Owned)),

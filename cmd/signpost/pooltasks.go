@@ -293,7 +293,7 @@ func (f *follower) command(ctx context.Context, t assigner.Task) {
 	f.ran[s.Indexer] = true
 	if failed := f.run(ctx, t, s); failed != nil { // also if it was interrupted
 		err := f.client.Command(context.WithoutCancel(ctx), t.ID, s.Indexer.String(), assigner.CommandFailed, failed.Error())
-		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // else it runs again when the assigner answers
+		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // else the command runs again when the assigner answers
 	}
 }
 
@@ -319,7 +319,7 @@ func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep
 	}
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Env = env
-	cmd.WaitDelay = time.Second // what it left running may have its output still
+	cmd.WaitDelay = time.Second // a process that the command left running may hold the output open
 	var said bytes.Buffer
 	both := io.MultiWriter(f.out, &said) // one writer for both, so that one writes at a time
 	cmd.Stdout, cmd.Stderr = both, both

@@ -107,7 +107,7 @@ type publishing struct {
 	say     *teller
 	g       *gossip.Node
 	streams net.Listener // on g's host; nil if that does not listen
-	answers sync.Map     // of each receiver: the head that it took last, or what it said since
+	answers sync.Map     // by receiver: the head that the receiver took last, or its error since
 }
 
 func runPublish(s *service) error {
@@ -133,7 +133,7 @@ func runPublish(s *service) error {
 		switch {
 		case ended:
 			return true, cli.Exit("", code)
-		case reached: // it stops, or does so once it has carried out its own order
+		case reached: // the other process stops, now or after its own order
 			if begin = time.Now(); !told {
 				told = true
 				p.say.trouble(fmt.Errorf("another run of this command has %s: this one begins when that ends", cfg.Dir))
@@ -224,7 +224,7 @@ func (p *publishing) listen(cfg publish.Config) error {
 	return p.useGossip()
 }
 
-// useGossip keeps the gossip host in its mesh; what is heard is not for us. If the host listens,
+// useGossip keeps the gossip host in its mesh, and ignores the announces of others. If the host listens,
 // indexers that know a libp2p address of this publisher can fetch the chain there as well.
 func (p *publishing) useGossip() (err error) {
 	p.own.Announce = append(p.own.Announce, toGossip)
@@ -370,6 +370,6 @@ func (t *teller) event(name string, fields map[string]any, format string, args .
 		fields = make(map[string]any)
 	}
 	fields["event"] = name
-	// A failed write to stdout has nobody left to be told.
+	// If stdout fails, there is no place to report the error.
 	_ = t.json.Encode(fields)
 }

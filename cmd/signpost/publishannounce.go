@@ -237,8 +237,8 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// compare tells if the index knows an advertisement that the publisher lacks. It has to come before
-// any change: the index then follows the new head.
+// compare tells if the index knows an advertisement that the publisher lacks. Call it before
+// any change, because the index then follows the new head.
 func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	ctx, cancel := context.WithTimeout(ctx, stillAfter)
 	defer cancel()
@@ -289,8 +289,8 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 		return false, false, err
 	case info == nil:
 		return false, true, nil
-	case len(ads) == 0: // it cannot tell
-	case ads[0].Complete: // it may know a newer one, as after a backup was restored
+	case len(ads) == 0: // the index cannot tell of advertisements
+	case ads[0].Complete: // the index may know a newer head, as after a backup was restored
 		return true, true, nil
 	case ads[0].Frozen:
 		w.text = "the indexer that has looked at it takes no new content, as its disk is nearly full: another one has to take it"
@@ -305,8 +305,8 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	return false, true, err
 }
 
-// ask returns what the index knows of the provider, nil if nothing, and of each advertisement. If it
-// has all up to head, it need not be able to tell of advertisements.
+// ask returns what the index knows of the provider, nil if nothing, and of each advertisement. An index
+// that has everything up to head is not asked about single advertisements.
 func (w *indexWatch) ask(ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
 	info, err = w.provider(ctx, provider)
 	if info == nil {

@@ -40,14 +40,14 @@ type order struct {
 	Limit    time.Duration
 	JSON     bool
 
-	stays bool // its process serves afterwards
+	stays bool // the order's process goes on serving afterwards
 }
 
 // maxOrder bounds an order in bytes: some hundred thousand paths.
 const maxOrder = 64 << 20
 
 // socketIn is the address of the socket at which the process that serves a directory takes orders.
-// That of a socket is short, so a long one leads over a descriptor of the directory. The caller
+// A socket's address must be short, so a long path leads over a descriptor of the directory. The caller
 // calls done when it no longer needs the address.
 func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	addr = &net.UnixAddr{Name: filepath.Join(dir, "socket"), Net: "unix"}
@@ -205,7 +205,7 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	return errors.Join(failed, err)
 }
 
-// change changes what is published. failed is of contents that were left out, err of all.
+// change changes what is published. failed names contents that were left out; err stops the whole order.
 func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, err error) {
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr

@@ -139,8 +139,8 @@ func loadSecret(file string) ([]byte, error) {
 }
 
 // readOrCreate reads file, or writes fresh to it with mode 0600,
-// complete or not at all. A file that others can read, as shells make it, is closed to
-// them. Its group may read it, which is how systems hand out files they own: /etc, and
+// complete or not at all. A file that others can read, as shells make it, loses that
+// permission. The group may read the file, because systems hand out their files so: /etc, and
 // secrets on Kubernetes.
 func readOrCreate(file string, fresh []byte) ([]byte, error) {
 	info, err := os.Stat(file)

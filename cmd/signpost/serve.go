@@ -206,7 +206,7 @@ func together(tasks ...task) task {
 	}
 }
 
-// every calls look now and after each pause, until that is done or fails, or ctx ends.
+// every calls look now and after each pause, until look is done or fails, or ctx ends.
 func every(ctx context.Context, pause time.Duration, look func() (done bool, err error)) error {
 	tick := time.NewTicker(pause)
 	defer tick.Stop()

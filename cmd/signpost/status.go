@@ -143,7 +143,7 @@ func openStatus(c *cli.Context) (from statusSource, err error) {
 	return from, nil
 }
 
-// collect asks them. A node of the reference does not list its publishers.
+// collect asks the daemons. A node of the reference does not list its publishers.
 func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	if s.find != nil {
 		var partial *find.PartialError
@@ -177,7 +177,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	return r, err
 }
 
-// peers are those that may be asked about.
+// peers lists the peers that a short ID may stand for.
 func (s statusSource) peers(c *cli.Context) func() ([]peer.ID, error) {
 	if s.node != nil {
 		return nodePeers(c.Context, s.node)
@@ -251,8 +251,8 @@ func publisherTable(s screen.Layout, all []admin.Publisher, now time.Time) strin
 	return strings.TrimSuffix(text.Count(len(all), "publisher")+": "+counts, ": ") + "\n" + s.Table(head, rows)
 }
 
-// publisherState is the state the node says; one that it may not follow, by
-// policy or as it is not assigned, says so.
+// publisherState is the state that the indexer reports. It has a note if the
+// policy or a missing assignment keeps the indexer from following the publisher.
 func publisherState(p admin.Publisher) string {
 	state := api.PlainText(p.State, maxStateShown)
 	if !p.Allowed {

@@ -31,7 +31,7 @@ const (
 )
 
 // Handler lets other indexers, also those of the reference, read a mirror over HTTP:
-// its files at [Path], and a list of them. It answers everybody who can reach it.
+// its files at [Path], and a list of them. It answers every client, without a token.
 type Handler struct {
 	files            *spread
 	log              *slog.Logger

@@ -44,7 +44,7 @@ type Progress struct {
 	// Multihashes in entry chunks so far.
 	Multihashes int
 	// Note is something that a person should know, such as the name of a file that is left out.
-	// Each comes once, and is logged if nobody asks for progress.
+	// Each note comes once. Without a progress function it is logged.
 	Note string
 }
 

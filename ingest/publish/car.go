@@ -20,7 +20,7 @@ import (
 
 const (
 	// maxSection bounds a section (CID and block) of a CAR in bytes; it is
-	// go-car's own default. Larger blocks could not be fetched by anyone.
+	// go-car's own default. No client could fetch a larger block.
 	maxSection = 8 << 20
 	// maxCARHeader bounds the header in bytes: room for 25,000 roots.
 	maxCARHeader = 1 << 20

@@ -72,7 +72,7 @@ func newGateway(p *Publisher) (http.Handler, error) {
 	return gateway.NewHeaders(nil).ApplyCors().Wrap(h), nil // browsers fetch and verify too
 }
 
-// serveIndex says what is here. It names roots, which anyone may fetch, not paths.
+// serveIndex says what is here. It names roots, which any client may fetch, not paths.
 func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 	s, head := p.now.Load(), "none"
 	if s.head.Defined() {

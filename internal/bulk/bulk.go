@@ -52,7 +52,7 @@ type Store interface {
 	// FillLeft requests, of a publisher whose whole chain is here, what other stores have of ads that the chain
 	// no longer has. FillByCopy tells how. The content counts as older than all else.
 	FillLeft(publisher peer.ID) error
-	// FillByCopy says who fulfils the request to fill a publisher's chain (Backfill) up to top: the
+	// FillByCopy says which part fulfils the request to fill a publisher's chain (Backfill) up to top: the
 	// caller with a Loader, and Filled in the end, or the walk along the chain. It does nothing if there
 	// is no such request any more.
 	FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error

@@ -62,7 +62,7 @@ type Part struct {
 
 // Request asks for parts.
 type Request struct {
-	From  peer.ID // who asks
+	From  peer.ID // the asking indexer
 	Ask   bool    // only what the other indexer has
 	Parts []Part
 	// Most record IDs are kept during a pass; 0: maxRecords.
@@ -81,7 +81,7 @@ type Place struct {
 // Answer tells what an indexer has.
 type Answer struct {
 	Postings uint64 // of all publishers
-	Parts    []Part // those that it has
+	Parts    []Part // the wanted parts that the indexer has
 }
 
 // frame is a piece of an answer.

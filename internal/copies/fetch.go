@@ -30,7 +30,7 @@ type Copy struct {
 	From   peer.ID   // the indexer that has the content
 	Find   string    // base URL of its find API
 	Parts  []Part    // as the indexer had them at first
-	Begun  bool      // it has told what it has
+	Begun  bool      // the other indexer has told what it has
 }
 
 // Client copies content from other indexers into a store.
@@ -66,7 +66,7 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[
 	return a, err
 }
 
-// open sends a request, and calls take with the frames of the answer until that says that it was the last.
+// open sends a request, and calls take with the frames of the answer until take reports the last one.
 func (c *Client) open(ctx context.Context, base string, q Request, take func(frame) (last bool, err error)) error {
 	u, err := url.Parse(base)
 	if err != nil {
@@ -204,7 +204,7 @@ func (in *incoming) has(a Answer) error {
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
-			// It is behind if it was restored from a snapshot: what it had removed is there again.
+			// The other indexer is behind if it was restored from a snapshot: removed content is there again.
 			return !ok || has.Life != p.Life || has.Behind && !p.Behind || has.From.Defined() && !has.From.Equals(p.From)
 		})
 	} else {

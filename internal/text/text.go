@@ -80,7 +80,7 @@ func Some[T any](list []T, most int, separator string) string {
 }
 
 var (
-	// place is in a layer that says where or with whom something failed.
+	// place is in a layer that says at which address or peer something failed.
 	place = regexp.MustCompile(`[a-z]+://[^\s"]+|/[a-zA-Z0-9]|` + ids.String())
 	// request is a layer that names an operation and its server, which is followed by a path there, or its file.
 	request = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)

@@ -23,7 +23,7 @@ const maxConfigBytes = 16 << 20
 
 // Dir is an open data directory. Its methods may be called concurrently.
 type Dir struct {
-	Policy    Policy       // who may publish
+	Policy    Policy       // which peers may publish
 	Undecoded atomic.Int64 // multihashes that were left out
 	paths     [2]string    // of the datastore and the index
 	rows      *leveldb.DB
@@ -68,7 +68,7 @@ func Open(path, relayx string) (*Dir, error) {
 		return nil, fmt.Errorf("%s: %w", filepath.Dir(file), err)
 	}
 	d := &Dir{Policy: cfg.Discovery.Policy, paths: [2]string{cmp.Or(cfg.Datastore.Dir, "datastore"), cmp.Or(cfg.Indexer.ValueStoreDir, "valuestore")}}
-	if cfg.Discovery.UseAssigner { // then Allow is false, as the assigner says whom to allow
+	if cfg.Discovery.UseAssigner { // then Allow is false, as the assigner says which peers to allow
 		d.Policy.Allow, d.Policy.Except = true, nil
 	}
 	for i := range d.paths {
