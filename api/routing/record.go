@@ -72,7 +72,6 @@ func merge(results []find.ProviderResult) []record {
 	having, placed := make(map[metadata.Code]int), make(map[string]bool)
 	for n, result := range find.Merge(results) {
 		if n == 0 || records[first].id != result.Provider.ID {
-			shareAddrs(records[first:])
 			first = len(records)
 			records = append(records, record{id: result.Provider.ID, addrs: result.Provider.Addrs})
 			clear(having)
@@ -93,13 +92,10 @@ func merge(results []find.ProviderResult) []record {
 			records[i].add(p)
 		}
 	}
-	shareAddrs(records[first:])
-	return records
-}
-
-// shareAddrs gives all records of a peer the addresses of the first.
-func shareAddrs(records []record) {
-	for i := range records {
-		records[i].addrs = records[0].addrs
+	for i := 1; i < len(records); i++ {
+		if records[i].id == records[i-1].id {
+			records[i].addrs = records[i-1].addrs
+		}
 	}
+	return records
 }

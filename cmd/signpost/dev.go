@@ -137,11 +137,11 @@ func runDev(s *service) error {
 			p.ready.print(c)
 		}
 		p.tell()
-		return s.run(ctx, settings.Live{flagCacheFor: changeCache(p.frontend.SetCacheFor), flagFreezeAt: changeFreeze(func(percent float64) {
+		return s.run(ctx, settings.Live{flagCacheFor: changeCache(p.frontend.SetCacheFor), flagFreezeAt: func(c *cli.Context) {
 			for _, set := range p.freezers {
-				set(percent)
+				set(c.Float64(flagFreezeAt))
 			}
-		})})
+		}})
 	})...)(ctx)
 }
 

@@ -119,19 +119,6 @@ func checkListen(c *cli.Context, flag string) error {
 	return misused("--%s %q: %s", flag, addr, remedy)
 }
 
-// listen opens the TCP listener a flag names; port 0 takes any free port.
-func listen(c *cli.Context, flag string) (net.Listener, error) {
-	addr := c.String(flag)
-	if err := checkListen(c, flag); err != nil {
-		return nil, err
-	}
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("--%s: %w; choose another port, or port 0 for any free one", flag, err)
-	}
-	return ln, nil
-}
-
 // baseURL is how a listener is reached from this machine.
 func baseURL(ln net.Listener) string { return urlAt(ln, net.IPv4(127, 0, 0, 1)) }
 

@@ -227,7 +227,7 @@ func runIndexer(s *service) error {
 		return err
 	}
 	return s.serve(ready, settings.Live{
-		flagFreezeAt: changeFreeze(ix.SetFreezePercent), flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
+		flagFreezeAt: func(c *cli.Context) { ix.SetFreezePercent(c.Float64(flagFreezeAt)) }, flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
 	})
 }
 
@@ -244,10 +244,6 @@ func (s *service) indexerFiles(cfg *indexer.Config) (err error) {
 	}
 	cfg.Gossip, err = gossipConfig(s.c, cfg.Key, s.log)
 	return err
-}
-
-func changeFreeze(set func(percent float64)) func(*cli.Context) {
-	return func(c *cli.Context) { set(c.Float64(flagFreezeAt)) }
 }
 
 // goMemory is the part of a process's memory that Go manages. The collector

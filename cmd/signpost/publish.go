@@ -182,13 +182,11 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 }
 
 // listen opens what the process serves at, and adds the tasks that serve.
-func (p *publishing) listen(cfg publish.Config) error {
-	ln, err := listen(p.c, flagListen)
-	if err != nil {
-		return err
+func (p *publishing) listen(cfg publish.Config) (err error) {
+	ln := p.service.listen(flagListen)
+	if p.err != nil {
+		return p.err
 	}
-	p.closeAfter(ln)
-	ln = p.tls.ListenHTTP2(ln)
 	if p.addrs, err = p.publisherAddrs(ln); err != nil {
 		return err
 	}

@@ -76,12 +76,18 @@ func (s *service) listen(flag string) net.Listener {
 	if s.err != nil || s.c.String(flag) == none && !needed(flag) {
 		return nil
 	}
-	ln, err := listen(s.c, flag)
+	if s.err = checkListen(s.c, flag); s.err != nil {
+		return nil
+	}
+	ln, err := net.Listen("tcp", s.c.String(flag))
 	if err != nil {
-		s.err = err
+		s.err = fmt.Errorf("--%s: %w; choose another port, or port 0 for any free one", flag, err)
 		return nil
 	}
 	s.closeAfter(ln)
+	if s.c.Command.Name == "publish" { // Kubo fetches content over HTTP/2 only
+		return s.tls.ListenHTTP2(ln)
+	}
 	return s.tls.Listen(ln, flag == flagListenAdmin) // which knows clients by their certificates
 }
 
