@@ -433,3 +433,43 @@ func FuzzReadBinary(f *testing.F) {
 		}
 	})
 }
+
+// onDisk is an echo whose finds take long. The find of stuck lasts until release is closed.
+type onDisk struct {
+	echo
+	stuck          multihash.Multihash
+	began, release chan struct{}
+}
+
+func (d *onDisk) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
+	<-time.After(2 * lineSlow)
+	if string(mh) == string(d.stuck) {
+		close(d.began)
+		<-d.release
+	}
+	return d.echo.Find(ctx, mh)
+}
+
+func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
+	key := func(n byte) multihash.Multihash {
+		mh, _ := multihash.Sum([]byte{n}, multihash.SHA2_256, -1)
+		return mh
+	}
+	d := &onDisk{stuck: key(0), began: make(chan struct{}), release: make(chan struct{})}
+	l := untilLine(t, lineTo(t, d, nil))
+	ask := func(n byte) {
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if results, err := l.find(ctx, key(n)); err != nil || len(results) != 1 {
+			t.Errorf("find %d: %v, %v", n, results, err)
+		}
+	}
+	ask(1)
+	ask(2)
+	var wg sync.WaitGroup
+	wg.Go(func() { ask(0) })
+	<-d.began
+	ask(3)
+	close(d.release)
+	wg.Wait()
+}

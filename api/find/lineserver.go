@@ -22,8 +22,8 @@ const (
 	maxOnLine   = 128  // goroutines that answer finds of a line
 	maxTogether = 16   // finds that are answered one after the other, with one write
 	lineIdle    = 2 * time.Minute
-	// After a find that took so long, as it read from disk, the next ones are not
-	// to wait for one another.
+	// When finds take so long twice in a row, they read from disk, and the next ones are not
+	// to wait for one another. Once may be the kernel, which ran another process.
 	lineSlow  = time.Millisecond
 	lineAside = 256
 )
@@ -78,7 +78,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 	defer l.finds.Wait()
 	defer close(l.work)
 	workers := 0
-	aside := 0 // so many finds more are answered by other goroutines
+	aside := 0    // so many finds more are answered by other goroutines
+	slow := false // the last finds that were answered here took long
 	for {
 		_ = l.conn.SetReadDeadline(time.Now().Add(lineIdle))
 		if ended.Err() != nil { // that deadline has replaced the one of the end
@@ -113,7 +114,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 		// No other find waits, and a goroutine would cost more than it saves.
 		start := time.Now()
 		l.answer(ctx, finds)
-		if time.Since(start) > lineSlow {
+		before := slow
+		if slow = time.Since(start) > lineSlow; slow && before {
 			aside = lineAside
 		}
 	}
