@@ -3,6 +3,7 @@ package keymap
 import (
 	"errors"
 	"log/slog"
+	"math/bits"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -156,10 +157,11 @@ func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 			}
 			x.m.merges.Wait()
 			x.check()
-			if runs := len(*x.m.runs.Load()); runs > 6 {
-				t.Errorf("%d runs", runs)
-			}
 			entries, mem, disk := x.m.Stats()
+			// Which runs were merged depends on timing. But each run is larger than all smaller ones together.
+			if runs := *x.m.runs.Load(); len(runs) > bits.Len64(uint64(entries)/runs[0].n) {
+				t.Errorf("%d runs, the smallest of %d entries", len(runs), runs[0].n)
+			}
 			t.Logf("%d entries, %d bytes of memory, %d on disk", entries, mem, disk)
 			if mem > memory*5/4 {
 				t.Errorf("%d bytes of memory, more than %d", mem, memory)
