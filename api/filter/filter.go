@@ -122,6 +122,13 @@ const (
 	worstRatio = 50
 )
 
+// While all sets together take less than a sharpShare of Config.MemoryBytes, a new one gets sharpRatio
+// instead, for three bits more a key. That takes 3 % of the memory from later sets at most.
+const (
+	sharpRatio = 8 * Ratio
+	sharpShare = 8
+)
+
 // pageValues is how many values a page of a region has at most.
 const pageValues = 8 << 20
 

@@ -551,3 +551,31 @@ func TestKeysAreForThoseWithTheSecret(t *testing.T) {
 		}
 	}
 }
+
+// TestSpareMemoryMakesSetsSharper: and a set that fits only without that still fits.
+func TestSpareMemoryMakesSetsSharper(t *testing.T) {
+	const entries = 4 << 20
+	for memory, want := range map[int64]uint64{1 << 30: sharpRatio, 32 << 20: Ratio, entries*13/10 + 1<<20: Ratio} {
+		p := &Pool{cfg: Config{MemoryBytes: memory}}
+		k, err := newMemoryKeys(p, entries)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := uint64(k.Space()) / entries; got != want {
+			t.Errorf("with %d bytes, one in %d keys is mistaken; want one in %d", memory, got, want)
+		}
+		values := make([]uint64, entries/keyset.Regions)
+		for n := range values {
+			values[n] = uint64(n) * want
+		}
+		promised := k.room
+		for region := range keyset.Regions {
+			if err := k.AddPart(region, keyset.NewPart(values, k.Space().Width())); err != nil || k.room != promised {
+				t.Fatalf("with %d bytes, the set takes %d of %d: %v", memory, k.set.Bytes(), promised, err)
+			}
+		}
+		if k.Close(); p.used != 0 {
+			t.Errorf("%d bytes are not given back", p.used)
+		}
+	}
+}

@@ -43,8 +43,11 @@ type memoryKeys struct {
 
 func newMemoryKeys(p *Pool, entries uint64) (*memoryKeys, error) {
 	space := keyset.SpaceFor(entries, Ratio)
-	room := int64(uint64(space)/Ratio)*5/4 + 1<<20 // bytes
-	if !p.reserve(room) {
+	keys := int64(uint64(space) / Ratio)
+	room := keys*13/8 + 1<<20 // bytes
+	if p.reserveWithin(room, p.cfg.MemoryBytes/sharpShare) {
+		space = keyset.SpaceFor(entries, sharpRatio)
+	} else if room = keys*5/4 + 1<<20; !p.reserve(room) {
 		return nil, fmt.Errorf("%w: %d keys", errNoRoom, entries)
 	}
 	return &memoryKeys{set: keyset.New(space), pool: p, room: room}, nil

@@ -168,10 +168,12 @@ func (p *Pool) Run(ctx context.Context) error {
 }
 
 // reserve takes room for a set.
-func (p *Pool) reserve(bytes int64) bool {
+func (p *Pool) reserve(bytes int64) bool { return p.reserveWithin(bytes, p.cfg.MemoryBytes) }
+
+func (p *Pool) reserveWithin(bytes, most int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.used+bytes > p.cfg.MemoryBytes {
+	if p.used+bytes > most {
 		return false
 	}
 	p.used += bytes
