@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"sync/atomic"
 )
 
 // ErrMalformed: bytes are not a part.
@@ -114,6 +115,11 @@ func (p *Part) Has(v uint64) bool {
 		return false
 	}
 	step := v >> p.low
+	// Values are spread evenly, so the place of v can be guessed. Loads that the compiler cannot drop
+	// fetch that memory while the directory is read.
+	guess := uint64(float64(v) / float64(p.width) * float64(p.n-1))
+	atomic.LoadUint64(&p.high[(guess+step)/64])
+	atomic.LoadUint64(&p.lows[guess*uint64(p.low)/64])
 	at := uint64(p.dir[step/stride])
 	// Skip the zeros of the steps between.
 	for left := step % stride; left > 0; {
