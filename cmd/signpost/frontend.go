@@ -91,6 +91,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 }
 
 func runFrontend(s *service) error {
+	moreThreads()
 	c := s.c
 	cfg, err := frontendValues(c)
 	if err != nil {
