@@ -73,7 +73,7 @@ func runApart() int {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
-	l := load{addr: a.Addr, conns: a.Conns, hits: a.Hits, every: a.Every, stocks: []stock{{a.Provider, a.Mhs}}, stop: new(atomic.Bool)}
+	l := load{addr: a.Addr, conns: a.Conns, hits: a.Hits, every: a.Every, seed: fmt.Sprint(os.Getpid()), stocks: []stock{{a.Provider, a.Mhs}}, stop: new(atomic.Bool)}
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		l.stop.Store(true)

@@ -1,7 +1,7 @@
 package e2e
 
 import (
-	"fmt"
+	"net/http"
 	"os"
 	"runtime"
 	"testing"
@@ -22,8 +22,6 @@ func TestBenchBeside(t *testing.T) {
 	before := benchCase{"before", 1, benchAds, 1, benchChunkSize, 0, schema.DagCBOR}.chain(t, 0)
 	beside := benchCase{"beside", 1, 3 * benchAds, benchChunks, benchChunkSize, 0, schema.DagCBOR}
 	meanwhile := beside.chain(t, 1)
-	static, _ := startStatic(t, staticAnswers{Hit: staticAnswer{Status: 404}})
-	control := apartLoad{Addr: static, Conns: 4, Every: 16 * time.Millisecond, Provider: before.id}
 	runtime.GC()
 
 	var table sideTable
@@ -36,24 +34,31 @@ func TestBenchBeside(t *testing.T) {
 			untilIdle(t, ix.process)
 
 			l := apartLoad{Addr: hostport(ix.Find), Conns: poolConns, Every: every, Hits: 0.5, Provider: before.id, Mhs: before.some}
-			ask := func(when string, during func()) loadFigures {
-				stopControl, stop := control.start(t), l.start(t)
-				during()
-				f, c := stop(), stopControl()
-				add := func(what string, v float64) { table.add(fmt.Sprintf("%s, %s: %s", name, when, what), program, v) }
-				add("p50, ms", milliseconds(f.at(0.5)))
-				add("p99, ms", milliseconds(f.at(0.99)))
-				add("p99 of a server that does nothing, ms", milliseconds(c.at(0.99)))
-				return f
-			}
-			alone := ask("alone", func() { <-time.After(3 * time.Second) })
-			busy := ask("beside ingest", func() {
-				meanwhile.announce(ix.Ingest)
-				untilDurable(t, ix, meanwhile.chain, meanwhile.oldest)
-			})
-			table.add(name+": p99 grows so many times", program, float64(busy.at(0.99))/float64(alone.at(0.99)))
-			table.add(name+": ingest, multihashes/s", program, float64(beside.mhs())/busy.elapsed.Seconds())
+			askBeside(t, ix, l, meanwhile, beside.mhs(), func(what string, v float64) { table.add(name+what, program, v) })
 		})
 	}
 	t.Logf("\n%s", &table)
+}
+
+// askBeside asks an indexer while it is idle, and while it ingests a chain of so many multihashes.
+func askBeside(t *testing.T, ix *indexer, l apartLoad, c *benchChain, mhs int, add func(what string, figure float64)) {
+	static, _ := startStatic(t, staticAnswers{Hit: staticAnswer{Status: http.StatusNotFound}})
+	control := apartLoad{Addr: static, Conns: 4, Every: 16 * time.Millisecond, Provider: l.Provider}
+	ask := func(when string, during func()) loadFigures {
+		read, stopControl, stop := diskReads(t, ix.process), control.start(t), l.start(t)
+		during()
+		f, c := stop(), stopControl()
+		add(when+"p50, ms", milliseconds(f.at(0.5)))
+		add(when+"p99, ms", milliseconds(f.at(0.99)))
+		add(when+"p99 of a server that does nothing, ms", milliseconds(c.at(0.99)))
+		add(when+"bytes read from disk a lookup", float64(diskReads(t, ix.process)-read)/float64(len(f.took)))
+		return f
+	}
+	alone := ask(", alone: ", func() { <-time.After(3 * time.Second) })
+	busy := ask(", beside ingest: ", func() {
+		c.announce(ix.Ingest)
+		untilDurable(t, ix, c.chain, c.oldest)
+	})
+	add(": p99 grows so many times", float64(busy.at(0.99))/float64(alone.at(0.99)))
+	add(": ingest, multihashes/s", float64(mhs)/busy.elapsed.Seconds())
 }

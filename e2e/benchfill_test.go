@@ -21,8 +21,8 @@ const (
 )
 
 // fillStore puts n multihashes of a provider into the store of an indexer that does not run,
-// which takes a fraction of the time that it takes over HTTP. It returns some of them.
-func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n int) (sample []multihash.Multihash) {
+// which takes a fraction of the time that it takes over HTTP. It returns one in oneIn of them.
+func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n, oneIn int) (sample []multihash.Multihash) {
 	t.Helper()
 	secret, err := os.ReadFile(secretFile)
 	if err != nil { // the first indexer is not there yet
@@ -55,7 +55,7 @@ func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n 
 			mhs := make([]multihash.Multihash, 0, chunk)
 			for k := from; k < min(from+chunk, first+fillAd, n); k++ {
 				mhs = append(mhs, numbered(k))
-				if k%fillSample == 0 {
+				if k%oneIn == 0 {
 					sample = append(sample, mhs[len(mhs)-1])
 				}
 			}

@@ -144,7 +144,7 @@ func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
 			c.push(c.ad(fmt.Sprint("before ", from), c.entries(nd.stock.mhs[from:min(fetched, from+poolAd)], benchChunkSize)[0]))
 		}
 		if mhs > fetched {
-			nd.stock.mhs = append(nd.stock.mhs, fillStore(t, filepath.Join(dir, name), filepath.Join(dir, "secret"), c.id, i, mhs-fetched)...)
+			nd.stock.mhs = append(nd.stock.mhs, fillStore(t, filepath.Join(dir, name), filepath.Join(dir, "secret"), c.id, i, mhs-fetched, fillSample)...)
 		}
 		oldest := c.genesis()
 		nd.wire = newWire(c, 0).start()

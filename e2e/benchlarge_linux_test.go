@@ -1,0 +1,88 @@
+package e2e
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/signpost-index/signpost/ingest/schema"
+)
+
+// TestBenchLarge asks an indexer with SIGNPOST_BENCH_LARGE multihashes over HTTP, in turns with one of 3.3 million. If
+// SIGNPOST_BENCH_CGROUP names the directory of a control group with a memory limit, the indexer then runs there,
+// and is asked alone and beside ingest.
+func TestBenchLarge(t *testing.T) {
+	mhs, err := strconv.Atoi(os.Getenv("SIGNPOST_BENCH_LARGE"))
+	if err != nil {
+		t.Log("not asked for: SIGNPOST_BENCH_LARGE is no number")
+		return
+	}
+	dir := workDir(t)
+	secret, c := filepath.Join(dir, "secret"), benchCase{"large", 1, 1, 1, 1, 0, schema.DagCBOR}.chain(t, 0)
+	var table sideTable
+	var targets []sideTarget
+	var ix *indexer
+	for _, n := range []int{sideAds * benchChunkSize, mhs} {
+		name := fmt.Sprint(n)
+		held := stock{c.id, fillStore(t, filepath.Join(dir, name), secret, c.id, 0, n, max(1, n/1_000_000))}
+		ix = startIndexer(t, dir, name, "--index-secret", secret, "--store-memory", "256MiB", "--freeze-at", "-1")
+		c.announce(ix.Ingest) // lookups show known providers only
+		untilDurable(t, ix, c.chain, c.oldest)
+		if out, err := exec.Command(signpost, "store", "compact", "--admin", ix.Admin).CombinedOutput(); err != nil { // takes minutes
+			t.Fatalf("%v\n%s", err, out)
+		}
+		untilIdle(t, ix.process)
+		targets = append(targets, sideTarget{name, false, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.cmd.Process.Pid})
+	}
+	runtime.GC()
+	sideAsk(t, append(targets, startSideStatic(t, targets[0].load)), &table)
+	defer func() { t.Logf("\n%s", &table) }()
+
+	group := os.Getenv("SIGNPOST_BENCH_CGROUP")
+	if group == "" {
+		return
+	}
+	ix.stop()
+	dropFromPageCache(t, ix.dir)
+	ix.restart()
+	if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), fmt.Append(nil, ix.cmd.Process.Pid), 0); err != nil {
+		t.Fatal(err)
+	}
+	large := targets[1]
+	l := apartLoad{Addr: large.load.addr, Conns: poolConns, Every: poolConns * time.Millisecond, Hits: 0.5, Provider: c.id, Mhs: large.load.stocks[0].mhs[:100_000]}
+	beside := benchCase{"beside", 1, 3 * benchAds, benchChunks, benchChunkSize, 0, schema.DagCBOR}
+	for round := range sideRounds {
+		t.Run("limited", func(t *testing.T) {
+			meanwhile := beside.chain(t, round+1)
+			runtime.GC()
+			untilIdle(t, ix.process)
+			askBeside(t, ix, l, meanwhile, beside.mhs(), func(what string, v float64) { table.add("little memory"+what, large.program, v) })
+		})
+	}
+}
+
+func dropFromPageCache(t *testing.T, dir string) {
+	t.Helper()
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return err
+		}
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
