@@ -106,8 +106,8 @@ type benchPool struct {
 	row       time.Duration
 	nodes     []*poolNode
 	frontends []*process // of the variants
-	next      int   // counts ads of ingest, and loads
-	reads     int64 // bytes from disks before the first row
+	next      int        // counts ads of ingest, and loads
+	reads     int64      // bytes from disks before the first row
 }
 
 // poolNode is an indexer and its one publisher.

@@ -146,7 +146,7 @@ func (i *Ingester) IndexSeconds(publisher peer.ID) (seconds float64) {
 }
 
 // Awaited reports whether a known publisher has announced a new ad, and its head could not be fetched since.
-// An announce that the signed head contradicts does not count, as anybody can forge one.
+// An announce that the signed head contradicts does not count, as any peer can forge one.
 func (i *Ingester) Awaited(publisher peer.ID) bool {
 	e, ok := i.status.Get(publisher)
 	return ok && e.awaited.Load()

@@ -16,7 +16,7 @@ const HashBits = 80
 
 // Hash is what the index knows of a multihash: the first 80 bits of
 // SipHash-2-4-128 of its bytes under the secret. Digests in advertisements are
-// verified by nobody, so an unkeyed truncation could be collided on purpose.
+// never verified, so an unkeyed truncation could be collided on purpose.
 type Hash [HashBits / 8]byte
 
 // Secret keys the hashes. Indexes with different secrets cannot read each other.
