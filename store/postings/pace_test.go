@@ -106,7 +106,7 @@ func TestWorkGoesOnSoonAfterTheLastLookup(t *testing.T) {
 		if time.Sleep(paceMemory - 1); !paced() {
 			t.Error("no turn is needed shortly after a lookup")
 		}
-		if time.Sleep(1); paced() {
+		if time.Sleep(time.Nanosecond); paced() {
 			t.Error("a turn is needed after the last lookup")
 		}
 	})
