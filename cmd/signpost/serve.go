@@ -15,6 +15,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -289,13 +290,13 @@ func (r readyLine) text() string {
 // processors. Go looks at the network only when one of its threads has nothing
 // to do: while ingest or the reading of keys keeps all processors busy, a lookup
 // would wait up to 10 ms to be seen.
-func moreThreads() (processors int) {
+var moreThreads = sync.OnceValue(func() (processors int) {
 	processors = runtime.GOMAXPROCS(0)
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(2 * processors)
 	}
 	return processors
-}
+})
 
 // gcPercent has the collector run a few times a second under lookups, instead of thirty, while the heap is
 // small. When it is large the memory limit decides.

@@ -1,0 +1,13 @@
+package main
+
+import (
+	"runtime"
+	"testing"
+)
+
+func TestThreadsAreDoubledOnceForAllDaemonsOfAProcess(t *testing.T) {
+	processors, threads := moreThreads(), runtime.GOMAXPROCS(0)
+	if again := moreThreads(); again != processors || runtime.GOMAXPROCS(0) != threads {
+		t.Errorf("%d processors and %d threads, then %d and %d", processors, threads, again, runtime.GOMAXPROCS(0))
+	}
+}
