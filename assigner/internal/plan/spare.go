@@ -117,11 +117,23 @@ func retiring(v View, ix *Indexer, days float64) Advice {
 	if !math.IsInf(days, 1) {
 		a.FullDays = math.Floor(days)
 	}
+	its := make(map[peer.ID]bool, len(ix.Held))
 	for _, h := range ix.Held {
+		its[h.Publisher] = true
 		if h.Role == admin.RoleOwner {
 			a.Owned++
 		} else {
 			a.Held++
+		}
+	}
+	v.Indexers = slices.Clone(v.Indexers)
+	for i := range v.Indexers { // only its publishers matter now
+		all := v.Indexers[i].Held
+		v.Indexers[i].Held = nil
+		for k := range all {
+			if its[all[k].Publisher] {
+				v.Indexers[i].Held = append(v.Indexers[i].Held, all[k])
+			}
 		}
 	}
 	if a.Fetched = len(Needing(v, ix.ID)); a.Fetched > 0 {
