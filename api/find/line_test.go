@@ -2,6 +2,7 @@ package find
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -472,4 +474,11 @@ func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
 	ask(3)
 	close(d.release)
 	wg.Wait()
+	// The goroutines that this took end before the line does.
+	stacks := make([]byte, 1<<20)
+	for limit := time.Now().Add(30 * time.Second); bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*servedLine).worker")); {
+		if <-time.After(workerIdle / 10); time.Now().After(limit) {
+			t.Fatal("idle workers stay")
+		}
+	}
 }

@@ -22,6 +22,7 @@ const (
 	maxOnLine   = 128  // goroutines that answer finds of a line
 	maxTogether = 16   // finds that are answered one after the other, with one write
 	lineIdle    = 2 * time.Minute
+	workerIdle  = time.Second // after which a goroutine that answers finds ends
 	// When finds take so long twice in a row, they read from disk, and the next ones are not
 	// to wait for one another. Once may be the kernel, which ran another process.
 	lineSlow  = time.Millisecond
@@ -55,7 +56,7 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	l := &servedLine{h: h, conn: conn, work: make(chan []lineFind), outbox: outbox{to: conn}}
+	l := &servedLine{h: h, conn: conn, work: make(chan []lineFind), workers: make(chan struct{}, maxOnLine), outbox: outbox{to: conn}}
 	l.send([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n\r\n"))
 	// At the end of serving nothing more is read, and what was is answered.
 	defer context.AfterFunc(r.Context(), func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
@@ -64,10 +65,11 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 
 // servedLine is a line at the indexer.
 type servedLine struct {
-	h     *handler
-	conn  net.Conn
-	work  chan []lineFind // for goroutines that answer; they stay, as a new one would have to grow its stack
-	finds sync.WaitGroup
+	h       *handler
+	conn    net.Conn
+	work    chan []lineFind // for idle workers
+	workers chan struct{}   // has one element for each
+	finds   sync.WaitGroup
 	outbox
 }
 
@@ -77,7 +79,6 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 	ctx = context.WithoutCancel(ctx)
 	defer l.finds.Wait()
 	defer close(l.work)
-	workers := 0
 	aside := 0    // so many finds more are answered by other goroutines
 	slow := false // the last finds that were answered here took long
 	for {
@@ -100,15 +101,11 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 				continue
 			default: // none is idle
 			}
-			if workers < maxOnLine {
-				workers++
-				l.finds.Go(func() {
-					for finds := range l.work {
-						l.answer(ctx, finds)
-					}
-				})
+			select {
+			case l.work <- finds:
+			case l.workers <- struct{}{}:
+				l.finds.Go(func() { l.worker(ctx, finds) })
 			}
-			l.work <- finds
 			continue
 		}
 		// No other find waits, and a goroutine would cost more than it saves.
@@ -117,6 +114,20 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 		before := slow
 		if slow = time.Since(start) > lineSlow; slow && before {
 			aside = lineAside
+		}
+	}
+}
+
+// worker answers finds. It waits a while for more, as a new goroutine would have to grow its stack.
+func (l *servedLine) worker(ctx context.Context, finds []lineFind) {
+	defer func() { <-l.workers }()
+	for idle := time.NewTimer(workerIdle); finds != nil; {
+		l.answer(ctx, finds)
+		idle.Reset(workerIdle)
+		select {
+		case finds = <-l.work:
+		case <-idle.C:
+			return
 		}
 	}
 }
