@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -43,7 +44,13 @@ func TestBenchLarge(t *testing.T) {
 		targets = append(targets, sideTarget{name, false, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.cmd.Process.Pid})
 	}
 	runtime.GC()
+	eachFile(t, ix.dir, func(f *os.File) error { // into the page cache
+		_, err := io.Copy(io.Discard, f)
+		return err
+	})
+	read := diskReads(t, ix.process)
 	sideAsk(t, append(targets, startSideStatic(t, targets[0].load)), &table)
+	table.add("bytes read from disk in all", targets[1].program, float64(diskReads(t, ix.process)-read))
 	defer func() { t.Logf("\n%s", &table) }()
 
 	group := os.Getenv("SIGNPOST_BENCH_CGROUP")
@@ -51,7 +58,7 @@ func TestBenchLarge(t *testing.T) {
 		return
 	}
 	ix.stop()
-	dropFromPageCache(t, ix.dir)
+	eachFile(t, ix.dir, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 	ix.restart()
 	if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), fmt.Append(nil, ix.cmd.Process.Pid), 0); err != nil {
 		t.Fatal(err)
@@ -69,7 +76,7 @@ func TestBenchLarge(t *testing.T) {
 	}
 }
 
-func dropFromPageCache(t *testing.T, dir string) {
+func eachFile(t *testing.T, dir string, do func(*os.File) error) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -80,7 +87,7 @@ func dropFromPageCache(t *testing.T, dir string) {
 			return err
 		}
 		defer f.Close()
-		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+		return do(f)
 	})
 	if err != nil {
 		t.Fatal(err)
