@@ -79,8 +79,9 @@ func TestIndexerThatNeverComesUpIsTold(t *testing.T) {
 			if said := s.silence(); !strings.HasPrefix(said, url("admin", "B")+" "+name+": connection refused") {
 				t.Errorf("%q after two minutes, want that B %s", said, name)
 			}
+			s.member([]string{"C", "ours"})
+			s.setMode("C", isDown) // before the assigner can read it
 			s.pool("A ours\nC ours")
-			s.setMode("C", isDown)
 			time.Sleep(10 * time.Second)
 			if said := s.silence(); said != "" {
 				t.Errorf("%s ten seconds after it was added", said)
