@@ -162,7 +162,7 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 	if resp.ContentLength > limit {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrTooLarge, resp.ContentLength, limit)
 	}
-	final, first := limit, int64(firstBytes) // final: the most that the body can come to
+	final, first := limit, int64(firstBytes-1) // final: the most that the body can come to
 	if resp.ContentLength >= 0 {
 		final, first = resp.ContentLength, min(resp.ContentLength, freeBytes-1)
 	}
