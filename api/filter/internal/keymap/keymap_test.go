@@ -21,6 +21,7 @@ type model struct {
 	has   map[uint64][]uint16
 	live  []bool
 	state string
+	waits bool // for merges after each change, so that the runs do not depend on timing
 }
 
 func newModel(t *testing.T, entries uint64, memory int64) *model {
@@ -56,6 +57,9 @@ func (x *model) add(node uint16, keys []uint64) {
 }
 
 func (x *model) note(node uint16, keys []uint64) {
+	if x.waits {
+		x.m.merges.Wait()
+	}
 	for _, k := range keys {
 		x.has[k] = append(x.has[k], node)
 	}
@@ -116,10 +120,11 @@ func (x *model) check() {
 // TestEachNodeIsNamedForItsKeys: while keys are added and loaded, runs are merged, and the
 // map is closed and opened again, with all blocks in memory and with few.
 func TestEachNodeIsNamedForItsKeys(t *testing.T) {
-	for name, memory := range map[string]int64{"in memory": 2 << 20, "on disk": 300 << 10} {
+	for name, memory := range map[string]int64{"in memory": 2 << 20, "on disk": 300 << 10, "merge by merge": 300 << 10} {
 		t.Run(name, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(1, 2))
 			x := newModel(t, 1<<22, memory)
+			x.waits = name == "merge by merge"
 			random := func(n int) (keys []uint64) {
 				for range n {
 					keys = append(keys, rng.Uint64())
@@ -159,7 +164,7 @@ func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 			x.check()
 			entries, mem, disk := x.m.Stats()
 			// Which runs were merged depends on timing. But each run is larger than all smaller ones together.
-			if runs := *x.m.runs.Load(); len(runs) > bits.Len64(uint64(entries)/runs[0].n) {
+			if runs := *x.m.runs.Load(); len(runs) > bits.Len64(uint64(entries)/runs[0].n) || x.waits && len(runs) > 6 {
 				t.Errorf("%d runs, the smallest of %d entries", len(runs), runs[0].n)
 			}
 			t.Logf("%d entries, %d bytes of memory, %d on disk", entries, mem, disk)
