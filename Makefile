@@ -141,13 +141,15 @@ fuzz: ## run each fuzz test for FUZZTIME
 	  done; \
 	done
 
-bench: side-by-side ## print the figures of doc/reference/benchmarks.md on this machine
+bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./ingest/schema
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./store
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_CASES)'
 	SIGNPOST_BENCH=1 $(GO) test -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|Beside|Snapshot)$$' -v ./e2e
+	@$(MAKE) side-by-side
 
 side-by-side: ## compare with storetheindex and with the commit OTHER, in alternating runs
+	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow, or name another with OTHER=COMMIT'; exit 1; }
 	rm -rf bin/other && mkdir -p bin/other && git archive $(OTHER) | tar -x -C bin/other
 	cd bin/other && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-other ./cmd/signpost
 	rm -rf bin/other
