@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,19 +30,8 @@ type apartLoad struct {
 // publishers. stop ends the load and returns its figures.
 func (l apartLoad) start(t *testing.T) (stop func() loadFigures) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), apartEnv+"=1"), os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	cmd, in, out := startSelf(t, apartEnv)
+	t.Cleanup(func() { in.Close() }) // ends the load of a test that failed
 	answers, began := json.NewDecoder(out), false
 	if err := json.NewEncoder(in).Encode(l); err != nil {
 		t.Fatal(err)

@@ -43,20 +43,7 @@ func asStatic(a answer) staticAnswer {
 // process ID, and ends it with the test.
 func startStatic(t *testing.T, answers staticAnswers) (addr string, pid int) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), staticEnv+"=1")
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	cmd, in, out := startSelf(t, staticEnv)
 	t.Cleanup(func() {
 		in.Close()
 		if err := cmd.Wait(); err != nil {
@@ -71,6 +58,26 @@ func startStatic(t *testing.T, answers staticAnswers) (addr string, pid int) {
 		t.Fatalf("static server said %q: %v", line, err)
 	}
 	return strings.TrimSpace(line), cmd.Process.Pid
+}
+
+// startSelf starts this test binary in the role that a variable names.
+func startSelf(t *testing.T, variable string) (*exec.Cmd, io.WriteCloser, io.Reader) {
+	t.Helper()
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), variable+"=1")
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return cmd, in, out
 }
 
 // serveStatic is the main function of a static server: it ends when stdin does.
