@@ -245,7 +245,7 @@ func done(f func(context.Context) error) func(*http.Request) (any, error) {
 	return act(func(r *http.Request) error { return f(r.Context()) })
 }
 
-// ofPeer answers about the peer whose ID ends the path.
+// ofPeer reads a peer ID from the last element of the path, and passes it to f.
 func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		id, err := userinput.PeerID(path.Base(r.URL.Path))
@@ -256,7 +256,7 @@ func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (an
 	}
 }
 
-// forPeer is act for an action on the peer whose ID ends the path.
+// forPeer is ofPeer for an action that answers with no body.
 func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
 	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
 }

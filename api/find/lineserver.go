@@ -23,8 +23,8 @@ const (
 	maxTogether = 16   // finds that are answered one after the other, with one write
 	lineIdle    = 2 * time.Minute
 	workerIdle  = time.Second // after which a goroutine that answers finds ends
-	// When finds take so long twice in a row, they read from disk, and the next ones are not
-	// to wait for one another. Once may be the kernel, which ran another process.
+	// After two batches in a row that took lineSlow, workers answer the next lineAside finds, as the store
+	// reads from disk. A single slow batch may have waited for another process.
 	lineSlow  = time.Millisecond
 	lineAside = 256
 )

@@ -17,10 +17,10 @@ func Needing(v View, indexer peer.ID) []peer.ID {
 	return t.publishersOn(indexer, func(c placement) bool { return !c.on.Lost && t.needs(c) })
 }
 
-// publishersOn returns, ascending, the publishers whose placement on the indexer satisfies so.
-func (t *tally) publishersOn(indexer peer.ID, so func(placement) bool) (publishers []peer.ID) {
+// publishersOn returns, ascending, the publishers that have a wanted placement on the indexer.
+func (t *tally) publishersOn(indexer peer.ID, wanted func(placement) bool) (publishers []peer.ID) {
 	for p, cs := range t.copies {
-		if slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == indexer && so(c) }) {
+		if slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == indexer && wanted(c) }) {
 			publishers = append(publishers, p)
 		}
 	}

@@ -31,7 +31,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	for n, s := range c.Steps {
 		ids[n] = s.Publisher
 	}
-	// batch makes a call of the roles API. An indexer without that API is told by plain, which may be nil.
+	// batch calls f, of the roles API. If the indexer lacks that API, batch calls plain, unless plain is nil.
 	batch := func(f func(context.Context, []peer.ID) ([]admin.Outcome, error), plain func(context.Context, peer.ID) error) ([]error, error) {
 		done, err := f(ctx, ids)
 		if foreign(err) && len(ids) == 1 && plain != nil {

@@ -22,7 +22,7 @@ const marksPause = 20
 const RefreshFacts = 15 * time.Second
 
 // refreshEach times the number of publishers replaces RefreshFacts if that is less: the facts of
-// a few publishers cost next to nothing, and people who publish for the first time look at them.
+// a few publishers cost next to nothing, and new providers watch their first advertisement there.
 const refreshEach = 2 * time.Millisecond
 
 // read asks an indexer for its facts, within one call time-out for all. What old has and is still so
