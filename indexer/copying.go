@@ -371,11 +371,14 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
 	for _, id := range ids {
+		if ctx.Err() != nil || c.ix.store.Frozen() { // an indexer that leaves does not read on through a long list
+			return nil
+		}
 		if _, known, err := c.ix.store.Newest(id); err == nil && !known && c.members.Load().publishers[id] {
 			wanted = append(wanted, copies.Part{Publisher: id})
 		}
 	}
-	if len(wanted) == 0 || c.ix.store.Frozen() {
+	if len(wanted) == 0 {
 		return nil
 	}
 	best, from := make(map[peer.ID]*admin.Offer), make(map[peer.ID]peer.ID)

@@ -108,6 +108,10 @@ func (c *Store) Publishers() (ids []peer.ID) {
 // done above it, or a pending one. false: there is none.
 func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error) {
 	err = c.s.Look("find newest ad of", publisher, func(r engine.Reader) error {
+		if w := &c.s.Known(publisher).Progress; w.Above == 0 && w.Pending == 0 { // as with most publishers
+			newest = w.Mark
+			return nil
+		}
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		newest = w.Mark
 		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
