@@ -25,7 +25,8 @@ type State struct {
 	Peers     *PeerTable
 	Records   *RecordCache
 
-	admin sync.Mutex
+	admin   sync.Mutex
+	spinner sync.Mutex // held by the one goroutine that spins for Mu
 
 	Latch  sync.RWMutex
 	Frozen atomic.Bool // the latch is on disk

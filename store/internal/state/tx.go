@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -18,8 +19,8 @@ type Tx struct {
 	changed map[peer.ID]*Publisher
 }
 
-// lockLooks is how often lock looks before it sleeps.
-const lockLooks = 4000
+// lockSpin is how long lock tries before it sleeps: about as long as the commit of an ad takes.
+const lockSpin = 60 * time.Microsecond
 
 // Update runs fn and applies its changes as one batch, unless fn returns an error. Update
 // returns the commit's number. The result is visible at once and durable with the next sync.
@@ -37,12 +38,19 @@ func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
 	return s.Commit(&t.Tx, err)
 }
 
-// lock takes Mu. A change takes some ten microseconds, and a goroutine that slept takes longer to
-// wake: so lock looks for about as long before it sleeps. lock does not yield meanwhile: on a
-// busy machine a goroutine that yields can wait for many milliseconds.
+// lock takes Mu. A processor that slept takes longer to wake than a change takes, so one waiter
+// spins before it sleeps. That waiter does not yield: on a busy machine a goroutine that yields can
+// wait for many milliseconds.
 func (s *State) lock() {
-	for range lockLooks {
-		if s.Mu.TryLock() {
+	if s.Mu.TryLock() {
+		return
+	}
+	if s.spinner.TryLock() {
+		locked := false
+		for began := time.Now(); !locked && time.Since(began) < lockSpin; {
+			locked = s.Mu.TryLock()
+		}
+		if s.spinner.Unlock(); locked {
 			return
 		}
 	}
