@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,9 +8,6 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/libp2p/go-libp2p/core/record"
-	"github.com/multiformats/go-multihash"
-	"github.com/multiformats/go-varint"
 )
 
 // Signatures of ads and extended providers are libp2p envelopes over the
@@ -148,52 +144,4 @@ func appendBool(b []byte, v bool) []byte {
 		return append(b, 1)
 	}
 	return append(b, 0)
-}
-
-// envelope is what goes into a libp2p envelope: it implements record.Record.
-type envelope struct {
-	payloadType string
-	payload     []byte
-}
-
-func (e *envelope) Domain() string                 { return envelopeDomain }
-func (e *envelope) Codec() []byte                  { return []byte(e.payloadType) }
-func (e *envelope) MarshalRecord() ([]byte, error) { return e.payload, nil }
-func (e *envelope) UnmarshalRecord(b []byte) error { e.payload = b; return nil }
-
-func seal(key crypto.PrivKey, payloadType string, preimage []byte) ([]byte, error) {
-	env, err := record.Seal(&envelope{payloadType, sha256Multihash(preimage)}, key)
-	if err != nil {
-		return nil, err
-	}
-	return env.Marshal()
-}
-
-// verifyEnvelope checks that sealed is an envelope over preimage and returns
-// its signer. The payload type is not compared, as the reference does not
-// either; it is part of what is signed.
-func verifyEnvelope(sealed, preimage []byte) (peer.ID, error) {
-	var e envelope
-	env, err := record.ConsumeTypedEnvelope(sealed, &e)
-	if err != nil {
-		return "", fmt.Errorf("%w: %v", ErrBadSignature, err)
-	}
-	if !payloadMatches(e.payload, preimage) {
-		return "", fmt.Errorf("%w: it signs other values", ErrBadSignature)
-	}
-	signer, err := peer.IDFromPublicKey(env.PublicKey)
-	if err != nil {
-		return "", fmt.Errorf("%w: signer: %v", ErrBadSignature, err)
-	}
-	return signer, nil
-}
-
-// payloadMatches accepts, besides the sha2-256 multihash, the deprecated form
-// in live chains: the preimage itself where the digest should be.
-func payloadMatches(payload, preimage []byte) bool {
-	if want := sha256Multihash(preimage); len(payload) == len(want) {
-		return bytes.Equal(payload, want)
-	}
-	want := append([]byte{multihash.SHA2_256}, varint.ToUvarint(uint64(len(preimage)))...)
-	return bytes.Equal(payload, append(want, preimage...))
 }
