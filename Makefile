@@ -88,7 +88,7 @@ TEST = $(GO) test -p $$(expr 2 '*' $$(getconf _NPROCESSORS_ONLN)) -ldflags '-s -
 # take longest; and of these the ones that the race detector has nothing to say of: no
 # goroutines, or only those of other packages.
 UNITS   = $$($(GO) list ./... | grep -v '/e2e$$' | sort -r)
-NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|ingest/metadata|ingest/schema|internal/(branch|durable|filestamp|holdings|httpath|indexed|judge|look|text|userinput)|store/objects
+NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|ingest/metadata|ingest/schema|internal/(branch|durable|filestamp|holdings|httpath|indexed|judge|look|rawio|text|userinput)|store/objects
 # What race leaves to unit: those, and the packages with tests that have a short form or that
 # race skips (internal/race).
 LONG    = $$(grep -rlE 'testing\.Short\(\)|race\.(SkipSequential|Enabled)' --include='*_test.go' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)

@@ -9,6 +9,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/rawio"
 )
 
 // quickListener serves plain lookups itself, with the server's handler, and hands every
@@ -45,6 +47,7 @@ func (l *quickListener) accept() {
 				return
 			}
 		}
+		conn = rawio.Conn(conn)
 		if _, secure := conn.(*tls.Conn); secure || !l.add(conn) {
 			l.hand(conn)
 			continue

@@ -6,11 +6,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
 	"time"
 
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/rawio"
 )
 
 const (
@@ -81,6 +85,8 @@ func (k *lineKeeper) open() *line {
 	req.Header.Set("Authorization", "Bearer "+k.token)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", lineProtocol)
+	var socket net.Conn
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { socket = got.Conn }})
 	late := time.AfterFunc(lineDial, cancel)
 	// The client's limit on a whole exchange is not for this one.
 	resp, err := (&http.Client{Transport: k.c.http.Transport}).Do(req.WithContext(ctx))
@@ -93,6 +99,9 @@ func (k *lineKeeper) open() *line {
 		_ = resp.Body.Close()
 		cancel()
 		return nil
+	}
+	if raw := rawio.Conn(socket); raw != socket { // the body has buffered nothing: a server sends only answers
+		conn = raw
 	}
 	l := &line{conn: conn, out: outbox{to: conn, patient: true}, cancel: cancel, waiting: make(map[uint32]chan []byte), done: make(chan struct{}), heard: time.Now()}
 	go l.read()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/signpost-index/signpost/internal/rawio"
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
@@ -131,7 +132,10 @@ func (p *pages) read(to *page, number int) ([]byte, error) {
 	if p.file == nil {
 		return nil, p.broken
 	}
-	n, err := p.file.ReadAt(to[:], int64(number)*pageBytes)
+	n, err := pageBytes, error(nil)
+	if at := int64(number) * pageBytes; !rawio.ReadCached(p.file.Fd(), to[:], at) {
+		n, err = p.file.ReadAt(to[:], at)
+	}
 	if n < pageBytes && errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
