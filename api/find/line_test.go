@@ -333,8 +333,8 @@ func TestALineThatIsNotReadIsEnded(t *testing.T) {
 	}
 	peer, conn := net.Pipe() // nothing is buffered
 	defer peer.Close()
-	l := &servedLine{h: &handler{finder: &static{results: many}, log: slog.New(slog.DiscardHandler), metrics: newFigures(nil)}, conn: conn, work: make(chan []lineFind), outbox: outbox{to: conn}}
-	answer := l.h.appendAnswer(t.Context(), nil, lineFind{1, mhA})
+	l := &servedLine{h: &handler{finder: &static{results: many}, log: slog.New(slog.DiscardHandler), metrics: newFigures(nil)}, conn: conn, work: make(chan []byte), outbox: outbox{to: conn}}
+	answer := l.h.appendAnswer(t.Context(), nil, 1, mhA)
 	first := make(chan struct{})
 	go func() { l.send(answer); close(first) }()
 	for n := 0; ; n++ {
@@ -479,6 +479,32 @@ func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
 	for limit := time.Now().Add(30 * time.Second); bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*servedLine).worker")); {
 		if <-time.After(workerIdle / 10); time.Now().After(limit) {
 			t.Fatal("idle workers stay")
+		}
+	}
+}
+
+// TCP may cut finds anywhere.
+func TestFindsAreReadWholeAndWithoutWaitingForMore(t *testing.T) {
+	var line []byte
+	var ends []int
+	for n, size := range []int{34, 0, maxLineKey, 34, maxLineKey, maxLineKey, maxLineKey, 1} {
+		line = append(binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint32(line, uint32(n)), uint16(size)), bytes.Repeat([]byte{0xff}, size)...)
+		ends = append(ends, len(line))
+	}
+	for cut := 1; cut < len(line); cut++ {
+		late := bytes.NewReader(line[cut:])
+		r := bufio.NewReader(io.MultiReader(bytes.NewReader(line[:cut]), late))
+		for at := 0; at < len(line); {
+			finds, err := readFinds(r, 3)
+			first, _ := slices.BinarySearch(ends, at+1)
+			last, whole := slices.BinarySearch(ends, at+len(finds))
+			if err != nil || !whole || last < first || last-first >= 3 || !bytes.Equal(finds, line[at:ends[last]]) {
+				t.Fatalf("cut at %d: %d bytes from %d, %v", cut, len(finds), at, err)
+			}
+			if ends[first] <= cut && late.Len() != len(line)-cut {
+				t.Fatalf("cut at %d: the find at %d waits for what follows it", cut, at)
+			}
+			at = ends[last]
 		}
 	}
 }

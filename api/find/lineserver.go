@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -56,7 +57,7 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	l := &servedLine{h: h, conn: conn, work: make(chan []lineFind), workers: make(chan struct{}, maxOnLine), outbox: outbox{to: conn}}
+	l := &servedLine{h: h, conn: conn, work: make(chan []byte), workers: make(chan struct{}, maxOnLine), outbox: outbox{to: conn}}
 	l.send([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n\r\n"))
 	// At the end of serving nothing more is read, and what was is answered.
 	defer context.AfterFunc(r.Context(), func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
@@ -67,7 +68,7 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 type servedLine struct {
 	h       *handler
 	conn    net.Conn
-	work    chan []lineFind // for idle workers
+	work    chan []byte // for idle workers
 	workers chan struct{}   // has one element for each
 	finds   sync.WaitGroup
 	outbox
@@ -86,13 +87,13 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 		if ended.Err() != nil { // that deadline has replaced the one of the end
 			_ = l.conn.SetReadDeadline(time.Unix(1, 0))
 		}
-		var finds []lineFind
-		for more := true; more; more = len(finds) < maxTogether && aside == 0 && hasFind(r) {
-			f, err := readFind(r)
-			if err != nil {
-				return
-			}
-			finds = append(finds, f)
+		most := maxTogether
+		if aside > 0 {
+			most = 1
+		}
+		finds, err := readFinds(r, most)
+		if err != nil {
+			return
 		}
 		if aside > 0 || r.Buffered() > 0 {
 			aside = max(aside-1, 0)
@@ -119,7 +120,7 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 }
 
 // worker answers finds. It waits a while for more, as a new goroutine would have to grow its stack.
-func (l *servedLine) worker(ctx context.Context, finds []lineFind) {
+func (l *servedLine) worker(ctx context.Context, finds []byte) {
 	defer func() { <-l.workers }()
 	for idle := time.NewTimer(workerIdle); finds != nil; {
 		l.answer(ctx, finds)
@@ -132,77 +133,73 @@ func (l *servedLine) worker(ctx context.Context, finds []lineFind) {
 	}
 }
 
-// lineFind is a find on a line.
-type lineFind struct {
-	id  uint32
-	key []byte
+// readFinds waits for a find, and returns it with those that have come whole behind it, up to most. The
+// finds stay as they are on the line.
+func readFinds(r *bufio.Reader, most int) ([]byte, error) {
+	end := 0
+	for n := 0; n < most && (n == 0 || r.Buffered() >= end+findHeader); n++ {
+		b, err := r.Peek(end + findHeader)
+		if err != nil {
+			return nil, err
+		}
+		size := int(binary.BigEndian.Uint16(b[end+4:]))
+		if size > maxLineKey {
+			return nil, ErrMalformed
+		}
+		if n > 0 && r.Buffered() < end+findHeader+size {
+			break
+		}
+		end += findHeader + size
+	}
+	finds := make([]byte, end)
+	_, err := io.ReadFull(r, finds)
+	return finds, err
 }
 
-func readFind(r io.Reader) (f lineFind, err error) {
-	var head [findHeader]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return f, err
-	}
-	n := binary.BigEndian.Uint16(head[4:])
-	if n > maxLineKey {
-		return f, ErrMalformed
-	}
-	f = lineFind{binary.BigEndian.Uint32(head[:]), make([]byte, n)}
-	_, err = io.ReadFull(r, f.key)
-	return f, err
-}
+var answerBuffers = sync.Pool{New: func() any { return new([maxTogether * 256]byte) }}
 
-// hasFind tells whether a whole find has come already.
-func hasFind(r *bufio.Reader) bool {
-	if r.Buffered() < findHeader {
-		return false
-	}
-	head, _ := r.Peek(findHeader)
-	return r.Buffered() >= findHeader+int(binary.BigEndian.Uint16(head[4:]))
-}
-
-// answer answers some finds, with one write if the answers are short.
-func (l *servedLine) answer(ctx context.Context, finds []lineFind) {
-	b := make([]byte, 0, 256*len(finds))
-	for _, f := range finds {
-		if b = l.h.appendAnswer(ctx, b, f); len(b) > maxLineAnswer {
+// answer answers what readFinds has read, with one write if the answers are short.
+func (l *servedLine) answer(ctx context.Context, finds []byte) {
+	buffer := answerBuffers.Get().(*[maxTogether * 256]byte)
+	defer answerBuffers.Put(buffer)
+	b := buffer[:0]
+	for len(finds) > 0 {
+		end := findHeader + int(binary.BigEndian.Uint16(finds[4:]))
+		b = l.h.appendAnswer(ctx, b, binary.BigEndian.Uint32(finds), finds[findHeader:end:end])
+		if finds = finds[end:]; len(b) > maxLineAnswer || len(finds) == 0 {
 			l.send(b)
 			b = b[:0]
 		}
 	}
-	l.send(b)
 }
 
 // appendAnswer appends the answer to one find.
-func (h *handler) appendAnswer(ctx context.Context, before []byte, f lineFind) (b []byte) {
+func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, key []byte) (b []byte) {
 	defer observe(h.metrics.line, time.Now())
-	byHTTP := func() []byte { return lineAnswer(before, f.id, kindByHTTP) }
+	byHTTP := func() []byte { return lineAnswer(before, id, kindByHTTP) }
 	defer func() {
 		if v := recover(); v != nil {
 			h.log.Error("find panicked", "panic", v, "stack", string(debug.Stack()))
 			b = byHTTP()
 		}
 	}()
-	mh, err := multihash.Cast(f.key)
+	mh, err := multihash.Cast(key)
 	if err != nil {
 		return byHTTP()
 	}
-	var results []ProviderResult
+	answer, results := lineAnswer(before, id, kindResults), 0
 	for r, err := range h.finder.Find(ctx, mh) {
-		if err != nil || len(results) == maxLineAnswer/64 {
+		if results++; err != nil || results > maxLineAnswer/64 {
 			return byHTTP()
 		}
-		results = append(results, r)
-	}
-	b = binary.AppendUvarint(lineAnswer(before, f.id, kindResults), uint64(len(results)))
-	for i := range results {
-		if b = results[i].appendBinary(b); len(b)-len(before) > maxLineAnswer {
+		if answer = r.appendBinary(answer); len(answer)-len(before) > maxLineAnswer {
 			return byHTTP()
 		}
 	}
+	b = slices.Insert(answer, len(before)+answerHeader, binary.AppendUvarint(make([]byte, 0, 2), uint64(results))...)
 	binary.BigEndian.PutUint32(b[len(before)+4:], uint32(len(b)-len(before)-answerHeader))
-	h.metrics.results.Add(float64(len(results)))
-	if len(results) == 0 {
+	h.metrics.results.Add(float64(results))
+	if results == 0 {
 		h.metrics.missed.Inc()
 	}
 	return b
