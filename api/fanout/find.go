@@ -237,31 +237,19 @@ func (g *gathering) ask(i int, mh multihash.Multihash, give func(find.ProviderRe
 
 // pass gives the results of one backend to give until give returns false. It returns how long
 // the backend took, and its error. The first result must come within g.wait, each further one
-// within a second, and the whole answer within the timeout. While no backend has answered, the
-// first result may take a second too, as the whole pool may be slow. The time that the consumer
-// takes does not count.
+// within a second, and the whole answer within the timeout. The time that the consumer takes does
+// not count.
 func (g *gathering) pass(i int, mh multihash.Multihash, give func(find.ProviderResult) bool) (took time.Duration, err error) {
 	defer recovered(&err)
-	ctx, cancel := context.WithCancelCause(g.ctx)
-	defer cancel(nil)
 	l, began, first := g.backends[i], time.Now(), true
-	asked, atFirst := began, min(firstPatience, g.f.timeout)
-	var watch *time.Timer
-	watch = time.AfterFunc(time.Hour, func() {
-		if left := atFirst - time.Since(asked); left > 0 && g.arrived.Load() == 0 {
-			watch.Reset(left)
-			return
-		}
-		cancel(errLate)
-		if g.events != nil { // the backend may not return
-			g.tell(event{backend: i, ended: true, err: errLate})
-		}
-	})
-	defer watch.Stop()
-	watch.Reset(min(g.wait, g.f.timeout))
+	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
+	defer w.end()
+	if !l.prompt {
+		w.look() // the backend may never do so
+	}
 	// came is called when it is the consumer's turn; false: that is too late.
 	came := func(err error) bool {
-		inTime := watch.Stop()
+		inTime := w.until(time.Time{})
 		took += time.Since(began)
 		if inTime && !failed(err) {
 			g.arrived.Add(1)
@@ -272,7 +260,7 @@ func (g *gathering) pass(i int, mh multihash.Multihash, give func(find.ProviderR
 		first = false
 		return inTime
 	}
-	for r, err := range l.Finder.Find(ctx, mh) {
+	for r, err := range l.Finder.Find(w, mh) {
 		if !came(err) {
 			return took, errLate
 		}
@@ -283,7 +271,7 @@ func (g *gathering) pass(i int, mh multihash.Multihash, give func(find.ProviderR
 			return took, nil
 		}
 		began = time.Now()
-		watch.Reset(max(min(max(g.wait, firstPatience), g.f.timeout-took), 0))
+		w.until(began.Add(min(max(g.wait, firstPatience), g.f.timeout-took)))
 	}
 	if !came(nil) {
 		return took, errLate

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -310,6 +311,62 @@ func TestABackendThatIsAskedAloneIsGivenUpToo(t *testing.T) {
 				t.Errorf("%d results, missing %q", results, missing)
 			}
 			<-ended
+		})
+	}
+}
+
+// hung is an indexer that answers until it is told to hang.
+type hung struct {
+	actor
+	hangs atomic.Bool
+	asked chan struct{} // has room for one find that hangs
+	ends  <-chan struct{}
+}
+
+func (h *hung) Find(context.Context, multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+	return func(func(find.ProviderResult, error) bool) {
+		if h.hangs.Load() {
+			h.asked <- struct{}{}
+			<-h.ends
+		}
+	}
+}
+
+// A find on a line does not look at its context at first.
+func TestAFindOnASilentLineEndsInTime(t *testing.T) {
+	for name, timeout := range map[string]time.Duration{"the time is over": 300 * time.Millisecond, "the client leaves": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			indexer := &hung{asked: make(chan struct{}, 1), ends: t.Context().Done()}
+			server := httptest.NewServer(find.NewHandler(indexer, find.Config{LineToken: "secret"}))
+			t.Cleanup(server.Close)
+			client, err := find.NewClient(server.URL, server.Client())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			client.UseLine("secret")
+			f := New(Config{Backends: []Backend{{Name: "a", Finder: client}}, Timeout: timeout})
+			for onLine := false; !onLine; {
+				onLine = true
+				for range f.Find(httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GetConn: func(string) { onLine = false }}), mh) {
+				}
+			}
+			indexer.hangs.Store(true)
+			ctx, leave := context.WithCancel(t.Context())
+			defer leave()
+			if timeout == time.Hour {
+				go func() { <-indexer.asked; leave() }()
+			}
+			began := time.Now()
+			var end error
+			for _, end = range f.Find(ctx, mh) {
+			}
+			partial, _ := errors.AsType[*find.PartialError](end)
+			if took := time.Since(began); timeout == time.Hour && (!errors.Is(end, context.Canceled) || took >= firstPatience) {
+				t.Errorf("%v after %v", end, took)
+			} else if timeout < time.Hour && (partial == nil || took < timeout) {
+				t.Errorf("%v after %v", end, took)
+			}
 		})
 	}
 }

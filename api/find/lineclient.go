@@ -23,6 +23,9 @@ const (
 	lineDial  = 5 * time.Second
 	// lineSilent is how long the server may be silent while a find waits for its answer.
 	lineSilent = 2 * time.Second
+	// lineNudge is the longest time that a find waits for its answer alone. Then it waits for its context
+	// too, which costs as much as the rest of the find.
+	lineNudge = 20 * time.Millisecond
 )
 
 // errByHTTP: a find has to be asked by HTTP.
@@ -128,7 +131,8 @@ type line struct {
 
 	mu      sync.Mutex
 	next    uint32
-	waiting map[uint32]chan []byte // each with room for its answer
+	waiting map[uint32]chan []byte // each with room for a nudge, which is nil, and its answer
+	nudging bool                   // the timer of nudge runs
 	over    bool
 	heard   time.Time // the last answer
 }
@@ -160,22 +164,37 @@ func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResu
 	if len(mh) > maxLineKey {
 		return nil, errByHTTP
 	}
-	came := make(chan []byte, 1)
+	came := make(chan []byte, 2)
 	id, ok := l.expect(came)
 	if !ok {
 		return nil, errByHTTP
 	}
 	head := binary.BigEndian.AppendUint32(make([]byte, 0, 64), id)
 	l.out.send(append(binary.BigEndian.AppendUint16(head, uint16(len(mh))), mh...))
-	select {
-	case b, ok := <-came:
-		if !ok || b[0] != kindResults {
-			return nil, errByHTTP
+	b, ok := <-came
+	for ok && b == nil {
+		select {
+		case b, ok = <-came:
+		case <-ctx.Done():
+			l.giveUp(id)
+			return nil, context.Cause(ctx)
 		}
-		return readBinary(b[1:])
-	case <-ctx.Done():
-		l.giveUp(id)
-		return nil, context.Cause(ctx)
+	}
+	if !ok || b[0] != kindResults {
+		return nil, errByHTTP
+	}
+	return readBinary(b[1:])
+}
+
+// nudge has the finds that wait look at their contexts.
+func (l *line) nudge() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.nudging = false
+	for _, came := range l.waiting {
+		if len(came) == 0 {
+			came <- nil
+		}
 	}
 }
 
@@ -204,7 +223,10 @@ func (l *line) expect(came chan []byte) (id uint32, ok bool) {
 	if len(l.waiting) == 0 {
 		l.heard = time.Now() // silence is counted from here
 	}
-	l.waiting[id] = came
+	if l.waiting[id] = came; !l.nudging {
+		l.nudging = true
+		time.AfterFunc(lineNudge, l.nudge)
+	}
 	return id, true
 }
 

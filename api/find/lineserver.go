@@ -68,8 +68,8 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 type servedLine struct {
 	h       *handler
 	conn    net.Conn
-	work    chan []byte // for idle workers
-	workers chan struct{}   // has one element for each
+	work    chan []byte   // for idle workers
+	workers chan struct{} // has one element for each
 	finds   sync.WaitGroup
 	outbox
 }
