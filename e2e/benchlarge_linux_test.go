@@ -44,15 +44,13 @@ func TestBenchLarge(t *testing.T) {
 		targets = append(targets, sideTarget{name, false, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.cmd.Process.Pid})
 	}
 	runtime.GC()
-	eachFile(t, ix.dir, func(f *os.File) error { // into the page cache
-		_, err := io.Copy(io.Discard, f)
-		return err
-	})
+	release := holdInCache(t, filepath.Join(dir, targets[0].program), ix.dir)
 	read := diskReads(t, ix.process)
 	sideAsk(t, append(targets, startSideStatic(t, targets[0].load)), &table)
 	table.add("bytes read from disk in all", targets[1].program, float64(diskReads(t, ix.process)-read))
 	defer func() { t.Logf("\n%s", &table) }()
 
+	release()
 	group := os.Getenv("SIGNPOST_BENCH_CGROUP")
 	if group == "" {
 		return
@@ -73,6 +71,34 @@ func TestBenchLarge(t *testing.T) {
 			untilIdle(t, ix.process)
 			askBeside(t, ix, l, meanwhile, beside.mhs(), func(what string, v float64) { table.add("little memory"+what, large.program, v) })
 		})
+	}
+}
+
+// holdInCache reads files into the page cache, and locks them there: some machines drop pages that rest, although
+// memory is free. That takes root, or a high `ulimit -l`.
+func holdInCache(t *testing.T, dirs ...string) (release func()) {
+	var held [][]byte
+	for _, dir := range dirs {
+		eachFile(t, dir, func(f *os.File) error {
+			size, err := io.Copy(io.Discard, f)
+			if err != nil || size == 0 {
+				return err
+			}
+			b, err := unix.Mmap(int(f.Fd()), 0, int(size), unix.PROT_READ, unix.MAP_SHARED)
+			if err != nil {
+				return err
+			}
+			if held = append(held, b); unix.Mlock(b) != nil {
+				t.Logf("%s is not locked in memory", f.Name())
+			}
+			return nil
+		})
+	}
+	t.Log("the files are in the page cache")
+	return func() {
+		for _, b := range held {
+			_ = unix.Munmap(b)
+		}
 	}
 }
 
