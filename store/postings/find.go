@@ -19,11 +19,21 @@ func (x *Index) Find(h Hash) ([]uint64, error) { return x.AppendFind(nil, h, 0) 
 // AppendFind is Find that appends to dst, at most limit IDs, the lowest, if
 // limit is above 0.
 func (x *Index) AppendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
+	x.pace.lookup()
+	return x.appendFind(dst, h, limit)
+}
+
+// Has tells whether Find has an ID for a hash. It is for writers: other work does not give way to it.
+func (x *Index) Has(h Hash, id uint64) (bool, error) {
+	ids, err := x.appendFind(nil, h, 0)
+	return slices.Contains(ids, id), err
+}
+
+func (x *Index) appendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
 	if err := x.enter(); err != nil {
 		return dst, err
 	}
 	defer x.leave()
-	x.pace.lookup()
 	begin := len(dst)
 	v := x.acquire()
 	dst = v.find(dst, &h)

@@ -165,3 +165,19 @@ func TestWhatIsPaced(t *testing.T) {
 		}
 	})
 }
+
+func TestAWriterThatLooksIsNoLookup(t *testing.T) {
+	x := openTest(t, memConfig())
+	put(t, x, 1, 7, testHash(1))
+	for id, want := range map[uint64]bool{7: true, 8: false} {
+		if has, err := x.Has(testHash(1), id); has != want || err != nil {
+			t.Errorf("ID %d: %v, %v", id, has, err)
+		}
+	}
+	if !x.pace.alone() {
+		t.Error("work gives way to a writer")
+	}
+	if wantIDs(t, x, testHash(1), 7); x.pace.alone() {
+		t.Error("work does not give way to a lookup")
+	}
+}

@@ -3,7 +3,6 @@ package apply
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
@@ -67,8 +66,7 @@ const relaySamples = 4
 func newShare(s *state.State, id uint64, mhs []multihash.Multihash) float64 {
 	n, missing := min(len(mhs), relaySamples), 0
 	for i := range n {
-		ids, err := s.Index.Find(s.Index.HashOf(mhs[i*len(mhs)/n]))
-		if err != nil || !slices.Contains(ids, id) {
+		if has, err := s.Index.Has(s.Index.HashOf(mhs[i*len(mhs)/n]), id); err != nil || !has {
 			missing++
 		}
 	}
