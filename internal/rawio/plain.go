@@ -7,5 +7,8 @@ import "net"
 // Conn returns c.
 func Conn(c net.Conn) net.Conn { return c }
 
-// ReadCached reads nothing.
-func ReadCached(uintptr, []byte, int64) bool { return false }
+// Cache reads nothing.
+type Cache struct{}
+
+// Read is false.
+func (*Cache) Read(uintptr, []byte, int64) bool { return false }

@@ -6,19 +6,34 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// ReadCached fills b from a file if the page cache has all of those bytes. Otherwise, and after any
-// error, it returns false, and the caller has to read in the ordinary way.
-func ReadCached(fd uintptr, b []byte, at int64) bool {
+// Cache reads what the page cache has of one file. It is safe for concurrent use.
+type Cache struct{ skip atomic.Int32 }
+
+// skipAfterMiss is how many reads are not tried after one that failed. A miss has the kernel look for
+// memory, which can take milliseconds: that must be rare in a call that the scheduler does not know of.
+const skipAfterMiss = 1024
+
+// Read fills b from the file. If it returns false, the caller has to read in the ordinary way.
+func (c *Cache) Read(fd uintptr, b []byte, at int64) bool {
+	if c.skip.Load() > 0 {
+		c.skip.Add(-1)
+		return false
+	}
 	to := unix.Iovec{Base: unsafe.SliceData(b)}
 	to.SetLen(len(b))
 	n, _, errno := syscall.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&to)), 1, uintptr(at), uintptr(at>>32), unix.RWF_NOWAIT)
-	return errno == 0 && int(n) == len(b)
+	if errno != 0 || int(n) != len(b) {
+		c.skip.Store(skipAfterMiss)
+		return false
+	}
+	return true
 }
 
 // Conn returns a connection that behaves as c, with cheaper reads and writes if c is one of TCP.

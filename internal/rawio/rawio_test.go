@@ -81,7 +81,7 @@ func TestAResetIsNoEnd(t *testing.T) {
 	}
 }
 
-func TestReadCachedGivesAllOrNothing(t *testing.T) {
+func TestTheCacheGivesAllOrNothing(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
 	must(t, err)
 	defer f.Close()
@@ -91,13 +91,19 @@ func TestReadCachedGivesAllOrNothing(t *testing.T) {
 	must(t, err)
 	_, err = unix.Preadv2(int(f.Fd()), [][]byte{got}, at, unix.RWF_NOWAIT) // not every file system can
 	clear(got)
-	if read := ReadCached(f.Fd(), got, at); read != (err == nil) || read && !bytes.Equal(got, want) {
+	var c Cache
+	if read := c.Read(f.Fd(), got, at); read != (err == nil) || read && !bytes.Equal(got, want) {
 		t.Errorf("read: %v, %q…; preadv2 says %v", read, got[:8], err)
 	}
-	if ReadCached(f.Fd(), got, at+1) {
+	if c.Read(f.Fd(), got, at+1) {
 		t.Error("read beyond the end")
 	}
-	if ReadCached(^uintptr(0), got, 0) {
+	for n := range skipAfterMiss + 1 {
+		if read := c.Read(f.Fd(), got, at); read != (err == nil && n == skipAfterMiss) {
+			t.Fatalf("read %d after a miss: %v", n, read)
+		}
+	}
+	if c.Read(^uintptr(0), got, 0) {
 		t.Error("read without a file")
 	}
 }

@@ -38,6 +38,7 @@ type pages struct {
 	name   string
 	number uint64
 	file   vfs.File // nil: it does not open
+	cache  rawio.Cache
 	bytes  uint64
 	starts []uint32 // what the first hash of each page begins with
 	broken error    // why the file does not open, or starts are not those at its end
@@ -133,7 +134,7 @@ func (p *pages) read(to *page, number int) ([]byte, error) {
 		return nil, p.broken
 	}
 	n, err := pageBytes, error(nil)
-	if at := int64(number) * pageBytes; !rawio.ReadCached(p.file.Fd(), to[:], at) {
+	if at := int64(number) * pageBytes; !p.cache.Read(p.file.Fd(), to[:], at) {
 		n, err = p.file.ReadAt(to[:], at)
 	}
 	if n < pageBytes && errors.Is(err, io.EOF) {
