@@ -22,8 +22,8 @@ const (
 	// killWalk is how long what a walk has passed may stay unwritten, the write
 	// itself included.
 	killWalk = 150 * time.Millisecond
-	// killUnwritten is how many ads are done in the 5 ms after which the store's
-	// log is handed to the system: a killed process takes them along.
+	// killUnwritten is how many ads are done before their lanes hand the store's
+	// log to the system: a killed process takes them along.
 	killUnwritten = 25
 )
 

@@ -104,7 +104,6 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	if err != nil {
 		return err
 	}
-	l.i.handed.request()
 	l.hasVerdict(j.Ad, verdict)
 	span.SetAttributes(attribute.String("signpost.verdict", verdict.String()), attribute.Int("signpost.multihashes", mhs))
 	l.i.log.Debug("ad done", "publisher", l.publisher, "ad", j.Ad, "verdict", verdict, "mhs", mhs, "elapsed", time.Since(start))
@@ -329,7 +328,7 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 		}
 		since = 0
 		err := w.PutTo(mhs, behind.encode())
-		l.i.handed.request()
+		l.i.flush()
 		return err
 	})
 	if err != nil {

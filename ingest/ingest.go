@@ -86,10 +86,6 @@ const (
 	maxSessions           = 256
 	maxUnverifiedSessions = 64
 	slice                 = 5 * time.Second
-	// hastenEvery bounds how often ends of sessions hasten a sync of the store.
-	hastenEvery = 50 * time.Millisecond
-	// flushEvery is how much work a kill of the process may undo.
-	flushEvery = 5 * time.Millisecond
 	// maxAllLanes bounds the lanes of all publishers besides the first of each.
 	maxAllLanes = 2048
 )
@@ -179,12 +175,10 @@ type Ingester struct {
 	buffers         sync.Pool           // of *chunkBuffers
 	stages          *stageBook
 	// allowances is what publishers have had of Config.Allowance.
-	allowances *allowances
-	limits     *tryLimits
-	uploads    *semaphore.Weighted // mirror files on their way
-	// durable hastens that what a session has done is durable and shown to others;
-	// handed, that what was committed survives a kill of the process.
-	durable, handed *throttle
+	allowances  *allowances
+	limits      *tryLimits
+	uploads     *semaphore.Weighted // mirror files on their way
+	syncShortly func()              // the store's; tests replace it
 
 	cursorEvery, maxLanes, maxWalk, maxUnverified int // tests lower them
 	tryUnverifiedFor, lagsFor, olderFor           time.Duration
@@ -226,7 +220,7 @@ func Open(cfg Config) (*Ingester, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := newCounts(cfg.Registerer)
-	i := &Ingester{
+	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,
 		metrics:         m,
@@ -238,6 +232,7 @@ func Open(cfg Config) (*Ingester, error) {
 		memory:          ipnihttp.NewBudget(cfg.MemoryBytes / 4),
 		stages:          newStageBook(m.stageSeconds),
 		uploads:         semaphore.NewWeighted(maxUploads),
+		syncShortly:     cfg.Store.SyncShortly,
 		buffers: sync.Pool{New: func() any {
 			return &chunkBuffers{decoder: schema.NewChunkDecoder(schema.DefaultLimits)}
 		}},
@@ -251,10 +246,7 @@ func Open(cfg Config) (*Ingester, error) {
 
 		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
 		tryUnverifiedFor: tryUnverifiedFor, lagsFor: lagsFor, olderFor: olderFor,
-	}
-	i.durable = &throttle{i: i, every: hastenEvery, do: cfg.Store.SyncSoon}
-	i.handed = &throttle{i: i, every: flushEvery, do: func() { _ = cfg.Store.Flush() }} // a store that failed says so at the next write
-	return i, nil
+	}, nil
 }
 
 // Run resumes every known publisher, now and each time the store has recovered
@@ -343,6 +335,10 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 	i.cfg.Store.SyncSoon()
 	return i.cfg.Store.WaitDurable(ctx, seq)
 }
+
+// flush has what was committed survive a kill of the process. A store that has failed says so at the
+// next write.
+func (i *Ingester) flush() { _ = i.cfg.Store.Flush() }
 
 // toMirror is block if ads are mirrored, else nil: it need not be kept.
 func (i *Ingester) toMirror(block []byte) []byte {

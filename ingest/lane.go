@@ -44,6 +44,7 @@ func (l *lane) run(ctx context.Context) {
 			for _, j := range jobs {
 				l.feed.done(j, l.do(ctx, j))
 			}
+			l.i.flush()
 			l.grow(ctx)
 		case wait == nil:
 			left = false

@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -71,7 +72,7 @@ func TestWhatAFailureLostIsAppliedAgain(t *testing.T) {
 	c.put("a", a)
 	cfg, broken := failing()
 	n := openNodeOn(t, cfg, nil, c)
-	n.i.durable.pending.Store(true) // nothing is durable before the failure
+	n.i.syncShortly = func() {} // nothing is durable before the failure
 	n.know(c)
 	n.run()
 	n.until("the first ad is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
@@ -107,7 +108,7 @@ func TestSyncUnderWayAtAFailureLeavesNoGap(t *testing.T) {
 	cfg, broken := failing()
 	n := openNodeOn(t, cfg, mayPublish, c)
 	n.i.maxLanes = 1
-	n.i.durable.pending.Store(true)
+	n.i.syncShortly = func() {}
 	n.know(c)
 	n.run()
 	<-held
@@ -118,4 +119,32 @@ func TestSyncUnderWayAtAFailureLeavesNoGap(t *testing.T) {
 	n.until("both ads are applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
 	n.wantFound(a, "a")
 	n.wantFound(b, "b")
+}
+
+// TestKillLosesNoAdThatIsDone: the store does not sync, and the system keeps what was written.
+func TestKillLosesNoAdThatIsDone(t *testing.T) {
+	c := newTestChain(t)
+	a := testMultihashes(t, "a", 20)
+	c.put("a", a)
+	fs := vfs.NewCrashableMem()
+	cfg := store.Config{Dir: "data", FS: fs, MemoryBytes: 64 << 20, SyncEvery: time.Hour}
+	n := openNodeOn(t, cfg, nil, c)
+	n.i.syncShortly = func() {}
+	n.know(c)
+	n.notify(c, c.head)
+	n.idle()
+	cfg.FS = fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
+	openNodeOn(t, cfg, nil, c).wantFound(a, "a")
+}
+
+// TestEachSessionIsDurableShortly: also one that ends right after the sync for another.
+func TestEachSessionIsDurableShortly(t *testing.T) {
+	c := newTestChain(t)
+	cfg, _ := failing()
+	n := openNodeOn(t, cfg, nil, c)
+	for _, name := range []string{"a", "b", "c"} {
+		c.put(name, testMultihashes(t, name, 20))
+		n.notify(c, c.head)
+		n.until("the ad is durable", func() bool { return n.store.DurableProgress(c.id()).Mark.Ad == c.head })
+	}
 }

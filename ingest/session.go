@@ -166,7 +166,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	s.fetches.Wait()
 	s.feed.stop()
 	s.w.pub = s.pub.Load()
-	s.i.durable.request()
+	s.i.syncShortly() // other parts see only what is durable
 	s.mirrorHead(ctx)
 	out = s.outcome(ctx, err)
 	s.st.end(out.err)

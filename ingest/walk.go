@@ -142,6 +142,7 @@ func (w *walk) flush(ctx context.Context, done bool) error {
 	err := w.record(jobs, done)
 	if err == nil {
 		jobs, err = w.remove(ctx, jobs)
+		s.i.flush()
 	}
 	if err != nil {
 		s.feed.push(nil, false)
@@ -175,7 +176,6 @@ func (w *walk) record(jobs []job, done bool) error {
 	if err := w.s.i.cfg.Store.AddScanned(w.s.publisher, refs, w.row, next); err != nil {
 		return err
 	}
-	w.s.i.handed.request()
 	w.row = 0
 	if next != nil {
 		w.row = next.Pos

@@ -115,3 +115,18 @@ func TestAnnouncementsShareASync(t *testing.T) {
 	}
 	wg.Wait()
 }
+
+// TestSyncShortlySyncsTwentyTimesASecondAtMost: a sync after each session would cost many small
+// publishers a fifth of their rate.
+func TestSyncShortlySyncsTwentyTimesASecondAtMost(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	start := time.Now()
+	for range 3 {
+		seq, err := chains.On(s).SetAnnounced(rows.Announced{Publisher: "publisher", Head: storetest.CID(1)})
+		s.SyncShortly()
+		storetest.Must(t, err, s.WaitDurable(t.Context(), seq))
+	}
+	if took := time.Since(start); took < 100*time.Millisecond {
+		t.Errorf("three syncs within %v, want 50 ms between two", took)
+	}
+}

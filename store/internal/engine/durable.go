@@ -33,6 +33,7 @@ type syncer struct {
 	seq      Seq // last commit; guarded by DB.Mu
 	unsynced atomic.Int64
 	kick     wake            // has the syncer sync before its time
+	hasten   wake            // the same, but once in hastenEvery at most
 	quit     <-chan struct{} // closed when this life ends
 
 	mu      sync.RWMutex
@@ -86,14 +87,23 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 // failures, whose callers have long had their answer. The caller holds mu.
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
+// hastenEvery bounds how often SyncShortly causes a sync.
+const hastenEvery = 50 * time.Millisecond
+
 func (y *syncer) run() {
 	tick := time.Tick(y.s.Config.SyncEvery)
+	hasten, rested := y.hasten, (<-chan time.Time)(nil)
 	for {
 		select {
 		case <-y.quit:
 			return
 		case <-tick:
 		case <-y.kick:
+		case <-hasten:
+			hasten, rested = nil, time.After(hastenEvery)
+		case <-rested:
+			hasten = y.hasten
+			continue
 		}
 		_ = y.s.Space.Admit(0) // room may come back while nothing is put
 		if y.unsynced.Load() > 0 {
@@ -259,6 +269,10 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 // wait for it. Callers that then use WaitDurable share a sync with all commits that are made
 // while the sync before is under way.
 func (c *Store) SyncSoon() { c.s.Syncer.kick.Soon() }
+
+// SyncShortly is SyncSoon for callers that do not wait: the sync begins within 50 ms, and all calls
+// of that time share it.
+func (c *Store) SyncShortly() { c.s.Syncer.hasten.Soon() }
 
 // Flush hands all commits before the call to the operating system, so that they survive
 // the end of the process, however sudden. Power loss needs more: see Durable. It does
