@@ -2,7 +2,6 @@ package keymap
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -83,28 +82,21 @@ func Open(cfg Config) (*Map, []byte, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", cfg.Dir, err)
 	}
-	m := &Map{cfg: cfg, lock: lock}
+	m := &Map{cfg: cfg, lock: lock, bits: uint8(min(max(bits.Len64(cfg.Entries)+spareBits, leastBits), mostBits))}
 	m.runs.Store(new([]*run))
 	m.table.Store(m.newTable())
 	if err := m.load(); err != nil {
-		if !errors.Is(err, fs.ErrNotExist) {
-			cfg.Logger.Warn("keys are read from the indexers again: those on disk cannot be used", "err", err)
-		}
-		m.bits = uint8(min(max(bits.Len64(cfg.Entries)+spareBits, leastBits), mostBits))
+		cfg.Logger.Warn("keys are read from the indexers again: those on disk cannot be used", "err", err)
 	}
 	m.sweep()
 	m.warm()
 	return m, m.state, nil
 }
 
-// load reads the manifest and opens its runs.
+// load reads the manifest and opens its runs. The map stays as it is if there is none, and after an error.
 func (m *Map) load() error {
-	b, err := os.ReadFile(filepath.Join(m.cfg.Dir, manifestName))
-	if err != nil {
-		return err
-	}
-	var f manifest
-	if err := json.Unmarshal(b, &f); err != nil {
+	var f *manifest
+	if err := durable.ReadJSON(filepath.Join(m.cfg.Dir, manifestName), &f); err != nil || f == nil {
 		return err
 	}
 	if f.Format != format || f.Bits < leastBits || f.Bits > mostBits || outgrown(f.Bits, m.cfg.Entries) {
@@ -285,11 +277,7 @@ func (m *Map) save() error {
 	for _, r := range *m.runs.Load() {
 		f.Runs = append(f.Runs, r.name)
 	}
-	b, err := json.Marshal(f)
-	if err != nil {
-		return err
-	}
-	return durable.Replace(filepath.Join(m.cfg.Dir, manifestName), b, 0o600)
+	return durable.ReplaceJSON(filepath.Join(m.cfg.Dir, manifestName), f)
 }
 
 // warm has the blocks of runs in memory as far as they fit, the smallest runs first. The system's cache may have
@@ -352,11 +340,7 @@ func (m *Map) Discard() error {
 	_ = m.fail(fs.ErrClosed)
 	m.adding.Lock()
 	defer m.adding.Unlock()
-	err := os.Remove(filepath.Join(m.cfg.Dir, manifestName))
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	return errors.Join(err, m.lock.Close())
+	return errors.Join(os.RemoveAll(filepath.Join(m.cfg.Dir, manifestName)), m.lock.Close())
 }
 
 // nodeBits of an entry are the number of its node, the others its value.
