@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,18 +57,14 @@ func (d *directory) member(url string) *member {
 	if m := d.nodes[url]; m != nil {
 		return m
 	}
-	var used []uint16
+	used, free := make(map[int]bool), 0
 	for _, m := range d.nodes {
-		used = append(used, m.Number)
+		used[int(m.Number)] = true
 	}
-	slices.Sort(used)
-	free := uint16(0)
-	for _, n := range used {
-		if n == free {
-			free++
-		}
+	for used[free] {
+		free++
 	}
-	d.nodes[url] = &member{URL: url, Number: free}
+	d.nodes[url] = &member{URL: url, Number: uint16(free)}
 	return d.nodes[url]
 }
 

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/signpost-index/signpost/api/filter/internal/keymap"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -146,8 +148,6 @@ var errAnew = errors.New("what is known of keys has changed")
 // session follows a node until that fails. It first reads all keys that the node has, but not of
 // regions that are known up to a place where the node can go on.
 func (f *Filter) session(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	s := &session{Filter: f, follower: rand.Text(), wanted: f.pool.keeps(), found: make(chan uint64, 16)}
 	known, err := s.begin(ctx)
 	if err != nil {
@@ -155,14 +155,15 @@ func (f *Filter) session(ctx context.Context) error {
 	}
 	defer s.known.Close()
 	s.whole.Store(&known)
-	read := make(chan error, 1)
-	go func() { read <- s.read(ctx, s.wanted.without(known)) }()
-	err = s.follow(ctx)
-	cancel()
-	if readErr := <-read; readErr != nil && !errors.Is(readErr, context.Canceled) {
-		err = readErr
-	}
-	return err
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		if err := s.read(ctx, s.wanted.without(known)); err != nil {
+			return fmt.Errorf("read keys: %w", err)
+		}
+		return nil
+	})
+	g.Go(func() error { return s.follow(ctx) })
+	return g.Wait()
 }
 
 // begin opens the keys, and returns the regions that are known from earlier sessions. Others can
@@ -206,7 +207,6 @@ type session struct {
 	known    keys
 	wanted   regions
 	whole    atomic.Pointer[regions] // that are in
-	unread   atomic.Bool             // others cannot be had
 	found    chan uint64             // keys that the node has, and that were not known
 }
 
@@ -215,19 +215,6 @@ func (s *session) read(ctx context.Context, missing regions) error {
 	if missing == (regions{}) {
 		return nil
 	}
-	err := s.readRegions(ctx, missing)
-	if err == nil {
-		err = s.known.Loaded()
-	}
-	if err != nil {
-		s.unread.Store(true)
-		return fmt.Errorf("read keys: %w", err)
-	}
-	s.whole.Store(&s.wanted)
-	return nil
-}
-
-func (s *session) readRegions(ctx context.Context, missing regions) error {
 	space := s.known.Space()
 	for region := range keyset.Regions {
 		if !missing.has(uint64(region) << 56) {
@@ -244,6 +231,10 @@ func (s *session) readRegions(ctx context.Context, missing regions) error {
 			from = next
 		}
 	}
+	if err := s.known.Loaded(); err != nil {
+		return err
+	}
+	s.whole.Store(&s.wanted)
 	return nil
 }
 
@@ -252,9 +243,6 @@ func (s *session) follow(ctx context.Context) error {
 	from, saved := s.opened.From, s.opened.From
 	var found []uint64
 	for {
-		if s.unread.Load() {
-			return errors.New("its keys could not be read")
-		}
 		if s.wanted != s.pool.keeps() {
 			return errAnew
 		}
