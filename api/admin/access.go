@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -134,13 +135,10 @@ func (a Access) caller(r *http.Request) (Caller, bool) {
 	if !strings.EqualFold(scheme, "Bearer") {
 		return Caller{}, false
 	}
-	got := sha256.Sum256([]byte(strings.TrimSpace(given)))
-	if a.Token != "" {
-		if want := sha256.Sum256([]byte(a.Token)); subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
-			return Caller{Name: "token", Right: MayAct}, true
-		}
+	if a.Token != "" { // last, so that it counts if the file has it too
+		known = append(slices.Clip(known), Caller{Name: "token", Right: MayAct, token: sha256.Sum256([]byte(a.Token))})
 	}
-	return known.byToken(got)
+	return known.byToken(sha256.Sum256([]byte(strings.TrimSpace(given))))
 }
 
 // Caller is an accepted caller of an admin listener.
@@ -344,8 +342,7 @@ func ReadTokenFile(path string) (string, error) {
 // something, and those that were refused. A nil *Audit logs nothing. It is safe for
 // concurrent use.
 type Audit struct {
-	log     *slog.Logger // of the daemon
-	file    *slog.Logger // nil: there is none
+	log     *slog.Logger // to the log of the daemon and to the file
 	refuses *rate.Limiter
 	closer  io.Closer
 }
@@ -361,7 +358,7 @@ const (
 // OpenAudit writes to log and, if file is not empty, a line of JSON each to file, which
 // is renamed at 16 MiB; the last 8 are kept.
 func OpenAudit(file string, log *slog.Logger) (*Audit, error) {
-	a := &Audit{log: log, refuses: rate.NewLimiter(refusedPerSecond, 10*refusedPerSecond)}
+	a := &Audit{log: cmp.Or(log, slog.New(slog.DiscardHandler)), refuses: rate.NewLimiter(refusedPerSecond, 10*refusedPerSecond)}
 	if file == "" {
 		return a, nil
 	}
@@ -369,7 +366,7 @@ func OpenAudit(file string, log *slog.Logger) (*Audit, error) {
 	if _, err := w.Write(nil); err != nil { // it can be opened
 		return nil, err
 	}
-	a.file, a.closer = slog.New(slog.NewJSONHandler(w, nil)), w
+	a.log, a.closer = slog.New(slog.NewMultiHandler(a.log.Handler(), slog.NewJSONHandler(w, nil))), w
 	return a, nil
 }
 
@@ -382,12 +379,7 @@ func (a *Audit) Close() error {
 }
 
 func (a *Audit) write(level slog.Level, r *http.Request, text string, attrs ...any) {
-	attrs = append(attrs, "remote", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)
-	for _, log := range []*slog.Logger{a.log, a.file} {
-		if log != nil {
-			log.Log(r.Context(), level, text, attrs...)
-		}
-	}
+	a.log.Log(r.Context(), level, text, append(attrs, "remote", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)...)
 }
 
 // heard serves h, and logs each request that may change something with the caller's name.

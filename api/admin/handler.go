@@ -111,7 +111,7 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		}}))
 		mux.HandleFunc(reindexPath, h.serve(methods{http.MethodPost: func(r *http.Request) (any, error) {
 			begun, err := op.Reindex(r.Context())
-			return accepted{begun}, err
+			return reply{http.StatusAccepted, begun}, err
 		}}))
 		mux.HandleFunc(markWholePath, h.serve(methods{http.MethodPost: act(func(r *http.Request) error {
 			force, err := yes(r, "force")
@@ -181,12 +181,11 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 // function returns as JSON. An int is a status without a body, and nil is 200 without one.
 type methods map[string]func(*http.Request) (any, error)
 
-type (
-	// accepted is an answer with status 202: the indexer goes on with the work in the background.
-	accepted struct{ body any }
-	// emptyList is 204 with the type of JSON, as the reference has it.
-	emptyList struct{}
-)
+// reply is an answer in JSON with another status than 200.
+type reply struct {
+	status int
+	body   any
+}
 
 func (h *handler) serve(by methods) http.HandlerFunc {
 	allowed := slices.Sorted(maps.Keys(by))
@@ -209,10 +208,8 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 		case nil:
 		case int:
 			w.WriteHeader(v)
-		case emptyList:
-			api.JSON(w, http.StatusNoContent, nil)
-		case accepted:
-			api.JSON(w, http.StatusAccepted, v.body)
+		case reply:
+			api.JSON(w, v.status, v.body)
 		default:
 			api.JSON(w, http.StatusOK, v)
 		}
@@ -229,7 +226,7 @@ func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any,
 	return func(r *http.Request) (any, error) {
 		list, err := f(r.Context())
 		if len(list) == 0 {
-			return emptyList{}, err
+			return reply{status: http.StatusNoContent}, err // with the type of JSON, as the reference has it
 		}
 		return list, err
 	}
