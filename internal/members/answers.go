@@ -16,10 +16,7 @@ import (
 const maxAddresses = 1000
 
 // endpoint is an address, and the port of an SRV record or 0.
-type endpoint struct {
-	addr netip.Addr
-	port uint16
-}
+type endpoint = netip.AddrPort
 
 // answers are what names in pool lines stand for.
 type answers struct {
@@ -45,7 +42,7 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 		host, port := AdminHost(l.Admin), adminPort(l.Admin)
 		taken[net.JoinHostPort(host, port)] = true
 		for _, e := range a.hosts[host] {
-			taken[net.JoinHostPort(e.addr.String(), port)] = true
+			taken[net.JoinHostPort(e.Addr().String(), port)] = true
 		}
 	}
 	var members []admin.PoolMember
@@ -55,7 +52,7 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 		}
 		for _, e := range a.names[l.Name()] { // none for a line with URLs
 			m := memberAt(l, e)
-			at := net.JoinHostPort(e.addr.String(), adminPort(m.Admin))
+			at := net.JoinHostPort(e.Addr().String(), adminPort(m.Admin))
 			if !taken[at] {
 				taken[at] = true
 				members = append(members, m)
@@ -68,8 +65,8 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 // memberAt is the member of a line with a name that is reached at e.
 func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
 	m := l.PoolMember
-	at := func(port uint16) string { return "http://" + netip.AddrPortFrom(e.addr, port).String() }
-	m.Find, m.Ingest, m.Admin = at(l.FindPort), at(l.IngestPort), at(cmp.Or(l.AdminPort, e.port))
+	at := func(port uint16) string { return "http://" + netip.AddrPortFrom(e.Addr(), port).String() }
+	m.Find, m.Ingest, m.Admin = at(l.FindPort), at(l.IngestPort), at(cmp.Or(l.AdminPort, e.Port()))
 	return m
 }
 
@@ -110,13 +107,10 @@ func usable(addrs []netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-func (e endpoint) String() string {
-	if e.port == 0 {
-		return e.addr.String()
+// shown is an endpoint as a note has it.
+func shown(e endpoint) string {
+	if e.Port() == 0 {
+		return e.Addr().String()
 	}
-	return fmt.Sprintf("%s port %d", e.addr, e.port)
-}
-
-func (e endpoint) compare(o endpoint) int {
-	return netip.AddrPortFrom(e.addr, e.port).Compare(netip.AddrPortFrom(o.addr, o.port))
+	return fmt.Sprintf("%s port %d", e.Addr(), e.Port())
 }

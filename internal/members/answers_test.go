@@ -26,10 +26,10 @@ func poolLines(t *testing.T, text string) []admin.PoolLine {
 func at(texts ...string) (es []endpoint) {
 	for _, text := range texts {
 		if ap, err := netip.ParseAddrPort(text); err == nil {
-			es = append(es, endpoint{ap.Addr(), ap.Port()})
+			es = append(es, ap)
 			continue
 		}
-		es = append(es, endpoint{addr: netip.MustParseAddr(text)})
+		es = append(es, netip.AddrPortFrom(netip.MustParseAddr(text), 0))
 	}
 	return es
 }

@@ -111,14 +111,14 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 // addresses returns at least one address, and at most maxAddresses, in order and each with the port.
 func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []endpoint, err error) {
 	if addr, err := netip.ParseAddr(host); err == nil {
-		return []endpoint{{addr, port}}, nil
+		return []endpoint{netip.AddrPortFrom(addr, port)}, nil
 	}
 	addrs, err := r.LookupNetIP(ctx, "ip", host)
 	if addrs = usable(addrs); err != nil || len(addrs) == 0 {
 		return nil, cmp.Or(err, errors.New("no address"))
 	}
 	for _, addr := range addrs[:min(len(addrs), maxAddresses)] {
-		es = append(es, endpoint{addr, port})
+		es = append(es, netip.AddrPortFrom(addr, port))
 	}
 	return es, nil
 }
@@ -138,10 +138,10 @@ func targets(ctx context.Context, r Resolver, name string) ([]endpoint, error) {
 		}
 		return es[0], nil // one target is one indexer, whatever number of addresses it has
 	})
-	found = slices.DeleteFunc(found, func(e endpoint) bool { return e.port == 0 })
+	found = slices.DeleteFunc(found, func(e endpoint) bool { return e.Port() == 0 })
 	if len(found) == 0 {
 		return nil, errors.Join(append(failed, fmt.Errorf("no target of %s has an address", name))...)
 	}
-	slices.SortFunc(found, endpoint.compare)
+	slices.SortFunc(found, endpoint.Compare)
 	return slices.Compact(found), nil
 }

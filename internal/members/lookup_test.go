@@ -90,7 +90,7 @@ func TestANameWithADotAtItsEndIsAbsolute(t *testing.T) {
 	}
 	a, errs := lookUp(t.Context(), dns, poolLines(t, "srv=S.example. find-port=1 ingest-port=2\n"+
 		"dns=p.example. find-port=1 ingest-port=2 admin-port=3\nfind=http://h.example.:1 ingest=http://h.example.:2 admin=http://h.example.:3"))
-	if got := fmt.Sprint(a.names, a.hosts, errs); got != "map[p.example.:[10.0.0.2] s.example.:[10.0.0.1 port 7]] map[h.example.:[10.0.0.3]] map[]" {
+	if got := fmt.Sprint(a.names, a.hosts, errs); got != "map[p.example.:[10.0.0.2:0] s.example.:[10.0.0.1:7]] map[h.example.:[10.0.0.3:0]] map[]" {
 		t.Error(got)
 	}
 }

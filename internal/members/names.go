@@ -78,7 +78,7 @@ func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map
 		}
 		if since.IsZero() {
 			since = now
-			n.Note(fmt.Sprintf("%s is no longer an address of %s; its indexer stays in the pool", e, l.Name()), nil)
+			n.Note(fmt.Sprintf("%s is no longer an address of %s; its indexer stays in the pool", shown(e), l.Name()), nil)
 		}
 		if n.Keep(memberAt(l, e), now.Sub(since)) {
 			all[e] = since
@@ -105,7 +105,7 @@ func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 			n.crowded = true
 			n.Note(fmt.Sprintf("the names of the pool have more than %d addresses; the rest is left out", maxAddresses), nil)
 		}
-		es := slices.DeleteFunc(slices.SortedFunc(maps.Keys(known), endpoint.compare), func(e endpoint) bool {
+		es := slices.DeleteFunc(slices.SortedFunc(maps.Keys(known), endpoint.Compare), func(e endpoint) bool {
 			drop := over > 0 && !known[e].IsZero()
 			if drop {
 				over--
