@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -118,26 +119,18 @@ var (
 func ask(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo, offers map[metadata.Code]bool) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	findings := make([]Finding, 0, 2) // room for both ways: it does not move while they write
-	var all sync.WaitGroup
-	for _, way := range []struct {
+	type way struct {
 		code metadata.Code
 		name string
 		ask  func(context.Context, bool, cid.Cid, peer.AddrInfo) error
-	}{{metadata.IPFSGatewayHTTP, "HTTP", byHTTP}, {metadata.Bitswap, "Bitswap", byBitswap}} {
-		if !offers[way.code] {
-			continue
-		}
-		findings = append(findings, Finding{})
-		f := &findings[len(findings)-1]
-		all.Go(func() {
-			start := time.Now()
-			err := way.ask(ctx, allowPrivate, c, provider)
-			*f = judge(err, time.Since(start))
-			f.Text = way.name + ": " + f.Text
-		})
 	}
-	all.Wait()
+	ways := slices.DeleteFunc([]way{{metadata.IPFSGatewayHTTP, "HTTP", byHTTP}, {metadata.Bitswap, "Bitswap", byBitswap}}, func(w way) bool { return !offers[w.code] })
+	findings, _ := fetch.All(ways, len(ways), func(w way) (Finding, error) {
+		start := time.Now()
+		err := w.ask(ctx, allowPrivate, c, provider)
+		f := judge(err, time.Since(start))
+		return Finding{f.Status, w.name + ": " + f.Text}, nil
+	})
 	return findings
 }
 
