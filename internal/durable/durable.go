@@ -2,6 +2,7 @@
 package durable
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,15 +17,21 @@ import (
 // Write makes a file with this content, or overwrites the one that is there. The
 // content is on disk when it returns nil; the file's name is after [SyncDir].
 func Write(path string, content []byte, perm fs.FileMode) error {
+	_, err := Copy(path, bytes.NewReader(content), perm)
+	return err
+}
+
+// Copy is Write of all that r has. It returns how many bytes that were.
+func Copy(path string, r io.Reader, perm fs.FileMode) (int64, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	_, err = f.Write(content)
+	n, err := io.Copy(f, r)
 	if err == nil {
 		err = f.Sync()
 	}
-	return errors.Join(err, f.Close())
+	return n, errors.Join(err, f.Close())
 }
 
 // Replace gives a file new content. After a crash it has the old content or the new

@@ -157,10 +157,7 @@ func nextID(now time.Time, ids []string) string {
 	if len(ids) == 0 || id > ids[len(ids)-1] {
 		return id
 	}
-	last, err := time.Parse(idLayout, ids[len(ids)-1])
-	if err != nil {
-		return id // not ours: idOf lets none pass
-	}
+	last, _ := time.Parse(idLayout, ids[len(ids)-1]) // idOf has parsed it
 	return last.Add(time.Millisecond).Format(idLayout)
 }
 

@@ -141,10 +141,7 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 // checkEmpty refuses a directory with anything but what a killed restore left.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if isMissing(err) {
-		return nil
-	}
-	if err != nil {
+	if err != nil && !isMissing(err) {
 		return err
 	}
 	killed := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoring })
@@ -190,29 +187,17 @@ func fetch(ctx context.Context, p *place, f File, to string) error {
 			return err
 		}
 		defer r.Close()
-		return writeSum(to, r, f)
+		hash := sha256.New()
+		n, err := durable.Copy(to, io.TeeReader(io.LimitReader(r, f.Bytes+1), hash), fileMode) // one byte more would be too many
+		if err == nil && (n != f.Bytes || hex.EncodeToString(hash.Sum(nil)) != f.SHA256) {
+			err = fmt.Errorf("%w: file %s has other bytes", ErrDamaged, f.SHA256)
+		}
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("fetch %s: %w", f.Path, err)
 	}
 	return nil
-}
-
-func writeSum(to string, r io.Reader, f File) error {
-	file, err := os.OpenFile(to, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, fileMode)
-	if err != nil {
-		return err
-	}
-	hash := sha256.New()
-	// One byte more would be too many.
-	n, err := io.Copy(io.MultiWriter(file, hash), io.LimitReader(r, f.Bytes+1))
-	if err == nil && (n != f.Bytes || hex.EncodeToString(hash.Sum(nil)) != f.SHA256) {
-		err = fmt.Errorf("%w: file %s has other bytes", ErrDamaged, f.SHA256)
-	}
-	if err == nil {
-		err = file.Sync()
-	}
-	return errors.Join(err, file.Close())
 }
 
 // besideStore are the files that get their names before the store does.
