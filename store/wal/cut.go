@@ -17,8 +17,7 @@ import (
 //
 // Deprecated: use Salvage, which also reads what stands beside and behind the damage.
 func Cut(cfg Config, aside string) (changed []string, err error) {
-	cfg = cfg.withDefaults()
-	l := &Log{cfg: cfg, fs: cfg.FS}
+	l := newLog(cfg)
 	for {
 		whole, err := Open(cfg)
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 
@@ -38,14 +39,15 @@ type Config struct {
 // keptBytes is the largest buffer that is used again.
 const keptBytes = 8 << 20
 
-func (c Config) withDefaults() Config {
+// newLog returns an empty log. It does not look at the directory.
+func newLog(c Config) *Log {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
 	c.SegmentBytes = cmp.Or(max(c.SegmentBytes, 0), 64<<20)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.writeBytes = cmp.Or(c.writeBytes, 64<<10)
-	return c
+	return &Log{cfg: c, fs: c.FS, number: 1, written: 1, salt: rand.Uint32()}
 }
 
 // Log is an open log. All methods are safe for concurrent use. It has no

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"slices"
 
@@ -19,8 +18,7 @@ import (
 //
 // Errors: ErrCorrupt, ErrNewerFormat, that of the file system.
 func Open(cfg Config) (*Log, error) {
-	cfg = cfg.withDefaults()
-	l := &Log{cfg: cfg, fs: cfg.FS, number: 1, written: 1, salt: rand.Uint32()}
+	l := newLog(cfg)
 	if err := l.load(); err != nil {
 		return nil, fmt.Errorf("open log %s: %w", cfg.Dir, err)
 	}

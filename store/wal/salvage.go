@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -23,12 +22,11 @@ const KindHole = markKind
 //
 // Errors: that of fn, ErrNewerFormat, that of the file system.
 func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) error {
-	cfg = cfg.withDefaults()
-	l := &Log{cfg: cfg, fs: cfg.FS}
+	l := newLog(cfg)
 	var segments []segment // whose headers can be read
 	err := l.headers(func(s segment, _ bool, err error) error {
 		if errors.Is(err, errTorn) || errors.Is(err, ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) || database.IsUnreadable(err) {
-			cfg.Logger.Warn("a log segment is passed over", "dir", cfg.Dir, "file", segmentName(s.number), "err", err)
+			l.cfg.Logger.Warn("a log segment is passed over", "dir", cfg.Dir, "file", segmentName(s.number), "err", err)
 			return nil
 		}
 		segments = append(segments, s)
@@ -111,8 +109,8 @@ func (s *scanner) findMark(wanted func(durable Pos) bool) (int64, error) {
 
 // Begin makes an empty log whose first frame will be at pos or above. cfg.Dir must have none.
 func Begin(cfg Config, pos Pos) error {
-	cfg = cfg.withDefaults()
-	l := &Log{cfg: cfg, fs: cfg.FS, number: 1, written: pos, salt: rand.Uint32()}
+	l := newLog(cfg)
+	l.written = pos
 	if err := l.create(); err != nil {
 		return fmt.Errorf("begin log %s: %w", cfg.Dir, err)
 	}
