@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -40,14 +41,14 @@ type Handler struct {
 	Ended <-chan struct{}
 
 	mu     sync.Mutex
-	served map[*Progress]bool // under way; guarded by mu
+	served []*Progress // under way; guarded by mu
 }
 
 // Served returns how far the copies are that others make.
 func (h *Handler) Served() (all []admin.Copy) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for p := range h.served {
+	for _, p := range h.served {
 		all = append(all, p.Now())
 	}
 	return all
@@ -109,15 +110,12 @@ func (h *Handler) answer(q Request, send func(frame) error) error {
 		h.mu.Unlock()
 		return errors.New("other indexers copy from this one, ask again later")
 	}
-	if h.served == nil {
-		h.served = make(map[*Progress]bool)
-	}
-	h.served[p] = true
+	h.served = append(h.served, p)
 	h.mu.Unlock()
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		delete(h.served, p)
+		h.served = slices.DeleteFunc(h.served, func(other *Progress) bool { return other == p })
 	}()
 	h.Log.Info("another indexer copies content", "to", q.From, "publishers", len(has.Parts))
 	ids := &idSet{}

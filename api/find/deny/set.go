@@ -1,6 +1,7 @@
 package deny
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -107,10 +108,7 @@ func (m *match) err() *find.DeniedError {
 
 // before orders matches, so that the reason given does not depend on which indexer answers first.
 func (m *match) before(o *match) bool {
-	if m.kind != o.kind {
-		return m.kind < o.kind
-	}
-	return m.text < o.text
+	return cmp.Or(cmp.Compare(m.kind, o.kind), cmp.Compare(m.text, o.text)) < 0
 }
 
 // emptyBlock and emptyDirectory are never denied: software asks for them all the time,
