@@ -94,7 +94,10 @@ func (m *Message) Direct() (Announce, error) {
 		if id == "" {
 			return Announce{}, malformedf("%w", peer.ErrInvalidAddr)
 		}
-		if a.Publisher.ID = cmp.Or(a.Publisher.ID, id); id != a.Publisher.ID {
+		if a.Publisher.ID == "" {
+			a.Publisher.ID = id
+		}
+		if id != a.Publisher.ID {
 			return Announce{}, malformedf("peer id must be the same for all addresses")
 		}
 		if len(transport) > 0 {

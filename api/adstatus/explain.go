@@ -106,7 +106,8 @@ func knownAd(ctx context.Context, source Source, c cid.Cid) bool {
 // partial notes whether indexers did not answer, and returns how many. ok is false after any other
 // error.
 func (r *Report) partial(err error) (missing int, ok bool) {
-	if partial, ok := errors.AsType[*find.PartialError](err); ok {
+	var partial *find.PartialError
+	if errors.As(err, &partial) {
 		r.missing = strings.NewReplacer("http://", "", "https://", "").Replace(strings.Join(partial.Missing, ", "))
 		r.Partial = "An indexer that may know more did not answer: " + api.PlainText(r.missing, maxText) + "."
 		return max(len(partial.Missing), 1), true
@@ -220,7 +221,8 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	info, err := finder.Provider(early, id)
 	cancel()
 	asked.Wait()
-	if denied, ok := errors.AsType[*find.DeniedError](err); ok {
+	var denied *find.DeniedError
+	if errors.As(err, &denied) {
 		r.is(isDenied, "A denylist of the pool forbids answers about this provider: "+api.PlainText(denied.Reason, maxText)+".")
 		return
 	}

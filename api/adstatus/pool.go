@@ -106,7 +106,9 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 			return s, err
 		}
 		var said syncs
-		_ = json.Unmarshal(s.raw, &said) // it is JSON or nothing; a field of another type counts as absent
+		if s.raw != nil {
+			_ = json.Unmarshal(s.raw, &said) // it is JSON; a field of another type counts as absent
+		}
 		if last := said.lastRun(); last != nil {
 			s.at = last.StartTime
 		}

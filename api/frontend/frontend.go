@@ -164,7 +164,9 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
 	}
-	tracing.Client(hc, cfg.Tracers)
+	if cfg.Tracers != nil {
+		tracing.Client(hc, cfg.Tracers)
+	}
 	f.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if cfg.Denylist != nil {
 		f.registry.MustRegister(cfg.Denylist)

@@ -149,10 +149,13 @@ func ReportOf(conditions []Condition) Report {
 }
 
 func worseFirst(x, y Condition) int {
+	if d := y.Severity.rank() - x.Severity.rank(); d != 0 {
+		return d
+	}
 	at := func(c Condition) int {
 		return slices.IndexFunc(definitions, func(d Definition) bool { return d.Code == c.Code })
 	}
-	return cmp.Or(y.Severity.rank()-x.Severity.rank(), at(x)-at(y), cmp.Compare(x.From, y.From))
+	return cmp.Or(at(x)-at(y), cmp.Compare(x.From, y.From))
 }
 
 // look calls the checks. The caller holds mu.

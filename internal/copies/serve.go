@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -41,14 +40,14 @@ type Handler struct {
 	Ended <-chan struct{}
 
 	mu     sync.Mutex
-	served []*Progress // under way; guarded by mu
+	served map[*Progress]bool // under way; guarded by mu
 }
 
 // Served returns how far the copies are that others make.
 func (h *Handler) Served() (all []admin.Copy) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, p := range h.served {
+	for p := range h.served {
 		all = append(all, p.Now())
 	}
 	return all
@@ -110,12 +109,15 @@ func (h *Handler) answer(q Request, send func(frame) error) error {
 		h.mu.Unlock()
 		return errors.New("other indexers copy from this one, ask again later")
 	}
-	h.served = append(h.served, p)
+	if h.served == nil {
+		h.served = make(map[*Progress]bool)
+	}
+	h.served[p] = true
 	h.mu.Unlock()
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.served = slices.DeleteFunc(h.served, func(other *Progress) bool { return other == p })
+		delete(h.served, p)
 	}()
 	h.Log.Info("another indexer copies content", "to", q.From, "publishers", len(has.Parts))
 	ids := &idSet{}

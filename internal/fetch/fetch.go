@@ -145,8 +145,9 @@ func All[T, A any](list []T, atOnce int, ask func(T) (A, error)) ([]A, []error) 
 
 // StatusOf is the status of the answer that an error is about; 0: there was none.
 func StatusOf(err error) int {
-	if status, ok := errors.AsType[*api.StatusError](err); ok {
-		return status.Status
+	var status *api.StatusError
+	if !errors.As(err, &status) {
+		return 0
 	}
-	return 0
+	return status.Status
 }

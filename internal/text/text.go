@@ -149,7 +149,12 @@ func cause(err string) string {
 // says reports whether text has all words of part.
 func says(text, part string) bool {
 	words := strings.Fields(strings.ToLower(text))
-	return !slices.ContainsFunc(strings.Fields(strings.ToLower(part)), func(w string) bool { return !slices.Contains(words, w) })
+	for _, w := range strings.Fields(strings.ToLower(part)) {
+		if !slices.Contains(words, w) {
+			return false
+		}
+	}
+	return true
 }
 
 // Took is a length of time in one unit, with two digits where they matter: 0.7 ms, 42 ms,

@@ -126,7 +126,11 @@ func (b *bucket) List(ctx context.Context, folder string) iter.Seq2[Info, error]
 		ctx, cancel := context.WithCancel(ctx) // ends the listing
 		defer cancel()
 		for o := range b.core.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-			if !yield(Info{strings.TrimPrefix(o.Key, b.prefix), o.Size, o.LastModified}, o.Err) || o.Err != nil {
+			if o.Err != nil {
+				yield(Info{}, o.Err)
+				return
+			}
+			if !yield(Info{strings.TrimPrefix(o.Key, b.prefix), o.Size, o.LastModified}, nil) {
 				return
 			}
 		}

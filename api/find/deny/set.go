@@ -1,7 +1,6 @@
 package deny
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -108,7 +107,10 @@ func (m *match) err() *find.DeniedError {
 
 // before orders matches, so that the reason given does not depend on which indexer answers first.
 func (m *match) before(o *match) bool {
-	return cmp.Or(cmp.Compare(m.kind, o.kind), cmp.Compare(m.text, o.text)) < 0
+	if m.kind != o.kind {
+		return m.kind < o.kind
+	}
+	return m.text < o.text
 }
 
 // emptyBlock and emptyDirectory are never denied: software asks for them all the time,
