@@ -379,7 +379,9 @@ func (a *Audit) Close() error {
 }
 
 func (a *Audit) write(level slog.Level, r *http.Request, text string, attrs ...any) {
-	a.log.Log(r.Context(), level, text, append(attrs, "remote", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)...)
+	if a.log != nil { // nil in the zero Audit
+		a.log.Log(r.Context(), level, text, append(attrs, "remote", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)...)
+	}
 }
 
 // heard serves h, and logs each request that may change something with the caller's name.
