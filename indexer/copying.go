@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -113,7 +114,7 @@ func (c *copier) setMembers(mapped []admin.MappedMember) {
 		}
 	}
 	c.members.Store(m)
-	rouse(c.wake)
+	wait.Wake(c.wake)
 }
 
 // offers returns a function that says what another indexer needs to go on with a publisher, which stays open here.
@@ -135,7 +136,7 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 // fill requests what is older than the ranges of a publisher. If the indexer has the whole chain, that is
 // content which the chain no longer has.
 func (c *copier) fill(publisher peer.ID) error {
-	defer rouse(c.wake)
+	defer wait.Wake(c.wake)
 	if err := c.ix.store.Backfill(publisher); err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func (c *copier) run(ctx context.Context) error {
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.ix.log.Warn("a copy under way begins anew", "err", err)
 		}
-		if len(cp.Parts) == 0 && pause(ctx, lookAgain, c.wake) && pause(ctx, gatherFor, nil) {
+		if len(cp.Parts) == 0 && wait.Or(ctx, lookAgain, c.wake) && wait.For(ctx, gatherFor) {
 			cp = c.choose(ctx)
 		}
 		if len(cp.Parts) > 0 {
@@ -293,7 +294,7 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	log.Info("content is copied from another indexer", "publishers", len(cp.Parts))
 	had, moved := uint64(0), time.Now()
 	for tries := 1; ; tries++ {
-		for c.ix.store.Frozen() && pause(ctx, lookAgain, nil) {
+		for c.ix.store.Frozen() && wait.For(ctx, lookAgain) {
 			moved = time.Now()
 		}
 		cp.Parts = slices.DeleteFunc(cp.Parts, c.ended)
@@ -318,12 +319,12 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 			log.Warn("copy given up, another source is looked for")
 			break
 		}
-		pause(ctx, min(time.Duration(tries)*time.Second, lookAgain), nil)
+		wait.For(ctx, min(time.Duration(tries)*time.Second, lookAgain))
 	}
 	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Error("end of a copy not noted", "err", err)
 	}
-	rouse(c.wake) // for what is older, or another source
+	wait.Wake(c.wake) // for what is older, or another source
 }
 
 // ended tells whether a part is not requested any more. If it is requested again, because the publisher was

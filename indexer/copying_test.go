@@ -29,6 +29,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/copies"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -539,7 +540,7 @@ func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 		text, _ := nodes[1].ix.store.PublisherError(small.info.ID)
 		return text != ""
 	})
-	rouse(nodes[1].ix.copier.wake) // as after lookAgain
+	wait.Wake(nodes[1].ix.copier.wake) // as after lookAgain
 	nodes[1].whole(small.info.ID)
 	nodes[1].wantFound(map[string]string{"small old": "first", "small new": "first"}, "small old", "small new")
 	nodes[1].eventually("nothing is missed", func() bool {

@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -429,7 +430,7 @@ func (n *node) expire(id peer.ID, silent time.Duration) {
 	e := b.entry(id, now)
 	e.st.Silent, e.st.Tried, e.st.Contact = silent, now, now
 	b.mu.Unlock()
-	rouse(b.wake)
+	wait.Wake(b.wake)
 }
 
 func (n *node) finds(client *find.Client) (results int) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -127,7 +128,7 @@ func (b *publisherBook) reached(id peer.ID, err error) {
 		b.changed[id] = true
 	}
 	b.mu.Unlock()
-	rouse(b.wake)
+	wait.Wake(b.wake)
 }
 
 // heard notes a contact. The caller holds mu.
@@ -211,7 +212,7 @@ func (b *publisherBook) assigned(id peer.ID) {
 	defer b.mu.Unlock()
 	e := b.entry(id, b.now())
 	e.st.Contact, e.st.Silent, b.changed[id] = b.now(), 0, true
-	rouse(b.wake)
+	wait.Wake(b.wake)
 }
 
 // forget ends a publisher's sync, poll and reindex. The reindex begins again once the policy
@@ -259,7 +260,7 @@ func (b *publisherBook) setPolling(id peer.ID, interval, retry time.Duration) (k
 	if err == nil {
 		err = b.store.Sync()
 	}
-	rouse(b.wake)
+	wait.Wake(b.wake)
 	return true, err
 }
 
@@ -285,23 +286,15 @@ func (b *publisherBook) meet(now time.Time) {
 	}
 }
 
-// rouse wakes the loop that waits for a signal, or has it go on at once. The signal has room for one.
-func rouse(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
-}
-
 // run looks after the publishers until ctx ends, and saves what it knows.
 func (b *publisherBook) run(ctx context.Context) error {
 	recovered := b.store.Recovered()
 	for {
 		next := b.review(ctx, b.now())
 		b.save()
-		wait := min(max(next.Sub(b.now()), lookMin), lookMax)
+		rest := min(max(next.Sub(b.now()), lookMin), lookMax)
 		// Two looks are never closer than lookMin, however often it is woken.
-		if !pause(ctx, lookMin, nil) || !pause(ctx, wait-lookMin, b.wake) {
+		if !wait.For(ctx, lookMin) || !wait.Or(ctx, rest-lookMin, b.wake) {
 			b.save()
 			return nil
 		}
@@ -324,20 +317,10 @@ func every(ctx context.Context, least time.Duration, f func()) error {
 	for {
 		start := time.Now()
 		f()
-		if !pause(ctx, max(least, 20*time.Since(start)), nil) {
+		if !wait.For(ctx, max(least, 20*time.Since(start))) {
 			return nil
 		}
 	}
-}
-
-// pause waits for d or early; false means that ctx has ended.
-func pause(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	select {
-	case <-time.After(d):
-	case <-early:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // save writes what has changed. Only the loop calls it.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // An indexer of a pool restarts without a failed lookup if other indexers have all it has:
@@ -48,7 +49,7 @@ func (ix *Indexer) leave(ctx context.Context) {
 	if err != nil {
 		ix.log.Error(lacking, "err", err)
 	} else {
-		pause(ctx, time.Until(told), nil)
+		wait.For(ctx, time.Until(told))
 	}
 	ix.cfg.Left()
 }

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -36,7 +37,7 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 		return time.Now()
 	}
 	if errors.Is(err, store.ErrNoSpace) { // removals and updates go on, and nothing is held against the ad
-		return l.delayed(time.Now().Add(jitter(l.i.cfg.AdRetryMin)), err)
+		return l.delayed(time.Now().Add(wait.Backoff(1, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMin)), err)
 	}
 	k := kindOf(err)
 	if k == troubleOurs {
@@ -123,10 +124,7 @@ func (l *lane) beginsAgain(ctx context.Context, err error) bool {
 	switch {
 	case errors.Is(err, store.ErrConflict):
 	case errors.Is(err, store.ErrTaken), errors.Is(err, store.ErrFrozen):
-		select {
-		case <-ctx.Done():
-		case <-time.After(rolesWait):
-		}
+		wait.For(ctx, rolesWait)
 	default:
 		return false
 	}

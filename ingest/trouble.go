@@ -2,13 +2,13 @@ package ingest
 
 import (
 	"errors"
-	"math/rand/v2"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -69,24 +69,9 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 		t.Since = now
 	}
 	t.Attempts++
-	t.Next = now.Add(pause(int(t.Attempts), first, most))
+	t.Next = now.Add(wait.Backoff(int(t.Attempts), first, most))
 	t.Reason = reason
 	return t
-}
-
-// pause is the time before the next try after so many failures in a row: the first, and then twice
-// as long each time, up to the most.
-func pause(failures int, first, most time.Duration) time.Duration {
-	delay := first
-	for n := 1; n < failures && delay < most; n++ {
-		delay *= 2
-	}
-	return jitter(min(delay, most))
-}
-
-// jitter spreads a delay by a quarter to both sides.
-func jitter(d time.Duration) time.Duration {
-	return d - d/4 + time.Duration(rand.Int64N(int64(d)/2+1))
 }
 
 // hopeless decides whether an ad whose entries do not come is rejected: the

@@ -11,6 +11,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/time/rate"
 
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -79,10 +80,7 @@ func (w *worker) put(t target) (over []notice) {
 	}
 	over = w.next.merge(t)
 	w.has, w.fresh = true, true
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(w.wake)
 	return over
 }
 
@@ -94,7 +92,7 @@ func (w *worker) run() {
 		case !ok && w.leave():
 			return
 		case ok && d > 0:
-			w.wait(d)
+			wait.Or(w.ctx, d, w.wake)
 		case ok:
 			w.work()
 		}
@@ -161,7 +159,7 @@ func (w *worker) targetFailed(t target, err error) {
 		w.targetDone(t)
 		return
 	}
-	delay := pause(w.tries, w.i.cfg.RetryMin, most)
+	delay := wait.Backoff(w.tries, w.i.cfg.RetryMin, most)
 	w.i.log.Warn("sync will be tried again", "publisher", w.publisher, "heads", t.heads(), "in", delay, "err", err)
 	t.announcedFirst = !t.announcedFirst
 	w.failed = time.Now()
@@ -279,7 +277,7 @@ func (w *worker) noteOutcome(out outcome) {
 		return
 	}
 	w.away++
-	delay := pause(w.away, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
+	delay := wait.Backoff(w.away, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
 	if at := time.Now().Add(delay); at.After(w.later) {
 		w.later = at
 	}
@@ -310,15 +308,6 @@ func (w *worker) stopped() {
 	}
 	if err := w.i.enqueue(w.publisher, t); err != nil && !errors.Is(err, ErrClosed) {
 		w.i.log.Debug("queued sync dropped", "publisher", w.publisher, "err", err)
-	}
-}
-
-// wait ends after d, with a new target, or when the worker is stopped.
-func (w *worker) wait(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-w.wake:
-	case <-w.ctx.Done():
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/branch"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -218,27 +219,22 @@ func (f *Frontend) holdings(ctx context.Context) []fanout.Holdings {
 	// A new indexer may soon be the only one that has what moves there.
 	if !slices.Equal(f.covered, members) {
 		f.covered = members
-		signal(f.joined)
+		wait.Wake(f.joined)
 	}
 	return held
 }
 
 // followFrontends divides the keys among the frontends that are there, until ctx ends.
 func (f *Frontend) followFrontends(ctx context.Context) error {
-	tick := time.Tick(refresh)
 	var before []string
-	for {
+	for range wait.Ticks(ctx, refresh) {
 		self, others := f.others.look(ctx)
 		if now := append([]string{self}, others...); ctx.Err() == nil && !slices.Equal(now, before) {
 			before = now
 			f.shareKeys(self, others)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick:
-		}
 	}
+	return nil
 }
 
 // shareKeys divides the keys among this frontend, which is at self, and others.

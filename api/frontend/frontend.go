@@ -50,6 +50,7 @@ import (
 	"github.com/signpost-index/signpost/internal/members"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/reach"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -228,15 +229,7 @@ func checksOf(limit api.LimitConfig) api.LimitConfig {
 
 // Reload has a running frontend read the pool file now, changed or not. The log says what
 // became of it.
-func (f *Frontend) Reload() { signal(f.reload) }
-
-// signal tells the receiver of c, if that does not know already.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (f *Frontend) Reload() { wait.Wake(f.reload) }
 
 // Run serves until ctx ends or a part fails, and returns when all has stopped.
 func (f *Frontend) Run(ctx context.Context) error {

@@ -27,6 +27,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Path is where a daemon serves its Report: at the admin listener, and a frontend
@@ -117,15 +118,10 @@ func New(cfg Config) *Board {
 // Run checks all conditions again and again until ctx ends, and logs those that begin
 // or end.
 func (b *Board) Run(ctx context.Context) error {
-	tick := time.Tick(lookEvery)
-	for {
+	for range wait.Ticks(ctx, lookEvery) {
 		b.Report()
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick:
-		}
 	}
+	return nil
 }
 
 // Report has the conditions that are present, or were a second ago.

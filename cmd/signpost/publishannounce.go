@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // toGossip stands for the gossip topic among receivers.
@@ -71,12 +72,11 @@ const announceEvery = 5 * time.Second
 
 // keepAnnouncing announces the newest head to each receiver that has not taken it, until it has.
 func (p *publishing) keepAnnouncing(ctx context.Context) error {
-	_ = every(ctx, announceEvery, func() (bool, error) { // until ctx ends
+	for range wait.Ticks(ctx, announceEvery) {
 		var all []string
 		p.answers.Range(func(to, _ any) bool { all = append(all, to.(string)); return true })
 		_, _ = p.announce(ctx, all, p.say, !p.own.Wait)
-		return false, nil
-	})
+	}
 	return nil
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // service is a daemon: its log, TLS and listeners, the tasks that run in it, and what is closed
@@ -215,18 +216,12 @@ func together(tasks ...task) task {
 
 // every calls look now and after each pause, until look is done or fails, or ctx ends.
 func every(ctx context.Context, pause time.Duration, look func() (done bool, err error)) error {
-	tick := time.NewTicker(pause)
-	defer tick.Stop()
-	for {
+	for range wait.Ticks(ctx, pause) {
 		if done, err := look(); done || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
 	}
+	return ctx.Err()
 }
 
 // lingering is a context that ends d after ctx, or before at a signal that asks the process to end. The caller
@@ -323,11 +318,10 @@ const (
 // several times its size.
 func boundGarbage(ctx context.Context) error {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	_ = every(ctx, time.Second, func() (bool, error) { // until ctx ends
+	for range wait.Ticks(ctx, time.Second) {
 		metrics.Read(live)
 		used := int64(live[0].Value.Uint64())
 		limitMemory(max(leastHeap, min(2*used, used+mostGarbage)))
-		return false, nil
-	})
+	}
 	return nil
 }

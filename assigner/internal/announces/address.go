@@ -10,8 +10,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // addressEvery is how often the assigner looks for publishers that their owner has no address of.
@@ -20,7 +20,7 @@ const addressEvery = 5 * time.Second
 // findAddresses helps owners that do not know the address of a publisher which never announced
 // itself to this assigner: they look for it where another member of the pool has reached it.
 func (t *Table) findAddresses(ctx context.Context) {
-	for t.cfg.Standby.Wait(ctx) && pool.Sleep(ctx, addressEvery) {
+	for t.cfg.Standby.Wait(ctx) && wait.For(ctx, addressEvery) {
 		for id, addr := range t.cfg.Pool.Unfetched() {
 			if addr == nil || t.address(id) != nil {
 				continue

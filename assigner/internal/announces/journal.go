@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -170,7 +170,7 @@ func (t *Table) write(e *entry) {
 	number(e.record, e.seq, e.part == &t.strangers)
 	if t.journal != nil {
 		t.addRecord(recordPut, e.record)
-		pool.Wake(t.journal.wake)
+		wait.Wake(t.journal.wake)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -31,14 +32,14 @@ const (
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	owned, read := ix.Owned()
 	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {
-		if !pool.Sleep(ctx, pollLook) {
+		if !wait.For(ctx, pollLook) {
 			return
 		}
 	}
 	t.log.Info("indexer is asked to poll its publishers", "indexer", ix.Name(), "publishers", len(owned))
 	for _, publisher := range owned {
 		t.poll(ix, publisher, nil)
-		if !pool.Sleep(ctx, pollSpread/time.Duration(len(owned))) {
+		if !wait.For(ctx, pollSpread/time.Duration(len(owned))) {
 			return
 		}
 	}
@@ -48,9 +49,9 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 // something. A storetheindex indexer would otherwise wait for the publisher's next announce, and
 // look for the publisher at its old address.
 func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
-	for pool.Sleep(ctx, stuckEvery) {
+	for wait.For(ctx, stuckEvery) {
 		for _, publisher := range ix.Stuck() {
-			if !t.cfg.Standby.Wait(ctx) || !pool.Sleep(ctx, stuckPause) {
+			if !t.cfg.Standby.Wait(ctx) || !wait.For(ctx, stuckPause) {
 				return
 			}
 			call, cancel := context.WithTimeout(ctx, t.cfg.CallTimeout)

@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -48,7 +48,7 @@ func (t *Table) awaitOwner(ctx context.Context, publisher peer.ID) (string, erro
 			return url, nil
 		case url != "":
 			return "", errors.New("the indexer that has this publisher is down: try again when it is back, or when another indexer has taken over")
-		case !pool.Sleep(ctx, ownerLook):
+		case !wait.For(ctx, ownerLook):
 			return "", errors.New("no indexer has taken the publisher yet: try again in a minute, or ask the operator of the pool")
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -175,7 +176,7 @@ func (q *queue) add(publisher peer.ID, isNew bool) {
 func (q *queue) push(it *item) {
 	it.retry, it.sending, it.isNew = nil, false, false
 	q.ready = append(q.ready, it)
-	pool.Wake(q.woken) // if the channel is full, all workers are awake, or will be
+	wait.Wake(q.woken) // if the channel is full, all workers are awake, or will be
 }
 
 // next takes the next publisher, with its newest announce, or an empty one if the indexer is to poll.
@@ -225,7 +226,7 @@ func (q *queue) work(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if !q.finish(it, seq, owner, err) && !pool.Sleep(ctx, pause) {
+		if !q.finish(it, seq, owner, err) && !wait.For(ctx, pause) {
 			return
 		}
 	}
@@ -270,7 +271,7 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 	default:
 		it.refusals++
 		it.sending = false
-		it.retry = time.AfterFunc(pool.Backoff(it.refusals, retry, maxRetry), func() {
+		it.retry = time.AfterFunc(wait.Backoff(it.refusals, retry, maxRetry), func() {
 			q.t.mu.Lock()
 			defer q.t.mu.Unlock()
 			if it.retry != nil {

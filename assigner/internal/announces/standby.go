@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -84,8 +85,7 @@ func (s *Standby) Wait(ctx context.Context) bool {
 func (s *Standby) run(ctx context.Context) {
 	log := s.cfg.Logger.With("primary", redacted(s.cfg.Primary))
 	log.Info("assigner stands by: it acts when the other one does not answer")
-	tick := time.Tick(checkEvery)
-	for {
+	for range wait.Ticks(ctx, checkEvery) {
 		one, cancel := context.WithTimeout(ctx, checkEvery)
 		err := s.cfg.Healthy(one, s.cfg.Primary)
 		cancel()
@@ -100,11 +100,6 @@ func (s *Standby) run(ctx context.Context) {
 				s.cfg.Metrics.passive.Set(1)
 				log.Info("assigner becomes passive: the other one answers again")
 			}
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
 		}
 	}
 }

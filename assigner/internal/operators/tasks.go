@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // work is what tasks of one kind do.
@@ -35,7 +36,7 @@ var works = map[TaskKind]work{
 
 // Run carries out the tasks that operators requested, until ctx ends.
 func (o *Operators) Run(ctx context.Context) error {
-	for on := true; on; on = pool.Sleep(ctx, min(o.PollInterval, time.Second)) {
+	for on := true; on; on = wait.For(ctx, min(o.PollInterval, time.Second)) {
 		o.ExpireProposals(time.Now())
 		if o.Active() {
 			o.CarryOn(ctx, time.Now())

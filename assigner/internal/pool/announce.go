@@ -9,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file is what announces ask of the pool and its members.
@@ -29,7 +30,7 @@ func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 }
 
 // Want has the pool planned anew, as a publisher wants an owner.
-func (p *Pool) Want() { Wake(p.changed) }
+func (p *Pool) Want() { wait.Wake(p.changed) }
 
 // OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // When a service starts again with an empty disk, a new indexer answers at the old
@@ -72,8 +73,8 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
 	p.changes++
-	Wake(p.changed)
-	Wake(p.lost)
+	wait.Wake(p.changed)
+	wait.Wake(p.lost)
 }
 
 // keepForgotten keeps what an indexer had before it restarted and does not know any more, as it
@@ -118,7 +119,7 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	p.note(events.Event{Kind: EventMember, Indexer: id, State: StateRemoved, Admin: p.members[i].Admin, Text: "no longer missed: " + why})
 	p.members = slices.Delete(slices.Clone(p.members), i, i+1)
 	p.changes++
-	Wake(p.changed)
+	wait.Wake(p.changed)
 	return true
 }
 

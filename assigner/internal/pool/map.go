@@ -9,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Indexers keep the pool map that the assigner leaves at them. After a start it tells the assigner
@@ -38,7 +39,7 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
 	for _, n := range p.members {
 		p.useHint(n)
 	}
-	Wake(p.changed)
+	wait.Wake(p.changed)
 }
 
 // recall repeats the requests in the newest pool map, if the assigner has lost its own, and misses

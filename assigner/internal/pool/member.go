@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -147,7 +148,7 @@ func (n *Member) asked() bool { return n.read > 0 || n.err != nil }
 // left alone for the whole wait.
 func (n *Member) lookSoon() {
 	if n.up() {
-		Wake(n.lookNow)
+		wait.Wake(n.lookNow)
 	}
 }
 

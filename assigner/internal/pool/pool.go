@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Config is what a Pool needs of the assigner. The functions are called with the pool's lock
@@ -103,14 +104,6 @@ func New(cfg Config) *Pool {
 	return &Pool{cfg: cfg, moves: moves, mostLost: maxLostRoles, changed: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
 }
 
-// Wake signals a buffered channel that a goroutine waits for, unless the channel is full.
-func Wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // Connected is a member with the client that talks to it.
 type Connected struct {
 	admin.PoolMember
@@ -139,7 +132,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			p.noteJoined(n, now)
 		}
-		Wake(n.lookNow) // a reload may have brought the token that it wants
+		wait.Wake(n.lookNow) // a reload may have brought the token that it wants
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
@@ -158,7 +151,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 			p.keepLost(n.facts, now)
 		}
 	}
-	Wake(p.changed)
+	wait.Wake(p.changed)
 }
 
 // noteGot: n has the publisher from now on.
@@ -248,11 +241,11 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 			n.failing = now
 		}
 		if n.failures == 1 {
-			Wake(p.changed)
+			wait.Wake(p.changed)
 		}
 		p.noteOutage(n, now)
 		p.cfg.Metrics.lookFailures.Inc()
-		return Backoff(n.failures, p.cfg.PollInterval, maxLookBackoff)
+		return wait.Backoff(n.failures, p.cfg.PollInterval, maxLookBackoff)
 	}
 	if !wasUp {
 		n.stepsAfter = time.Time{}
@@ -260,7 +253,7 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	n.failures, n.failing, n.looked, n.read, n.moved = 0, time.Time{}, now, look, false
 	if p.learn(n, look, f, now) || !wasUp {
 		p.changes++
-		Wake(p.changed)
+		wait.Wake(p.changed)
 	}
 	return p.cfg.PollInterval
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -67,7 +68,7 @@ func (p *Pool) Run(ctx context.Context) {
 			elapsed = time.Since(started)
 			p.cfg.Metrics.planSeconds.Observe(elapsed.Seconds())
 		}
-		if !Sleep(ctx, planPause*elapsed) {
+		if !wait.For(ctx, planPause*elapsed) {
 			return
 		}
 		select {
@@ -112,17 +113,12 @@ func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 // less and less often while it fails.
 func (p *Pool) readRepeatedly(ctx context.Context, n *Member) {
 	for ctx.Err() == nil {
-		wait := p.look(ctx, n)
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		case <-n.lookNow:
-		}
+		wait.Or(ctx, p.look(ctx, n), n.lookNow)
 	}
 }
 
 // look reads n's facts once, and returns when to look next.
-func (p *Pool) look(ctx context.Context, n *Member) (wait time.Duration) {
+func (p *Pool) look(ctx context.Context, n *Member) time.Duration {
 	started := time.Now()
 	look, ix, old, mapped := p.startLook(n, started)
 	f, err := p.read(ctx, ix, old)
@@ -200,13 +196,4 @@ func (p *Pool) leaveMaps(ctx context.Context) {
 		}
 		pause = min(max(mapPause, 20*time.Since(began)), mapEvery)
 	}
-}
-
-// Sleep waits for d and reports whether ctx still goes on.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

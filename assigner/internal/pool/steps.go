@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // HandOut gives the steps to the queues of their indexers, as far as these have
@@ -95,7 +96,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 	}
 	if len(steps) == 0 {
 		n.queued--
-		Wake(p.changed)
+		wait.Wake(p.changed)
 	}
 	return n.indexer, steps
 }
@@ -105,7 +106,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n.queued--
-	Wake(p.changed)
+	wait.Wake(p.changed)
 	failed := err != nil
 	var fromSource *sourceError
 	switch result := resultOf(err); {
@@ -192,7 +193,7 @@ func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	}
 	r.times++
 	r.why = err.Error()
-	r.until = now.Add(Backoff(r.times, p.cfg.PollInterval, maxRefusal))
+	r.until = now.Add(wait.Backoff(r.times, p.cfg.PollInterval, maxRefusal))
 }
 
 // holdSteps keeps steps from an indexer that does not answer them. Calls that
@@ -202,6 +203,6 @@ func (p *Pool) holdSteps(n *Member, err error, now time.Time) {
 		return
 	}
 	n.stepFailures++
-	n.stepsAfter = now.Add(Backoff(n.stepFailures, p.cfg.PollInterval, maxStepBackoff))
+	n.stepsAfter = now.Add(wait.Backoff(n.stepFailures, p.cfg.PollInterval, maxStepBackoff))
 	p.cfg.Logger.Warn("indexer does not answer", "url", n.Admin, "err", err)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // view is the pool as Plan wants it.
@@ -113,7 +114,7 @@ func (p *Pool) Clean() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cleaning = true
-	Wake(p.changed)
+	wait.Wake(p.changed)
 }
 
 // addSurplus adds to a plan what frees surplus, if that is asked for.

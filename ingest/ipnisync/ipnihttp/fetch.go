@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // request is what is wanted from a publisher, whichever address serves it.
@@ -205,8 +207,8 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 			came, took = 0, 0
 		}
 		// The last bytes count too: small bodies have no others.
-		if paceErr := sleep(ctx, e.peer.limiter.ReserveN(time.Now(), n).Delay()); paceErr != nil {
-			return nil, paceErr
+		if !wait.For(ctx, e.peer.limiter.ReserveN(time.Now(), n).Delay()) {
+			return nil, ctx.Err()
 		}
 		if err == io.EOF {
 			held.settle(reserved(cap(buf)))

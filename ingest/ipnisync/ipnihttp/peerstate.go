@@ -1,7 +1,6 @@
 package ipnihttp
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -80,18 +79,5 @@ func (s *peerState) leave(served bool) {
 		s.away++
 	default:
 		time.AfterFunc(troubleRest, func() { s.places.Release(1) })
-	}
-}
-
-// sleep waits for d or the end of ctx, whose error it returns.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // maxRetries bounds how often one fetch goes round the addresses again. It is
@@ -38,7 +40,7 @@ func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= pause {
 			return nil, err
 		}
-		if sleep(ctx, pause) != nil {
+		if !wait.For(ctx, pause) {
 			return nil, err
 		}
 		p.peer.retries.Add(1)

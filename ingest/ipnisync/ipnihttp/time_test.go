@@ -15,6 +15,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // pipeListener is a server's end of a network without time and sockets of its
@@ -77,7 +78,7 @@ func send(w http.ResponseWriter, r *http.Request, total, piece int, pause time.D
 			return
 		}
 		w.(http.Flusher).Flush()
-		if total -= n; total > 0 && sleep(r.Context(), pause) != nil {
+		if total -= n; total > 0 && !wait.For(r.Context(), pause) {
 			return
 		}
 	}
@@ -150,7 +151,7 @@ func TestAnswerHasToBeginInTime(t *testing.T) {
 		h := NewHandler(m)
 		var delay atomic.Int64
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) {
-			if sleep(r.Context(), time.Duration(delay.Load())) == nil {
+			if wait.For(r.Context(), time.Duration(delay.Load())) {
 				h.ServeHTTP(w, r)
 			}
 		})
@@ -205,7 +206,7 @@ func TestPublisherInTroubleGetsFewerRequests(t *testing.T) {
 func TestRedirectsAreNoWayToTakeLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) {
-			if sleep(r.Context(), answerTimeout-time.Second) == nil {
+			if wait.For(r.Context(), answerTimeout-time.Second) {
 				http.Redirect(w, r, r.URL.Path+"x", http.StatusFound)
 			}
 		})
@@ -314,7 +315,7 @@ func TestSlowBodyHoldsLittleOfTheBudget(t *testing.T) {
 			for range 150 {
 				send(w, r, 16<<10, 16<<10, 0)
 				sent.Add(16 << 10)
-				_ = sleep(r.Context(), 5*time.Second)
+				wait.For(r.Context(), 5*time.Second)
 				if used := b.Used(); used > max(2*sent.Load()-freeBytes, 0) {
 					most.Store(used)
 				}

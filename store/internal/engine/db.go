@@ -77,7 +77,7 @@ func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
 	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
 	s.Store, s.Space = Store{s}, newSpace(cfg, s.Metrics.noSpace)
-	s.Syncer = &syncer{s: s, kick: make(wake, 1), hasten: make(wake, 1), moved: make(chan struct{})}
+	s.Syncer = &syncer{s: s, kick: make(chan struct{}, 1), hasten: make(chan struct{}, 1), moved: make(chan struct{})}
 	return s
 }
 

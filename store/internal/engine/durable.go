@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // syncer makes commits durable in the background: every SyncEvery, or after
@@ -32,8 +34,8 @@ type syncer struct {
 
 	seq      Seq // last commit; guarded by DB.Mu
 	unsynced atomic.Int64
-	kick     wake            // has the syncer sync before its time
-	hasten   wake            // the same, but once in hastenEvery at most
+	kick     chan struct{}   // has the syncer sync before its time
+	hasten   chan struct{}   // the same, but once in hastenEvery at most
 	quit     <-chan struct{} // closed when this life ends
 
 	mu      sync.RWMutex
@@ -118,7 +120,7 @@ func (y *syncer) run() {
 // wrote counts bytes that went to the log.
 func (y *syncer) wrote(n int) {
 	if y.unsynced.Add(int64(n)) >= y.s.Config.SyncBytes {
-		y.kick.Soon()
+		wait.Wake(y.kick)
 	}
 }
 
@@ -268,11 +270,11 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 // SyncSoon makes all commits before the call durable as soon as the disk allows, and does not
 // wait for it. Callers that then use WaitDurable share a sync with all commits that are made
 // while the sync before is under way.
-func (c *Store) SyncSoon() { c.s.Syncer.kick.Soon() }
+func (c *Store) SyncSoon() { wait.Wake(c.s.Syncer.kick) }
 
 // SyncShortly is SyncSoon for callers that do not wait: the sync begins within 50 ms, and all calls
 // of that time share it.
-func (c *Store) SyncShortly() { c.s.Syncer.hasten.Soon() }
+func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.hasten) }
 
 // Flush hands all commits before the call to the operating system, so that they survive
 // the end of the process, however sudden. Power loss needs more: see Durable. It does

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // A store whose disk failed recovers by itself, in place:
@@ -49,7 +51,7 @@ func (c *Store) Recovered() <-chan struct{} {
 // watch brings the store back after each failure, until ctx ends. The store waits longer before it
 // tries if it has recovered only a moment ago.
 func (s *DB) watch(ctx context.Context) {
-	wait, last := s.Config.HealMin, time.Time{}
+	delay, last := s.Config.HealMin, time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -58,18 +60,18 @@ func (s *DB) watch(ctx context.Context) {
 		}
 		start, cause := time.Now(), s.Disk.Err()
 		if start.Sub(last) > s.Config.HealMax {
-			wait = s.Config.HealMin
+			delay = s.Config.HealMin
 		}
 		s.pause()
-		for !s.tryRecovery(ctx, wait, cause) {
+		for !wait.For(ctx, delay) || !s.tryRecovery(cause) {
 			if ctx.Err() != nil {
 				s.Disk.endPause()
 				return
 			}
-			wait = min(2*wait, s.Config.HealMax)
+			delay = min(2*delay, s.Config.HealMax)
 		}
 		s.Config.Logger.Info("recovered: the store takes writes again", "dir", s.Config.Dir, "cause", cause, "elapsed", time.Since(start))
-		wait, last = min(2*wait, s.Config.HealMax), time.Now()
+		delay, last = min(2*delay, s.Config.HealMax), time.Now()
 	}
 }
 
@@ -106,13 +108,8 @@ func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Co
 	})
 }
 
-// tryRecovery waits and then makes one attempt to recover.
-func (s *DB) tryRecovery(ctx context.Context, wait time.Duration, cause error) bool {
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-		return false
-	}
+// tryRecovery makes one attempt to recover.
+func (s *DB) tryRecovery(cause error) bool {
 	if err := s.probe(cause); err != nil {
 		s.Config.Logger.Debug("disk is not well yet", "dir", s.Config.Dir, "err", err)
 		return false

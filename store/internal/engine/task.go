@@ -3,12 +3,14 @@ package engine
 import (
 	"context"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Task is background work of the layers above the engine. A task runs in each life after each
 // sync, and when Soon wakes the task. After a failure it waits for taskRetry.
 type Task struct {
-	wake
+	wake    chan struct{}
 	run     func(context.Context) error
 	failure string // the log message when run fails
 }
@@ -17,19 +19,11 @@ const taskRetry = time.Minute
 
 // NewTask makes a task for Open. failure is the log message when run fails.
 func NewTask(failure string, run func(context.Context) error) *Task {
-	return &Task{wake: make(wake, 1), run: run, failure: failure}
+	return &Task{wake: make(chan struct{}, 1), run: run, failure: failure}
 }
 
-// wake is what background work waits for. Its capacity is 1.
-type wake chan struct{}
-
-// Soon has the work run without waiting for its time.
-func (w wake) Soon() {
-	select {
-	case w <- struct{}{}:
-	default:
-	}
-}
+// Soon has the task run without waiting for a sync.
+func (t *Task) Soon() { wait.Wake(t.wake) }
 
 // perform runs a task whenever it is woken, until ctx ends.
 func (s *DB) perform(ctx context.Context, t *Task) {
