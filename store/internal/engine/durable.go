@@ -146,14 +146,9 @@ func (y *syncer) Sync() error {
 	start := time.Now()
 	seq, snap := y.capture()
 	keys := y.s.tail.end()
-	pos, err := y.s.Log.Sync()
-	if err == nil {
-		err = y.s.Disk.Err()
-	}
-	if err != nil {
+	if err := y.s.syncLog(); err != nil {
 		return errors.Join(err, snap.Close())
 	}
-	y.s.isSafe(pos)
 	y.s.Metrics.syncSeconds.Observe(time.Since(start).Seconds())
 	if keys > y.followed {
 		start = time.Now()
