@@ -7,11 +7,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -209,22 +210,17 @@ type source struct {
 func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, silent bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	var wg sync.WaitGroup
-	var mu sync.Mutex // guards the results
-	for id, find := range c.members.Load().find {
-		wg.Go(func() {
-			a, err := c.client.Ask(ctx, find, wanted, nil)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				c.ix.log.Warn("an indexer does not say what can be copied from it", "from", id, "err", err)
-				silent = true
-				return
-			}
-			all = append(all, source{id, a})
-		})
+	find := c.members.Load().find
+	ids := slices.Collect(maps.Keys(find))
+	answers, errs := fetch.All(ids, len(ids), func(id peer.ID) (copies.Answer, error) { return c.client.Ask(ctx, find[id], wanted, nil) })
+	for n, id := range ids {
+		if errs[n] != nil {
+			c.ix.log.Warn("an indexer does not say what can be copied from it", "from", id, "err", errs[n])
+			silent = true
+			continue
+		}
+		all = append(all, source{id, answers[n]})
 	}
-	wg.Wait()
 	slices.SortFunc(all, func(a, b source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.id, b.id)) })
 	return all, silent
 }

@@ -188,7 +188,6 @@ type Ingester struct {
 	wg     sync.WaitGroup
 
 	mu         sync.Mutex // guards the fields below; never held across I/O
-	closed     bool
 	workers    map[peer.ID]*worker
 	unverified map[peer.ID]*worker // those of workers
 	status     *memo.Memo[peer.ID, *statusEntry]
@@ -286,9 +285,8 @@ func (i *Ingester) resume() {
 // Close stops all syncs and waits for them. It is safe to call twice.
 func (i *Ingester) Close() error {
 	i.mu.Lock()
-	i.closed = true
+	i.cancel() // under the lock, so that no worker begins after it
 	i.mu.Unlock()
-	i.cancel()
 	i.wg.Wait()
 	return nil
 }
@@ -429,7 +427,7 @@ func (i *Ingester) enqueue(publisher peer.ID, t target) error {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.closed {
+	if i.ctx.Err() != nil {
 		return ErrClosed
 	}
 	w := i.workers[publisher]

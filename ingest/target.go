@@ -19,6 +19,9 @@ type notice struct {
 	at    time.Time
 }
 
+// String is the announced CID, for the log.
+func (n notice) String() string { return n.head.String() }
+
 // target is what announces and operators ask of a worker: to reach the publisher's signed head. The
 // worker merges waiting targets and never replaces one, so that a forged announce cannot displace a
 // real one.
@@ -57,13 +60,4 @@ func (t *target) merge(newer target) (over []notice) {
 		t.explicit, t.depth = true, newer.depth
 	}
 	return over
-}
-
-// heads are the announced CIDs, for the log.
-func (t *target) heads() []cid.Cid {
-	var out []cid.Cid
-	for _, n := range t.notices {
-		out = append(out, n.head)
-	}
-	return out
 }

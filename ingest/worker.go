@@ -11,6 +11,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/time/rate"
 
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -155,12 +156,12 @@ func (w *worker) targetFailed(t target, err error) {
 	w.tries++
 	w.i.failed(w.publisher, t.notices)
 	if w.giveUp(t, err, unverified) {
-		w.i.log.Warn("sync given up", "publisher", w.publisher, "heads", t.heads(), "tries", w.tries, "err", err)
+		w.i.log.Warn("sync given up", "publisher", w.publisher, "heads", text.All(t.notices), "tries", w.tries, "err", err)
 		w.targetDone(t)
 		return
 	}
 	delay := wait.Backoff(w.tries, w.i.cfg.RetryMin, most)
-	w.i.log.Warn("sync will be tried again", "publisher", w.publisher, "heads", t.heads(), "in", delay, "err", err)
+	w.i.log.Warn("sync will be tried again", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
 	t.announcedFirst = !t.announcedFirst
 	w.failed = time.Now()
 	w.again = w.failed.Add(delay)

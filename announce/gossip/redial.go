@@ -8,6 +8,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/libp2p/go-libp2p/core/peerstore"
 	"github.com/libp2p/go-libp2p/p2p/net/swarm"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -60,10 +62,7 @@ func (g *Node) keepConnected(id peer.ID, every time.Duration) {
 				unreachable = true
 			}
 		}
-		select {
-		case <-time.After(max(pause, every)):
-		case <-g.ctx.Done():
-		}
+		wait.For(g.ctx, max(pause, every))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/objects"
 )
@@ -22,13 +23,8 @@ const (
 func (p *place) retry(ctx context.Context, do func() error) error {
 	for pause, try := retryMin, 1; ; pause, try = 2*pause, try+1 {
 		err := do()
-		if err == nil || p.dir != "" || try == maxTries || !mayPass(err) {
+		if err == nil || p.dir != "" || try == maxTries || !mayPass(err) || !wait.For(ctx, pause) {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(pause):
 		}
 	}
 }

@@ -35,7 +35,7 @@ func (p *Pool) doubted(now time.Time) (facts []*Facts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		if f := n.facts; f != nil && !f.Plain && (!n.up() || f.Resting(now, p.cfg.Grace) || p.cleaning || p.requests().Drained(f.ID)) {
+		if f := n.facts; f != nil && !f.Plain && (!n.up() || f.Resting(now, p.cfg.Grace) || p.cleaning.Load() || p.requests().Drained(f.ID)) {
 			facts = append(facts, f)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -76,6 +77,8 @@ type Pool struct {
 	firstPlan sync.WaitGroup
 	// kept makes the file of requests.
 	kept sync.Once
+	// cleaning is true while surplus is to be freed.
+	cleaning atomic.Bool
 
 	mu      sync.Mutex
 	members []*Member // in the order of the configuration
@@ -94,7 +97,6 @@ type Pool struct {
 	changes uint64
 
 	last     plan.Decision           // the last plan
-	cleaning bool                    // surplus is to be freed
 	releases map[plan.Step]time.Time // of the last plan, since when they are in plans
 }
 

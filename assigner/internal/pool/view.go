@@ -111,18 +111,13 @@ func (p *Pool) Peek(now time.Time) plan.View {
 
 // Clean has plans free surplus until there is none.
 func (p *Pool) Clean() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.cleaning = true
+	p.cleaning.Store(true)
 	wait.Wake(p.changed)
 }
 
 // addSurplus adds to a plan what frees surplus, if that is asked for.
 func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
-	p.mu.Lock()
-	cleaning := p.cleaning
-	p.mu.Unlock()
-	if !cleaning {
+	if !p.cleaning.Load() {
 		return
 	}
 	busy := make(map[peer.ID]bool, len(d.Steps))
@@ -135,9 +130,7 @@ func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 		}
 	}
 	if len(d.Steps) == 0 && len(v.Busy) == 0 {
-		p.mu.Lock()
-		p.cleaning = false
-		p.mu.Unlock()
+		p.cleaning.Store(false)
 	}
 }
 

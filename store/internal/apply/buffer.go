@@ -2,6 +2,7 @@ package apply
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"sync"
 
 	"github.com/signpost-index/signpost/store/postings"
@@ -29,10 +30,7 @@ func (b *putBuffer) release() {
 // open-addressing table of indexes plus one.
 func (b *putBuffer) dedupe() []postings.Hash {
 	hs := b.hs
-	size := 16
-	for size < 2*len(hs) {
-		size *= 2
-	}
+	size := 1 << bits.Len(uint(max(2*len(hs), 16)-1))
 	if len(b.table) < size {
 		b.table = make([]uint32, size)
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -54,28 +55,13 @@ func (c Config) WithDefaults() Config {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
-	if c.MemoryBytes <= 0 {
-		c.MemoryBytes = DefaultMemoryBytes
-	}
-	c.MemoryBytes = max(c.MemoryBytes, minMemoryBytes)
-	if c.ReserveBytes == 0 {
-		c.ReserveBytes = defaultReserve(c.MemoryBytes)
-	}
-	if c.SyncEvery <= 0 {
-		c.SyncEvery = DefaultSyncEvery
-	}
-	if c.SyncBytes <= 0 {
-		c.SyncBytes = DefaultSyncBytes
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if c.LockPatience == 0 {
-		c.LockPatience = lockPatience
-	}
-	if c.LogBytes == 0 {
-		c.LogBytes = max(c.MemoryBytes/4, minLogBytes)
-	}
+	c.MemoryBytes = max(cmp.Or(max(c.MemoryBytes, 0), DefaultMemoryBytes), minMemoryBytes)
+	c.ReserveBytes = cmp.Or(c.ReserveBytes, defaultReserve(c.MemoryBytes))
+	c.SyncEvery = cmp.Or(max(c.SyncEvery, 0), DefaultSyncEvery)
+	c.SyncBytes = cmp.Or(max(c.SyncBytes, 0), DefaultSyncBytes)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.LockPatience = cmp.Or(c.LockPatience, lockPatience)
+	c.LogBytes = cmp.Or(c.LogBytes, max(c.MemoryBytes/4, minLogBytes))
 	if c.HealMin == 0 {
 		c.HealMin, c.HealMax = healMin, healMax
 	}
