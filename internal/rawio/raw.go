@@ -14,11 +14,14 @@ import (
 )
 
 // Cache reads what the page cache has of one file. It is safe for concurrent use.
-type Cache struct{ skip atomic.Int32 }
+type Cache struct {
+	pause atomic.Int32 // reads that are not tried after a miss: grows eightfold with a miss, halves with a hit
+	skip  atomic.Int32 // what is left of the pause
+}
 
-// skipAfterMiss is how many reads are not tried after one that failed. A miss has the kernel look for
-// memory, which can take milliseconds: that must be rare in a call that the scheduler does not know of.
-const skipAfterMiss = 1024
+// longestPause is that of a file that is mostly on disk. A miss has the kernel look for memory, which can
+// take milliseconds: that must be rare in a call that the scheduler does not know of.
+const longestPause = 1024
 
 // Read fills b from the file. If it returns false, the caller has to read in the ordinary way.
 func (c *Cache) Read(fd uintptr, b []byte, at int64) bool {
@@ -29,9 +32,14 @@ func (c *Cache) Read(fd uintptr, b []byte, at int64) bool {
 	to := unix.Iovec{Base: unsafe.SliceData(b)}
 	to.SetLen(len(b))
 	n, _, errno := syscall.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&to)), 1, uintptr(at), uintptr(at>>32), unix.RWF_NOWAIT)
+	pause := c.pause.Load()
 	if errno != 0 || int(n) != len(b) {
-		c.skip.Store(skipAfterMiss)
+		c.pause.Store(min(8*pause+1, longestPause))
+		c.skip.Store(pause)
 		return false
+	}
+	if pause > 0 {
+		c.pause.Store(pause / 2)
 	}
 	return true
 }

@@ -98,10 +98,18 @@ func TestTheCacheGivesAllOrNothing(t *testing.T) {
 	if c.Read(f.Fd(), got, at+1) {
 		t.Error("read beyond the end")
 	}
-	for n := range skipAfterMiss + 1 {
-		if read := c.Read(f.Fd(), got, at); read != (err == nil && n == skipAfterMiss) {
-			t.Fatalf("read %d after a miss: %v", n, read)
-		}
+	if read := c.Read(f.Fd(), got, at); read != (err == nil) {
+		t.Errorf("read after a single miss: %v", read)
+	}
+	for range 2 * longestPause {
+		c.Read(f.Fd(), got, at+1)
+	}
+	skipped := 0
+	for skipped <= longestPause && !c.Read(f.Fd(), got, at) {
+		skipped++
+	}
+	if err == nil && (skipped < 100 || skipped > longestPause) {
+		t.Errorf("%d reads are skipped after many misses", skipped)
 	}
 	if c.Read(^uintptr(0), got, 0) {
 		t.Error("read without a file")
