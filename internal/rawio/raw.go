@@ -60,8 +60,8 @@ func Conn(c net.Conn) net.Conn {
 	return rc
 }
 
-// ordinaryEvery is how often a read is an ordinary one. Only the monitor thread interrupts a goroutine
-// that never waits, such as that of a client who sends requests without a pause.
+// ordinaryEvery is how often a read is an ordinary one. If a client sends requests without a pause, the
+// connection's goroutine never waits, and only the monitor thread can interrupt it.
 const ordinaryEvery = 64
 
 // conn leaves to the ordinary calls what is rare: the end, deadlines, a full buffer.
