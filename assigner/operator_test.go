@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -335,5 +336,19 @@ func TestTheOperatorsAPIIsGuarded(t *testing.T) {
 	var status *api.StatusError
 	if _, err := open.client.Remove(t.Context(), "nobody", false, Wish{}); !errors.As(err, &status) || !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("the client's error: %v", err)
+	}
+}
+
+// TestAMoveKeepsAnOwnerThatRestarts: the publisher would have one copy fewer for good.
+func TestAMoveKeepsAnOwnerThatRestarts(t *testing.T) {
+	ot, now := newOperatorTest(t, Operating{}), time.Now()
+	z := &pool.Facts{ID: realID(t, 3), Frozen: true, HeldUntil: now.Add(time.Minute), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
+	z.SetRoles([]admin.PublisherRole{{Publisher: ot.p, Role: admin.RoleOwner}})
+	ot.pool.Learn(url("admin", "z"), z, nil, now)
+	if _, err := ot.client.Move(t.Context(), ot.p, ot.x.id.String(), ot.y.id.String(), Wish{}); err != nil {
+		t.Fatal(err)
+	}
+	if to := ot.intents.Current().PinnedTo(ot.p); len(to) != 2 || !slices.Contains(to, ot.y.id) || !slices.Contains(to, z.ID) {
+		t.Errorf("the publisher is bound to %v, want %s and %s", to, ot.y.id, z.ID)
 	}
 }

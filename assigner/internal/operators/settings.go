@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -161,7 +162,12 @@ func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 		return setting{}
 	}
 	r.event.Indexer, r.event.From = to[0], m.ID()
-	owners := r.o.Pool.OwnersOf(publisher)
+	var owners []peer.ID
+	for _, is := range pool.Readings(r.o.Pool.Members(time.Now()), publisher) {
+		if is.Role == admin.RoleOwner && !is.Frozen {
+			owners = append(owners, is.Indexer)
+		}
+	}
 	return setting{
 		said: fmt.Sprintf("publisher %s moves from %s to %s, and stays bound to it", publisher, m.ID(), to[0]),
 		change: func(in *intents.Requests) error {

@@ -136,20 +136,5 @@ func (p *Pool) Find(adminURL string, id peer.ID) (Seen, bool) {
 	return Seen{}, false
 }
 
-// OwnersOf are the indexers that own the publisher, ascending, frozen ones left
-// out.
-func (p *Pool) OwnersOf(publisher peer.ID) []peer.ID {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var ids []peer.ID
-	for _, n := range p.members {
-		if n.isOwner(publisher) {
-			ids = append(ids, n.facts.ID)
-		}
-	}
-	slices.Sort(ids)
-	return ids
-}
-
 // Host names it by the host and port of its admin URL.
 func (s Seen) Host() string { return text.Host(s.Admin) }
