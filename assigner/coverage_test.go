@@ -71,3 +71,48 @@ func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
 		}
 	}
 }
+
+// TestAFormerAddressIsNoUnknownMember: in Kubernetes an indexer restarts at a new address, and the old one stays a
+// member for some seconds. Frontends learn which indexer was there. A standby that begins or ceases to act
+// meanwhile does not wait for a pool map from there.
+func TestAFormerAddressIsNoUnknownMember(t *testing.T) {
+	x, now := realID(t, 1), time.Now()
+	for _, read := range []bool{true, false} { // else a pool map names the indexer at its old address
+		a := idleWith(t, AnnounceConfig{StandbyFor: "http://primary.example"}, "old", "new", "B")
+		a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
+		a.pool.LearnMap(url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{(&pool.Facts{ID: x}).Mapped(url("admin", "old"))}}, now)
+		if read {
+			a.pool.Learn(url("admin", "old"), &pool.Facts{ID: x}, nil, now)
+		}
+		a.pool.Learn(url("admin", "old"), nil, admin.ErrUnavailable, now)
+		later := now.Add(10 * time.Second)
+		a.pool.Learn(url("admin", "new"), &pool.Facts{ID: x}, nil, later)
+		if a.pool.Restarted(); !a.pool.Complete() {
+			t.Errorf("read %v: the assigner misses a pool map of the old address", read)
+		}
+		if c := a.coverage(later).Members[0]; c.ID != x || !c.Known || !c.AsOf.Equal(now) || c.Frozen || len(c.Publishers) > 0 {
+			t.Errorf("read %v: of the old address frontends hear %+v", read, c)
+		}
+		other := realID(t, 3)
+		a.pool.Learn(url("admin", "old"), &pool.Facts{ID: other}, nil, later)
+		if c := a.coverage(later).Members[0]; c.ID != other || !c.AsOf.Equal(later) {
+			t.Errorf("read %v: of another indexer at the old address frontends hear %+v", read, c)
+		}
+	}
+}
+
+// TestAnAddressFromAStaleDNSCacheIsNotWaitedFor: an assigner starts while an indexer restarts. The pool map has
+// the new address, and DNS still the old one. The old one may go when it vanishes from DNS.
+func TestAnAddressFromAStaleDNSCacheIsNotWaitedFor(t *testing.T) {
+	now := time.Now()
+	for _, left := range []time.Duration{time.Minute, -time.Second} {
+		held := &pool.Facts{ID: realID(t, 1), Frozen: true, HeldUntil: now.Add(left), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
+		a := idleAssigner(t, "old", "B")
+		a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
+		a.pool.Learn(url("admin", "old"), nil, admin.ErrUnavailable, now)
+		a.pool.LearnMap(url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{held.Mapped(url("admin", "new"))}}, now)
+		if m, _ := a.pool.Find(url("admin", "old"), ""); m.Awaited != (left < 0) {
+			t.Errorf("the indexer is held for %v: awaited %v", left, m.Awaited)
+		}
+	}
+}

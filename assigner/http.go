@@ -1,6 +1,7 @@
 package assigner
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"time"
@@ -142,7 +143,7 @@ type PoolCoverage struct {
 }
 
 // CoveredMember is one indexer. It has no roles if the assigner never read it and no
-// pool map names it, and no ranges if it has no roles API.
+// pool map names it, and no ranges if it has no roles API. At a former address it has no roles.
 type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
@@ -165,7 +166,9 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 	c := PoolCoverage{Version: a.pool.Version(), Members: []CoveredMember{}}
 	for _, s := range a.pool.Members(now) {
 		m := CoveredMember{Find: s.Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
-		if !s.Expected.IsZero() { // nothing more is missing than with that indexer
+		if s.Moved != "" { // frontends do without this address once they ask the newer one
+			m.ID, m.Known, m.AsOf = s.Moved, true, cmp.Or(s.ReadAt, s.Failing)
+		} else if !s.Expected.IsZero() { // nothing more is missing than with that indexer
 			m.Known, m.Frozen, m.AsOf, m.HeldSeconds = true, true, now, s.Expected.Sub(now).Seconds()
 		}
 		if f := s.Facts; f != nil {

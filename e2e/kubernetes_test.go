@@ -279,6 +279,14 @@ func TestKubernetes(t *testing.T) {
 		}
 		kubectl("uncordon", "node1")
 	})
+	// The standby acts, and ceases to, while the indexer's old address is still a member.
+	load.during("an indexer and the first assigner end", true, func() {
+		kubectl("delete", "pod", "signpost-assigner-0", "signpost-indexer-0")
+		for _, pod := range []string{"pod/signpost-assigner-0", "pod/signpost-indexer-0"} {
+			kubectl("wait", "--for=create", pod)
+			kubectl("wait", "--for=condition=Ready", "--timeout=5m", pod)
+		}
+	})
 	load.during("larger disks", true, func() {
 		before := kubectl("get", "pods", "-o", "name")
 		_, steps, _ := strings.Cut(run(t, "helm", "get", "notes", "signpost", "-n", "signpost"), "with helm upgrade:\n")

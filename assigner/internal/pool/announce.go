@@ -73,17 +73,6 @@ func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 	return publishers
 }
 
-// Restarted has the pool begin as if the assigner had just started: it begins or ceases to
-// stand by, and the other assigner may have left newer pool maps.
-func (p *Pool) Restarted() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
-		n.earlier = true
-		n.lookSoon()
-	}
-}
-
 // Name is n's admin URL.
 func (n *Member) Name() string { return n.url }
 

@@ -64,6 +64,17 @@ func (p *Pool) recall() bool {
 	return m != nil
 }
 
+// Restarted has the pool begin as if the assigner had just started: it begins or ceases to
+// stand by, and the other assigner may have left newer pool maps.
+func (p *Pool) Restarted() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.members {
+		n.earlier = n.moved == "" // an indexer that has moved keeps its map at its new address
+		n.lookSoon()
+	}
+}
+
 // keepRequests makes the file of requests once all pool maps of before the start are read, also if it has no line.
 // Otherwise each assigner would take the requests for lost until an operator has made one.
 func (p *Pool) keepRequests(now time.Time) {
@@ -133,7 +144,7 @@ func (p *Pool) useHint(n *Member) {
 		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n { // or another member is that indexer
 			continue
 		}
-		n.facts, n.hinted = FactsOf(m), true
+		n.facts, n.hinted, n.moved = FactsOf(m), true, ""
 		p.cfg.Logger.Info("indexer was not read yet; what it had is known from a pool map",
 			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.hint.Time)
 	}

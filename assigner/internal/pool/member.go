@@ -54,7 +54,7 @@ type Member struct {
 	facts    *Facts    // last known; nil until read
 	hinted   bool      // facts are from a pool map, not from a look
 	earlier  bool      // it may keep a pool map of before the start that was not read
-	moved    bool      // its indexer was read at another member's address, and not here since
+	moved    peer.ID   // its indexer, if that was read at another member's address, and none here since
 	err      error     // of the last look
 	failures int       // looks failed since the last that succeeded
 	failing  time.Time // since when; the zero time: the last look succeeded
@@ -132,7 +132,7 @@ func (n *Member) forget() {
 
 // awaited: it was never read, may hold anything, and may still be read soon.
 func (n *Member) awaited(now time.Time, grace time.Duration) bool {
-	return n.facts == nil && !n.isDuplicate() && !n.moved && now.Sub(n.since) < grace
+	return n.facts == nil && !n.isDuplicate() && n.moved == "" && now.Sub(n.since) < grace
 }
 
 // joining: it was never read, and is new enough to be still starting. That is no

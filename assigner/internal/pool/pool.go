@@ -252,7 +252,7 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	if !wasUp {
 		n.stepsAfter = time.Time{}
 	}
-	n.failures, n.failing, n.looked, n.read, n.moved = 0, time.Time{}, now, look, false
+	n.failures, n.failing, n.looked, n.read, n.moved = 0, time.Time{}, now, look, ""
 	if p.learn(n, look, f, now) || !wasUp {
 		p.changes++
 		wait.Wake(p.changed)
@@ -387,7 +387,7 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 			continue
 		}
 		other.forget()
-		other.moved = true
+		other.moved = f.ID
 	}
 	return nil
 }

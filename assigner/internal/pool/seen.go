@@ -21,7 +21,7 @@ type Seen struct {
 	Up       bool // the last look succeeded
 	Hinted   bool // Facts are from a pool map
 	Joins    bool // it was never read, and may still be starting
-	Awaited  bool // it was never read, and new assignments still wait for it
+	Awaited  bool // it was never read, may still be, and does not pass for an indexer that restarts
 	Resting  bool // it is frozen for a restart, and keeps its publishers
 	LostDisk bool // it is gone, and others have not fetched all that it had
 	// Missing is true if the pool has to do without it for now: it is down, rests or crashes.
@@ -35,6 +35,7 @@ type Seen struct {
 	Leaving Leaving
 	// Expected is until when a member that was never read passes for an indexer that restarts.
 	Expected time.Time
+	Moved    peer.ID // the indexer that was here, and answers at another member's address now
 }
 
 // ID is the indexer's peer ID, empty if that is not known.
@@ -107,9 +108,10 @@ func (p *Pool) seen(now time.Time) []Seen {
 func (p *Pool) see(n *Member, now time.Time) Seen {
 	s := Seen{
 		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.hinted,
-		Joins: n.joining(now, p.cfg.Grace), Awaited: n.awaited(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.looked,
-		Steps: len(n.underway), Leaving: n.leaving, Expected: p.expected(n, now),
+		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.looked,
+		Steps: len(n.underway), Leaving: n.leaving, Expected: p.expected(n, now), Moved: n.moved,
 	}
+	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
 		s.Bound = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }))
