@@ -35,6 +35,7 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 	defer tick.Stop()
 	last := make(map[string]Holdings)
 	var known map[string]branch.Known
+	var all []Holdings
 	for {
 		began := time.Now()
 		last = f.askHoldings(ctx, last)
@@ -52,8 +53,13 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 				add(h)
 			}
 		}
+		for _, h := range all { // the assigner may forget a former address first, and which indexer was there
+			if _, asked := last[h.Backend]; asked && h.Coverage.ID != "" && newest[h.Backend].AsOf.IsZero() {
+				add(Holdings{Backend: h.Backend, AsOf: h.AsOf, Coverage: admin.Coverage{ID: h.Coverage.ID}})
+			}
+		}
 		known = f.askBranches(ctx, newest, known, func(name string) bool { return !last[name].AsOf.Before(began) })
-		all := make([]Holdings, 0, len(newest))
+		all = make([]Holdings, 0, len(newest))
 		for name, h := range newest {
 			h.known = known[name]
 			all = append(all, h)

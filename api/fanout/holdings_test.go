@@ -101,3 +101,32 @@ func TestHoldingsAreFollowed(t *testing.T) {
 		}
 	})
 }
+
+// TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt: the frontend has started after the indexer left
+// that address, and asks the address for longer than the assigner knows it.
+func TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends := []Backend{{"old", &actor{}, &teller{err: admin.ErrUnavailable}}, {"new", &actor{}, nil}, {"mute", &actor{}, nil}}
+		f := New(Config{Backends: backends})
+		old := Holdings{Backend: "old", AsOf: time.Now().Add(-time.Minute), Rough: true, Coverage: admin.Coverage{ID: "x"}}
+		var forgot atomic.Bool
+		go f.FollowHoldings(t.Context(), func(context.Context) []Holdings {
+			moved := Holdings{Backend: "new", AsOf: time.Now(), Rough: true, Coverage: admin.Coverage{ID: "x"}}
+			if forgot.Load() {
+				return []Holdings{moved}
+			}
+			return []Holdings{old, moved}
+		})
+		without := func(names ...string) bool { return f.coverage.Load().dispensable(names, time.Now()) }
+		for round := range 4 {
+			time.Sleep(holdingsEvery + time.Millisecond)
+			if !without("old") || without("new", "old") || without("mute") {
+				t.Errorf("round %d: the indexer is missed at its old address, or not at the new one", round)
+			}
+			forgot.Store(true)
+		}
+		if f.SetBackends(backends[:1]); without("old") {
+			t.Error("the indexer is not missed, although the frontend does not ask its new address")
+		}
+	})
+}

@@ -216,8 +216,8 @@ func (f *Frontend) holdings(ctx context.Context) []fanout.Holdings {
 		f.log.Debug("assigner did not tell what indexers hold", "err", err)
 		return nil
 	}
-	// A new indexer may soon be the only one that has what moves there.
-	if !slices.Equal(f.covered, members) {
+	// A new indexer may soon be the only one that has what moves there. Misses are 503 while notKnown is asked.
+	if !slices.Equal(f.covered, members) || slices.Contains(*f.asked.Load(), adstatus.Indexer{Find: notKnown}) {
 		f.covered = members
 		wait.Wake(f.joined)
 	}

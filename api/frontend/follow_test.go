@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/multiformats/go-multihash"
@@ -199,4 +200,32 @@ func TestAllWrongURLsOfAPoolFileAreNamed(t *testing.T) {
 	if err := f.useLines(t.Context(), lines); err == nil || !strings.Contains(err.Error(), "http://b:") || !strings.Contains(err.Error(), "http://c:") {
 		t.Errorf("got %v", err)
 	}
+}
+
+// TestAnAssignerThatMayLackMembersIsAskedAgainSoon, as misses are 503 until it knows all. A standby says so
+// for a moment whenever it begins or ceases to act.
+func TestAnAssignerThatMayLackMembersIsAskedAgainSoon(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	synctest.Test(t, func(t *testing.T) {
+		pool := &emptyPool{assigner: `{"Members":[{"Find":"http://a"}],"Incomplete":true}`}
+		f, err := open(t.Context(), Config{Listener: ln, Assigner: "http://assigner"}, &http.Client{Transport: pool})
+		if err != nil {
+			t.Fatal(err)
+		}
+		go f.followMembers(t.Context())
+		for _, c := range []struct {
+			says  string
+			asked int
+		}{{pool.assigner, 2}, {`{"Members":[{"Find":"http://a"}]}`, 1}} {
+			pool.assigner = c.says
+			f.holdings(t.Context()) // as every three seconds
+			if synctest.Wait(); len(*f.asked.Load()) != c.asked {
+				t.Errorf("%s: the frontend asks %v", c.says, *f.asked.Load())
+			}
+		}
+	})
 }

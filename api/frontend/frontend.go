@@ -138,7 +138,7 @@ type Frontend struct {
 	assigned []adstatus.Indexer                 // that the assigner named last
 	covered  []string                           // find URLs that the assigner named last with holdings; holdings uses it
 	reload   chan struct{}                      // Reload was called; has room for one
-	joined   chan struct{}                      // covered has changed; has room for one
+	joined   chan struct{}                      // holdings wants the assigner asked for the pool; has room for one
 }
 
 // Open joins the parts of a frontend. It reads the pool file, and asks DNS and the assigner
