@@ -282,6 +282,9 @@ func (m *model) verify(s *Store) error {
 		return err
 	}
 	states := make(map[recordKey]recordState)
+	for _, a := range m.w.loads { // an interrupted load may be all that has happened to a record
+		states[a.record()] = recordState{}
+	}
 	for key, list := range m.records {
 		states[key] = replay(list)
 	}
