@@ -204,6 +204,7 @@ func (n *node) whole(ids ...peer.ID) {
 
 // TestContentMovesWithoutItsPublishers from one node to another, and from there to a third.
 func TestContentMovesWithoutItsPublishers(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 3)
 	var authors []*author
 	var ids []peer.ID
@@ -239,6 +240,7 @@ func TestContentMovesWithoutItsPublishers(t *testing.T) {
 // TestACopyIsPutTogether of parts that several nodes have. A removal that only the new owner has applied
 // holds once the publisher is back.
 func TestACopyIsPutTogether(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 3)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}
@@ -276,6 +278,7 @@ func TestACopyIsPutTogether(t *testing.T) {
 
 // TestAFurtherCopyComesFromAnotherNode, which stays an owner.
 func TestAFurtherCopyComesFromAnotherNode(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}
@@ -299,6 +302,7 @@ func TestAFurtherCopyComesFromAnotherNode(t *testing.T) {
 
 // TestACopyThatDidNotEndKeepsNothingOut: a provider that was removed since may have come back.
 func TestACopyThatDidNotEndKeepsNothingOut(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}
@@ -328,6 +332,7 @@ func TestACopyThatDidNotEndKeepsNothingOut(t *testing.T) {
 
 // TestAnEmptyNodeIsFilled: it lost its disk, and with it the pool map and all addresses. The publisher is gone.
 func TestAnEmptyNodeIsFilled(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}
@@ -352,6 +357,7 @@ func TestAnEmptyNodeIsFilled(t *testing.T) {
 // TestHalfACopyCountsForNothing: the connection breaks each time, and then the other node is gone for good.
 // The store must not believe that it has applied the ads, or it would never fetch them.
 func TestHalfACopyCountsForNothing(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}
@@ -462,6 +468,7 @@ func TestCopiesAreForThePool(t *testing.T) {
 // TestWhatAChainNoLongerHasIsCopied: the publisher went back to an older ad. Only one node has what came
 // after it, until another one has copied that.
 func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
+	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}

@@ -36,7 +36,12 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// Tests that mostly wait for the indexer's timers run in parallel. They must not share the default
+// transport: a test server that closes drops its idle connections, which can break another test's request.
+func TestMain(m *testing.M) {
+	http.DefaultClient.Transport = &http.Transport{}
+	goleak.VerifyTestMain(m)
+}
 
 const (
 	testWait   = 30 * time.Second
@@ -81,7 +86,6 @@ func startNode(t *testing.T, change func(*Config)) *node {
 		if err := errors.Join(ix.Close(), ix.Close()); err != nil {
 			t.Errorf("Close: %v", err)
 		}
-		http.DefaultClient.CloseIdleConnections()
 	}
 	t.Cleanup(n.stop)
 	return n

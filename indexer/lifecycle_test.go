@@ -447,6 +447,7 @@ func (n *node) finds(client *find.Client) (results int) {
 // TestWhatWasRemovedIsIndexedAgain: a publisher is hidden, removed, and all it
 // published is found again when it returns with the head it left with.
 func TestWhatWasRemovedIsIndexedAgain(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
 	client, err := find.NewClient(n.find, nil)

@@ -11,6 +11,7 @@ import (
 // TestAnybodyCanReadTheCounts of each provider's multihashes at the admin port, and the status of syncs:
 // a browser, through a proxy that has no token. What is put or removed counts at the next request.
 func TestAnybodyCanReadTheCounts(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, func(c *Config) { c.Access = admin.Access{Token: "a token of enough characters"} })
 	counts := func() (m metering) {
 		t.Helper()

@@ -89,6 +89,7 @@ func (n *node) damaged() string {
 // TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp: until then a lookup that finds nothing is
 // undecided, also after a restart, and frontends get no keys.
 func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
+	t.Parallel()
 	g := newGrowing(t)
 	restored := restoredNode(t, g, 3)
 	back := g.away()
@@ -182,6 +183,7 @@ func TestWhatWasLostLeavesALookupUndecided(t *testing.T) {
 // TestARestoredIndexerWaitsForNoPublisherInVain: an operator ends the wait; a publisher that has
 // been silent for long, or is another indexer's by now, is not waited for.
 func TestARestoredIndexerWaitsForNoPublisherInVain(t *testing.T) {
+	t.Parallel()
 	g := newGrowing(t)
 	for name, settle := range map[string]func(n *node) error{
 		"marked as whole": func(n *node) error { return n.roleClient().MarkWhole(t.Context(), false) },

@@ -122,6 +122,7 @@ func wantDone(t *testing.T, out []admin.Outcome, err error) {
 // node to another, with a restart of the source after it was closed and every
 // call made twice.
 func TestHandoffThroughTheAssigner(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	g := newGrowing(t)
 	mid, last := len(g.ads)/2, len(g.ads)-1
