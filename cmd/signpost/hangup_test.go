@@ -224,6 +224,9 @@ func TestTheCacheTimeChangesAtHangup(t *testing.T) {
 }
 
 func TestAFrontendFollowsItsPoolFile(t *testing.T) {
+	if ranAside(t) {
+		return
+	}
 	a, b := serveOne(t, idA), serveOne(t, idB)
 	file := filepath.Join(t.TempDir(), "pool.txt")
 	line := func(find string) string {

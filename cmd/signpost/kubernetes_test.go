@@ -378,6 +378,9 @@ func (m *manifests) serves(u string) bool {
 // TestProbesAreServed: a daemon that runs answers each probe of its pod; the liveness
 // probes of an indexer that knows nobody and an assigner that reaches nobody too.
 func TestProbesAreServed(t *testing.T) {
+	if ranAside(t) {
+		return
+	}
 	const any = "127.0.0.1:0"
 	dir := t.TempDir()
 	ix := startApp(t, "indexer", "--data", filepath.Join(dir, "data"), "--listen-find", any, "--listen-ingest", any, "--listen-admin", any,

@@ -227,6 +227,9 @@ func TestPoolAdviceSaysWhatADrainCosts(t *testing.T) {
 // TestAPoolChangesWhileItRuns: a line added to the file, and one by the operator,
 // with the daemon's own flags and no signal; the wish is there after a restart.
 func TestAPoolChangesWhileItRuns(t *testing.T) {
+	if ranAside(t) {
+		return
+	}
 	dir := t.TempDir()
 	file, intents := filepath.Join(dir, "pool"), filepath.Join(dir, "intents")
 	first := "find=127.0.0.1:1 ingest=127.0.0.1:2 admin=127.0.0.1:3\n"

@@ -18,6 +18,9 @@ import (
 // TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce: the other one of a pool stands by,
 // and answers 503. While none takes it, the publisher serves and tries again.
 func TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce(t *testing.T) {
+	if ranAside(t) {
+		return
+	}
 	answers := func(status int) string {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.Error(w, "it stands by", status) }))
 		t.Cleanup(srv.Close)

@@ -131,6 +131,9 @@ func TestStatusOfANodeThatListsNoPublishers(t *testing.T) {
 
 // TestWatchedPublishersAreShownAtEachChange, and not when only time has passed.
 func TestWatchedPublishersAreShownAtEachChange(t *testing.T) {
+	if ranAside(t) {
+		return
+	}
 	const asked = 3 // of the first state, then of the second
 	var n atomic.Int64
 	contact := stamp(time.Hour)

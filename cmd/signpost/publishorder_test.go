@@ -66,6 +66,9 @@ func publishes(t *testing.T, args ...string) (code int, said string) {
 // TestAnotherRunHandsItsChangesOver to the process that serves the directory, however long its path
 // is, and reports as if it were alone.
 func TestAnotherRunHandsItsChangesOver(t *testing.T) {
+	if ranAside(t) {
+		return
+	}
 	dir := t.TempDir()
 	data := filepath.Join(dir, strings.Repeat("long-", 25), "data")
 	t.Chdir(dir)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,6 +16,28 @@ import (
 
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"signpost": main})
+}
+
+// ranAside runs a test that mostly waits in a process of its own, in parallel with others: the
+// commands of one process share signals and the variables of the package cli. In that
+// process it returns false, and the test goes on.
+func ranAside(t *testing.T) bool {
+	t.Helper()
+	const variable = "TEST_ASIDE"
+	if os.Getenv(variable) == t.Name() {
+		return false
+	}
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", fmt.Sprint("-test.short=", testing.Short()))
+	cmd.Env = append(os.Environ(), variable+"="+t.Name())
+	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name()+" ")) {
+		t.Errorf("%v:\n%s", err, out)
+	}
+	return true
 }
 
 // TestCommandLine runs the scripts of testdata/script: what a person types and

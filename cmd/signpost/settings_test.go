@@ -77,13 +77,14 @@ func TestFlagBeforeEnvironmentBeforeFileBeforeDefault(t *testing.T) {
 		if len(r.Flags()) < 10 {
 			t.Errorf("%s has %d flags: are they all seen?", r.Name, len(r.Flags()))
 		}
+		above := aboveRole(r)
 		for name, f := range r.Flags() {
 			t.Run(r.Name+"/"+name, func(t *testing.T) {
 				sample := samples(t, f)
 				file := configText(t, path, fmt.Sprintf("%s:\n  %s: %q\n", r.Name, name, sample[0]))
 				check := func(args []string, file *settings.File, want, from string) {
 					t.Helper()
-					s, err := r.Resolve(aboveRole(r), args, file)
+					s, err := r.Resolve(above, args, file)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -91,7 +92,7 @@ func TestFlagBeforeEnvironmentBeforeFileBeforeDefault(t *testing.T) {
 						t.Errorf("%q from %s, set %v, want %q from %s", got, s.Source(name), s.Ctx.IsSet(name), want, from)
 					}
 				}
-				s, err := r.Resolve(aboveRole(r), nil, nil)
+				s, err := r.Resolve(above, nil, nil)
 				if err != nil {
 					t.Fatal(err)
 				}

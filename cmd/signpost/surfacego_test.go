@@ -7,7 +7,9 @@ import (
 	"go/constant"
 	"go/token"
 	"go/types"
+	"math"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +33,8 @@ var thisModule = sync.OnceValues(func() (*goSource, error) { return readGo("../.
 func loadGo(t *testing.T) *goSource {
 	t.Helper()
 	race.SkipSequential(t)
+	// The daemon of an earlier test left a limit that the syntax trees pass: the collector would never rest.
+	debug.SetMemoryLimit(math.MaxInt64)
 	src, err := thisModule()
 	if err != nil {
 		t.Fatal(err)
