@@ -98,7 +98,7 @@ func TestALineAnswersAsHTTPDoes(t *testing.T) {
 			byHTTP := answers(t, NewHandler(c.f, Config{}).ServeHTTP)
 			got, gotErr := collectFind(onLine.Find(t.Context(), mhA))
 			want, wantErr := collectFind(byHTTP.Find(t.Context(), mhA))
-			if diff := cmp.Diff(want, got, compare); diff != "" {
+			if diff := diffResults(want, got); diff != "" {
 				t.Errorf("(-http +line)\n%s", diff)
 			}
 			text := func(err error) string { // but for the address

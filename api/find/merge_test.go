@@ -56,7 +56,7 @@ func TestMergeIgnoresOrderRepetitionAndGrouping(t *testing.T) {
 		cut := random.IntN(len(again) + 1)
 		grouped := slices.Concat(Unite(slices.Clone(again[:cut])), Unite(slices.Clone(again[cut:])))
 		for _, other := range [][]ProviderResult{again, grouped, slices.Clone(want)} {
-			if diff := cmp.Diff(want, Merge(other), compare); diff != "" {
+			if diff := diffResults(want, Merge(other)); diff != "" {
 				t.Fatalf("of %v\n-want +got\n%s", results, diff)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"os"
+	"reflect"
 	"testing"
 	"time"
 
@@ -97,6 +98,14 @@ var compare = cmp.Options{
 	cmp.Comparer(cid.Cid.Equals),
 	cmp.Comparer(multiaddr.Multiaddr.Equal),
 	cmpopts.EquateEmpty(),
+}
+
+// diffResults spares cmp, which is slow, the results that are plainly equal.
+func diffResults(want, got []ProviderResult) string {
+	if reflect.DeepEqual(want, got) {
+		return ""
+	}
+	return cmp.Diff(want, got, compare)
 }
 
 // TestVectorsMarshalByteForByte marshals the vectors' values, and reads and

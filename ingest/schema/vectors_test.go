@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -233,6 +234,9 @@ func parseB58(t testing.TB, texts []string) []multihash.Multihash {
 // same fails the test when two values differ, nil and empty being the same.
 func same(t testing.TB, what string, got, want any) {
 	t.Helper()
+	if reflect.DeepEqual(got, want) { // cmp takes long over many bytes
+		return
+	}
 	opts := cmp.Options{cmpopts.EquateEmpty(), cmp.Comparer(func(a, b cid.Cid) bool { return a == b })}
 	if diff := cmp.Diff(want, got, opts); diff != "" {
 		t.Errorf("%s (-want +got):\n%s", what, diff)
