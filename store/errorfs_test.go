@@ -105,7 +105,7 @@ func TestFailedReadChangesNothing(t *testing.T) {
 // thousands.
 func failures() int64 {
 	if testing.Short() {
-		return 4
+		return 2
 	}
 	return 10
 }

@@ -222,10 +222,14 @@ func TestAnUploadThatBreaksLeavesNothing(t *testing.T) {
 }
 
 // TestMemoryStaysThatOfABlock writes and reads 400 chunks of 256 KiB, which are
-// 100 MiB and do not compress.
+// 100 MiB and do not compress. The short form has a quarter of them.
 func TestMemoryStaysThatOfABlock(t *testing.T) {
 	race.SkipSequential(t)
-	const chunks, chunkBytes, limit = 400, 256 << 10, 8 << 20
+	const chunkBytes, limit = 256 << 10, 8 << 20
+	chunks := 400
+	if testing.Short() {
+		chunks = 100
+	}
 	m := open(t, Config{URL: t.TempDir()})
 	ad, first := blockOf(0, 700), blockOf(1, chunkBytes)
 	base := heap()

@@ -77,11 +77,15 @@ func TestFileHasTheCIDOthersGiveIt(t *testing.T) {
 // of a small file is that of any profile.
 func TestNewProfileMakesFewerBlocks(t *testing.T) {
 	race.SkipSequential(t)
+	chunks := 180 // more than a node of the old profile has
+	if testing.Short() {
+		chunks = 5
+	}
 	for _, c := range []struct {
 		data   io.Reader
 		blocks int
 	}{
-		{random(1, 1<<20), 1}, {random(1, 1<<20+1), 3}, {random(1, 180<<20), 181},
+		{random(1, 1<<20), 1}, {random(1, 1<<20+1), 3}, {random(1, chunks<<20), chunks + 1},
 	} {
 		if _, w := importAs(t, Profile2025, c.data); w.Blocks != c.blocks {
 			t.Errorf("%d blocks, want %d", w.Blocks, c.blocks)

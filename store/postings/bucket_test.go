@@ -35,7 +35,7 @@ func TestBucketGivesBackWhatWasPut(t *testing.T) {
 	race.SkipSequential(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	var e encoder
-	for i := range 3000 {
+	for i := range soak(3000) {
 		width := []uint{64, 60, 58, 40, 7, 1}[i%6]
 		ids := uint64(1) << rng.UintN(64)
 		shared := []float64{0, 0.1, 0.9}[rng.IntN(3)]

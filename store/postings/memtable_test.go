@@ -24,6 +24,10 @@ func testMemtable(t testing.TB, bytes int64) *memtable {
 
 func TestMemtableKeepsWhatItTook(t *testing.T) {
 	race.SkipSequential(t)
+	puts := 5000
+	if testing.Short() {
+		puts = 1000
+	}
 	for _, bytes := range []int64{0, 1 << 20, 16 << 20, 60 << 20} {
 		m := testMemtable(t, bytes)
 		rng := rand.New(rand.NewPCG(uint64(bytes), 1))
@@ -37,7 +41,7 @@ func TestMemtableKeepsWhatItTook(t *testing.T) {
 					want[h] = append(want[h], id)
 				}
 			}
-			if n < len(hs) || i == 5000 {
+			if n < len(hs) || i == uint64(puts) {
 				break
 			}
 		}

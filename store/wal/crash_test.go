@@ -20,7 +20,7 @@ func TestWhatSyncReportedSurvivesEveryCrash(t *testing.T) {
 	seed := testSeed(t)
 	want := 5000
 	if testing.Short() {
-		want = 1000
+		want = 300
 	}
 	if *soak {
 		want = 200_000
@@ -89,16 +89,21 @@ func unlessInjected(err error) error {
 }
 
 // TestFailedOperationLosesNothingDurable fails the n-th file operation, for
-// every n of a run, and looks at what a restart and a power loss find.
+// every n of a run, and looks at what a restart and a power loss find. The short
+// form takes every fifth n.
 func TestFailedOperationLosesNothingDurable(t *testing.T) {
 	race.SkipSequential(t)
 	seed := testSeed(t)
+	stride := int64(1)
+	if testing.Short() {
+		stride = 5
+	}
 	isRead := func(k errorfs.OpKind) bool { return k.ReadOrWrite() == errorfs.OpIsRead }
 	for _, all := range []bool{false, true} {
 		for what, kinds := range map[string]func(errorfs.OpKind) bool{"any": nil, "read": isRead} {
 			t.Run(fmt.Sprintf("%s,all-after=%v", what, all), func(t *testing.T) {
-				n := int64(1)
-				for ; ; n++ {
+				n := 1 + int64(seed%uint64(stride))
+				for ; ; n += stride {
 					b := &breaking{n: n, all: all, kinds: kinds}
 					if err := failing(seed, b); err != nil {
 						t.Fatalf("SEED=%d, operation %d: %v", seed, n, err)

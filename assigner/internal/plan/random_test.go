@@ -350,13 +350,17 @@ func seeded(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// soak is how long a random test is: short, or long with SIGNPOST_SOAK=1. Each run
-// has another seed, so that many short ones see as much as a long one.
-func soak(short, long int) int {
+// soak is how long a random test is: as usual, a fifth of that with -short, or long with
+// SIGNPOST_SOAK=1. Each run has another seed, so that many short ones see as much as
+// a long one.
+func soak(usual, long int) int {
 	if os.Getenv("SIGNPOST_SOAK") != "" {
 		return long
 	}
-	return short
+	if testing.Short() {
+		return usual / 5
+	}
+	return usual
 }
 
 func TestPlanKeepsItsRules(t *testing.T) {

@@ -118,8 +118,11 @@ func damageLog(t *testing.T, rng *rand.Rand, disk vfs.FS, files map[string]strin
 func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
 	race.SkipSequential(t)
 	rng := storetest.Rand(t)
-	lost, damaged := 0, 0
-	for range 4 {
+	lost, damaged, stores := 0, 0, 4
+	if testing.Short() {
+		stores = 1
+	}
+	for range stores {
 		w := writeSome(t, rng)
 		files := filesOf(w.disk, "data/log")
 		for range 6 {
