@@ -118,10 +118,26 @@ std: # while modules come, which leaves processors idle
 	@CGO_ENABLED=0 $(GO) build -trimpath $(PLAIN) std
 	@$(GO) build -race $(PLAIN) std
 
-quick: ## what to run before a commit, in less than a minute: gofmt, vet, the short unit tests
+# The slowest of the short tests, as patterns of -skip. Only quick leaves them out: race or unit runs each.
+SLOW  = TestCommandLine/^(config|misuse)$$
+SLOW += TestWhatIsReportedAsIndexedIsNeverLacked TestManyExpiringAtOnceAcrossAKill
+SLOW += TestAnIndexerWithManyPublishersLeavesInTime TestARestoredIndexerWaitsForNoPublisherInVain
+SLOW += TestOwnersPollAllTheyOwnWithinAMinuteOfAStart TestAnUpgradeGoesOnAfterAnyKill
+SLOW += TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill TestJournalTornAtAnyByteKeepsAllWholeRecords
+SLOW += TestAListedChainIsFetchedManyAtOnce TestSmallAdsTakeFewRequests TestAReindexIsNotOverWhileContentIsNotTaken
+SLOW += TestSmallBlocksComeTogether/^(most_large|refused|nonsense|cut_off)$$
+SLOW += TestCrashBetweenTheWritesOfAChange TestKilledProcessLeavesAWholeChain
+SLOW += TestFailedWriteNeverLeadsToAWrongState TestLoadGoesOnAfterPowerLoss TestAMissingPartIsNoEmptyIndex
+SLOW += TestDamagedPagesAreSalvagedAndRemembered/^(first_page|last_page|index|empty|gone|unreadable)$$
+SLOW += TestLookupsBesideSettling TestLookupsWriteNothing
+SLOW += TestEachNodeIsNamedForItsKeys/^(in_memory|on_disk)$$ TestNoOrderOfEventsLosesAKey/^seed_[12]$$ TestRegionsComeInPages
+
+# About half of the time goes to the linker. The packages whose tests wait longest start first,
+# and more run at once than elsewhere. GOGC spares the tests most of their collections.
+quick: ## before a commit, in about a minute on two idle cores: gofmt, vet, the short unit tests but SLOW
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
-	$(TEST) -short $(UNITS)
+	@GOGC=400 $(TEST) -p $$(expr 3 '*' $$(getconf _NPROCESSORS_ONLN)) -parallel 8 -short -skip "$$(echo '$(SLOW)' | tr ' ' '|')" ./indexer ./cmd/signpost $(UNITS)
 
 unit: ## the tests of all packages but e2e
 	$(TEST) -timeout 10m $(UNITS)
