@@ -4,12 +4,12 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/event"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
@@ -17,24 +17,22 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 )
 
+// TestLostPeerIsDialledAgain watches connections, not libp2p's events: it emits none if the
+// peer is back before it has looked.
 func TestLostPeerIsDialledAgain(t *testing.T) {
 	receiver, sender, _ := pair(t)
-	events, err := receiver.host.EventBus().Subscribe(new(event.EvtPeerConnectednessChanged))
-	if err != nil {
+	swarm := receiver.host.Network()
+	lost := swarm.ConnsToPeer(sender.ID())
+	if len(lost) == 0 {
+		t.Fatal("the sender is not connected")
+	}
+	if err := swarm.ClosePeer(sender.ID()); err != nil {
 		t.Fatal(err)
 	}
-	defer events.Close()
-	if err := receiver.host.Network().ClosePeer(sender.ID()); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []network.Connectedness{network.NotConnected, network.Connected} {
-		select {
-		case e := <-events.Out():
-			if got := e.(event.EvtPeerConnectednessChanged); got.Peer != sender.ID() || got.Connectedness != want {
-				t.Fatalf("got %+v, want %s", got, want)
-			}
-		case <-time.After(20 * time.Second):
-			t.Fatalf("never %s", want)
+	isNew := func(c network.Conn) bool { return !slices.Contains(lost, c) }
+	for end := time.Now().Add(20 * time.Second); !slices.ContainsFunc(swarm.ConnsToPeer(sender.ID()), isNew); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the sender never connected again")
 		}
 	}
 }
