@@ -18,6 +18,7 @@ if [ "$1" != inside ]; then
 	[ -x "$tools/pause" ] || {
 		printf 'package main\n\nimport "time"\n\nfunc main() { time.Sleep(1 << 62) }\n' >"$tools/pause.go"
 		CGO_ENABLED=0 go build -o "$tools/pause" "$tools/pause.go"
+		rm "$tools/pause.go" # it would be a package of the module
 	}
 	CLUSTER=$(mktemp -d /var/tmp/signpost-kubernetes-XXXXXX)
 	export CLUSTER
