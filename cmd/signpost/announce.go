@@ -22,7 +22,6 @@ import (
 )
 
 const (
-	flagTo        = "to"
 	flagPublisher = "publisher"
 	flagAddr      = "addr"
 	flagHead      = "head"

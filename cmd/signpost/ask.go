@@ -25,7 +25,6 @@ import (
 )
 
 const (
-	flagAdmin            = "admin"
 	defaultAdminURL      = "http://127.0.0.1:3002"
 	defaultAssignerAdmin = "http://localhost:3004"
 
@@ -78,9 +77,6 @@ func poolNames(ctx context.Context, client *assigner.Client) (names map[string]s
 	}
 	return names, err
 }
-
-// metaNames is the key in an app's Metadata of a func() that returns poolNames.
-const metaNames = "names"
 
 // tellIndexer is askIndexer for a command that changes something: it prints what was changed.
 func tellIndexer(do func(*cli.Context, *admin.Client) (said string, err error)) cli.ActionFunc {

@@ -23,7 +23,6 @@ import (
 )
 
 const (
-	flagListen      = "listen"
 	flagReplication = "replication"
 	flagGrace       = "grace"
 	flagMoves       = "rebalance-moves"
@@ -31,8 +30,6 @@ const (
 	flagIntents     = "intents"
 	flagEvents      = "events"
 	flagResolver    = "resolver"
-
-	flagSecondApproval = "second-approval"
 
 	defaultPoll = 2 * time.Second
 )

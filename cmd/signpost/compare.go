@@ -28,7 +28,6 @@ import (
 
 const (
 	flagManifest = "manifest"
-	flagSample   = "sample"
 
 	// comparedAtOnce is how many keys are asked about in one request.
 	comparedAtOnce = 200

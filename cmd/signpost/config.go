@@ -24,11 +24,6 @@ const (
 	flagFormat = "format"
 	formatYAML = "yaml"
 	formatJSON = "json"
-
-	// metaSettings is the key in an app's Metadata of the *settings.Settings it runs with.
-	metaSettings = "settings"
-	// metaHangups is that of the channel which gets SIGHUP.
-	metaHangups = "hangups"
 )
 
 // configurable is the command of a role, which takes its settings from flags,

@@ -31,10 +31,9 @@ import (
 )
 
 const (
-	flagIndexers       = "indexers"
-	flagListenAnnounce = "listen-announce"
-	flagDemo           = "demo"
-	flagExit           = "exit"
+	flagIndexers = "indexers"
+	flagDemo     = "demo"
+	flagExit     = "exit"
 
 	maxDevIndexers    = 64
 	devStoreMemory    = 256 << 20

@@ -32,19 +32,42 @@ import (
 // Flags shared by several commands. Each flag has an environment variable by
 // one rule: SIGNPOST_ and the name in capitals with _ for -.
 const (
-	flagData        = "data"
-	flagLogLevel    = "log-level"
-	flagGossipPeer  = "gossip-peer"
-	flagTopic       = "topic"
-	flagListenP2P   = "listen-p2p"
-	flagMetrics     = "listen-metrics"
-	flagIndexSecret = "index-secret"
-	flagPool        = "pool"
-	flagWide        = "wide"
+	flagData           = "data"
+	flagLogLevel       = "log-level"
+	flagGossipPeer     = "gossip-peer"
+	flagTopic          = "topic"
+	flagListenP2P      = "listen-p2p"
+	flagMetrics        = "listen-metrics"
+	flagIndexSecret    = "index-secret"
+	flagPool           = "pool"
+	flagWide           = "wide"
+	flagJSON           = "json"
+	flagListen         = "listen"
+	flagListenAnnounce = "listen-announce"
+	flagFind           = "find"
+	flagAdmin          = "admin"
+	flagLimit          = "limit"
+	flagSince          = "since"
+	flagList           = "list"
+	flagSecondApproval = "second-approval"
+	flagAdminToken     = "admin-token-file"
+	flagListenAdmin    = "listen-admin"
+	flagInsecureAdmin  = "insecure-admin"
+	flagTo             = "to"
+	flagSample         = "sample"
 
 	flagTraceEndpoint = "trace-endpoint"
 	none              = "none"
 )
+
+// Keys in an app's Metadata.
+const (
+	metaNames    = "names"    // a func() that returns poolNames
+	metaSettings = "settings" // the *settings.Settings that the app runs with
+	metaHangups  = "hangups"  // the channel that gets SIGHUP
+)
+
+func misused(format string, args ...any) error { return settings.Misused(format, args...) }
 
 func stringFlag(name, value, usage string) *cli.StringFlag {
 	return &cli.StringFlag{Name: name, Value: value, Usage: usage, EnvVars: settings.Env(name)}

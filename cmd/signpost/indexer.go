@@ -25,7 +25,6 @@ import (
 const (
 	flagListenFind    = "listen-find"
 	flagListenIngest  = "listen-ingest"
-	flagListenAdmin   = "listen-admin"
 	flagAssignedOnly  = "assigned-only"
 	flagAllowPrivate  = "allow-private"
 	flagFreezeAt      = "freeze-at"
@@ -41,8 +40,6 @@ const (
 	flagMirror        = "mirror"
 	flagMirrorFrom    = "mirror-from"
 	flagListenMirror  = "listen-mirror"
-	flagAdminToken    = "admin-token-file"
-	flagInsecureAdmin = "insecure-admin"
 	flagAwayFor       = "away-for"
 
 	// leavesWithin is how long an indexer of a pool may take to tell frontends that it leaves. docker

@@ -41,8 +41,6 @@ const (
 	exitMisused = 2
 )
 
-func misused(format string, args ...any) error { return settings.Misused(format, args...) }
-
 func main() {
 	cli.HelpPrinter = screen.Help
 	if info, ok := debug.ReadBuildInfo(); ok && version == unstamped {

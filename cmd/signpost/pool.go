@@ -21,8 +21,6 @@ import (
 
 const (
 	flagDryRun = "dry-run"
-	flagSince  = "since"
-	flagLimit  = "limit"
 
 	flagOverride = "override"
 

@@ -31,7 +31,6 @@ import (
 
 const (
 	flagAnnounce       = "announce"
-	flagFind           = "find"
 	flagPublisherAddr  = "publisher-addr"
 	flagProviderAddr   = "provider-addr"
 	flagMetadata       = "metadata"
@@ -42,7 +41,6 @@ const (
 	flagHidden         = "hidden"
 	flagCodec          = "codec"
 	flagCIDProfile     = "cid-profile"
-	flagJSON           = "json"
 
 	defaultAnnounceURL = "http://127.0.0.1:3001"
 	defaultFindURL     = "http://127.0.0.1:3000"

@@ -157,10 +157,7 @@ func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 	return nil
 }
 
-const (
-	flagSnapshot = "snapshot"
-	flagList     = "list"
-)
+const flagSnapshot = "snapshot"
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
