@@ -132,3 +132,26 @@ func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
 		}
 	})
 }
+
+// TestAnAnnounceFromBeforeThePoolMapReachesItsOwner: the assigner starts, and has an announce, as from its
+// journal, before it has read an indexer. The pool map then names the owner, which has to get the announce.
+func TestAnAnnounceFromBeforeThePoolMapReachesItsOwner(t *testing.T) {
+	publisher := realID(t, 11)
+	inBubble(t, "", func(t *testing.T, s *story) {
+		s.ours = make(map[string]*oursIndexer)
+		s.pool("A ours")
+		for _, word := range []string{"first", "second"} { // the first assigner leaves the map
+			s.fakes["A"].set(func() { s.fakes["A"].mode = isDown })
+			s.mustStart()
+			if err := s.assigner.announces.Hear(t.Context(), announceOf(publisher, word)); err != nil {
+				t.Fatal(err)
+			}
+			s.fakes["A"].set(func() { s.fakes["A"].mode = up })
+			time.Sleep(2 * time.Minute)
+			if got := s.headOf("A", publisher); got != word {
+				t.Errorf("the owner was told of head %q, want %q", got, word)
+			}
+			s.stop()
+		}
+	})
+}

@@ -278,7 +278,7 @@ func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
 		old = nil
 	}
 	for _, r := range f.Roles {
-		if (old == nil || n.hinted || old.Role(r.Publisher) == nil) && !n.has(r.Publisher) {
+		if n.hinted || !n.has(r.Publisher) { // announces from before the pool map were not sent to n
 			p.noteGot(n, r.Publisher)
 		}
 	}
