@@ -211,6 +211,9 @@ func (t *Table) Close() {
 	<-t.journal.done
 }
 
+// gatherFor is the pause after a sync. In a flood, fewer and larger syncs leave the processor to the announces.
+const gatherFor = 2 * time.Millisecond
+
 // runJournal writes records until Close. Announces that come while one write is synced share
 // the next.
 func (t *Table) runJournal() {
@@ -232,6 +235,7 @@ func (t *Table) runJournal() {
 		case <-wake:
 		}
 		t.sync()
+		time.Sleep(gatherFor)
 	}
 }
 

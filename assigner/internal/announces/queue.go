@@ -242,13 +242,13 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
 	responds = err == nil || gone || answered(err) || q.gossip // an error of gossip is about the announce
-	log := q.t.log.With("publisher", it.publisher, "to", q.name, "err", err)
 	switch {
 	case gone, it.poll:
 	case err == nil:
 		q.results.WithLabelValues("accepted").Inc()
 	default:
 		q.results.WithLabelValues("failed").Inc()
+		log := q.t.log.With("publisher", it.publisher, "to", q.name, "err", err)
 		switch {
 		case responds && q.outside:
 			log.Debug("receiver does not take an announce")
