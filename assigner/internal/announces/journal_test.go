@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -388,6 +389,33 @@ func TestHungJournalHoldsUpNoSenderAndTakesNoMemory(t *testing.T) {
 		c.Close()
 		if _, got := openedWith(t, file); !slices.Equal(got, []string{"2@old", "1@head 999", "3@after"}) {
 			t.Errorf("found %v", got)
+		}
+	})
+}
+
+// TestAFloodSharesTheJournalsSyncs: on a fast disk, a sync for each announce would take a third of the announces a second.
+func TestAFloodSharesTheJournalsSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const announces, apart = 1000, 100 * time.Microsecond
+		c := newJournalCase(t)
+		var syncs atomic.Int64
+		c.cfg.Sync = func(*os.File) error { syncs.Add(1); return nil }
+		c.open()
+		defer c.Close()
+		var senders sync.WaitGroup
+		for i := range announces {
+			senders.Go(func() {
+				start := time.Now()
+				err := c.Accept(t.Context(), announcetest.Of(announcetest.Publisher(i), "head"))
+				if took := time.Since(start); err != nil || took > 5*time.Millisecond {
+					t.Errorf("announce %d took %v: %v", i, took, err)
+				}
+			})
+			time.Sleep(apart)
+		}
+		senders.Wait()
+		if n := syncs.Load(); n > announces/10 {
+			t.Errorf("%d syncs for %d announces, %v apart", n, announces, apart)
 		}
 	})
 }
