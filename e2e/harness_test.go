@@ -97,8 +97,15 @@ func useTestBuckets() error {
 	return errors.Join(errs...)
 }
 
-// build makes the binary with the flags that make dist gives it, but for the version.
+// build makes the binary with the flags that make dist gives it, but for the version. If SIGNPOST_BENCH_BINARY
+// names a binary, the benchmarks measure that one instead.
 func build() error {
+	if other := os.Getenv("SIGNPOST_BENCH_BINARY"); other != "" {
+		if !filepath.IsAbs(other) {
+			return fmt.Errorf("SIGNPOST_BENCH_BINARY=%s: give the whole path, as tests run in a directory of their own", other)
+		}
+		return os.Symlink(other, signpost)
+	}
 	cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", signpost, "./cmd/signpost")
 	cmd.Dir, cmd.Env = "..", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
