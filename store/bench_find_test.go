@@ -261,3 +261,28 @@ func BenchmarkFind(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkFindBatch reports batches of a thousand hits in a store of a million multihashes that are
+// flushed, and not settled in pages yet.
+func BenchmarkFindBatch(b *testing.B) {
+	db, err := openBenchStore(b.TempDir(), newCountingFS(), DefaultMemoryBytes)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer db.Close()
+	const ads uint64 = 1_000_000/benchAdMHs + 1
+	if err := errors.Join(newIngest(db, benchAdMHs, 1).run(b.Context(), ads, 0), db.flush(b.Context())); err != nil {
+		b.Fatal(err)
+	}
+	var m benchMHs
+	rng, numbers := rand.New(rand.NewPCG(3, 3)), make([]uint64, batchKeys)
+	for b.Loop() {
+		for i := range numbers {
+			numbers[i] = rng.Uint64N(ads * benchAdMHs)
+		}
+		if found, err := db.FindBatch(m.of(numbers...)); err != nil || len(found[0]) != 1 {
+			b.Fatal(found[0], err)
+		}
+	}
+	b.ReportMetric(float64(b.N*batchKeys)/b.Elapsed().Seconds(), "finds/s")
+}

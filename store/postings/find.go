@@ -1,8 +1,6 @@
 package postings
 
 import (
-	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -34,16 +32,17 @@ func (x *Index) appendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
 		return dst, err
 	}
 	defer x.leave()
-	begin := len(dst)
-	v := x.acquire()
-	dst = v.find(dst, &h)
-	v.release()
-	alive := slices.DeleteFunc(dst[begin:], func(id uint64) bool { return !x.cfg.Alive(id) })
-	dst, err := x.findOnDisk(dst[:begin+len(alive)], begin, &h, limit)
-	if err != nil {
-		return dst[:begin], err
+	return x.findOnDisk(x.findInMemory(dst, &h), len(dst), &h, limit, readAhead{})
+}
+
+func (x *Index) findInMemory(dst []uint64, h *Hash) []uint64 {
+	begin, v := len(dst), x.acquire()
+	dst = v.active.find(dst, h)
+	if v.flushing != nil {
+		dst = v.flushing.find(dst, h)
 	}
-	return merge(dst, begin, limit), nil
+	v.release()
+	return dst[:begin+len(slices.DeleteFunc(dst[begin:], func(id uint64) bool { return !x.cfg.Alive(id) }))]
 }
 
 // acquire returns the view of now, whose memtables stay what they are until
@@ -69,14 +68,6 @@ func (v *view) release() {
 	}
 }
 
-func (v *view) find(dst []uint64, h *Hash) []uint64 {
-	dst = v.active.find(dst, h)
-	if v.flushing != nil {
-		dst = v.flushing.find(dst, h)
-	}
-	return dst
-}
-
 // region returns what is known of a region, in the present meta row. Its pages stay open until release.
 func (x *Index) region(number int) (*regionMeta, *meta) {
 	for {
@@ -94,16 +85,18 @@ func (r *regionMeta) release() {
 	}
 }
 
-// findOnDisk appends what buckets and pages say of a hash, to what memory has, from begin on. If the region was settled
+// findOnDisk unites what buckets and pages say of a hash with what memory has, from begin on. If the region was settled
 // meanwhile, postings may have been in neither, and all begins again.
-func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int) (_ []uint64, err error) {
+func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead readAhead) (_ []uint64, err error) {
 	want := filter{x.cfg.Alive, limit}
 	if limit <= 0 {
 		want.limit = math.MaxInt
 	}
 	for inMemory := len(dst); ; dst, err = dst[:inMemory], nil {
 		r, m := x.region(h.region())
-		if r.unsettled() > 0 {
+		if ahead.read && ahead.beside == r.pages {
+			dst = append(dst, ahead.ids...)
+		} else if r.unsettled() > 0 {
 			dst, err = x.findAt(dst, h, r.width, limit)
 		}
 		if err == nil && r.pages != nil {
@@ -120,9 +113,9 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int) (_ []uin
 			err = m.miss(h)
 		}
 		if err != nil {
-			err = fmt.Errorf("read bucket of %x: %w", *h, damage(err))
+			return dst[:begin], fmt.Errorf("read bucket of %x: %w", *h, damage(err))
 		}
-		return dst, err
+		return merge(dst, begin, limit), nil
 	}
 }
 
@@ -130,19 +123,14 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int) (_ []uin
 func (x *Index) findAt(dst []uint64, h *Hash, width uint, limit int) ([]uint64, error) {
 	r := x.borrow()
 	defer x.give(r)
-	r.key = bucketKey(r.key[:0], h, width)
-	r.value = appendQuery(r.value[:0], limit, suffixOf(h, width))
-	if err := r.batch.Merge(r.key, r.value, nil); err != nil {
-		return dst, fmt.Errorf("ask for %x: %w", *h, err)
+	if err := r.ask(h, width, limit); err != nil {
+		return dst, err
 	}
 	value, closer, err := r.batch.Get(r.key)
 	if err != nil {
 		return dst, err
 	}
-	for ; len(value) > 0; value = value[8:] {
-		dst = append(dst, binary.LittleEndian.Uint64(value))
-	}
-	return dst, closer.Close()
+	return appendAnswer(dst, value), closer.Close()
 }
 
 // damage makes an error of Pebble about what is on disk an ErrCorrupt.
@@ -170,23 +158,4 @@ func merge(dst []uint64, begin, limit int) []uint64 {
 		found = found[:min(limit, len(found))]
 	}
 	return dst[:begin+len(found)]
-}
-
-// FindBatch is Find for many hashes: the i-th answer is that of hs[i], with at
-// most limit IDs each if limit is above 0.
-//
-// If all that is wrong is that some of the buckets are damaged, the answers of
-// the other hashes are right and come with the error, an ErrCorrupt. Those
-// with IDs are right in any case.
-func (x *Index) FindBatch(hs []Hash, limit int) ([][]uint64, error) {
-	answers := make([][]uint64, len(hs))
-	var damaged error
-	for i, h := range hs {
-		ids, err := x.AppendFind(nil, h, limit)
-		if err != nil && !isDamage(err) {
-			return nil, err
-		}
-		answers[i], damaged = ids, cmp.Or(err, damaged)
-	}
-	return answers, damaged
 }

@@ -102,6 +102,20 @@ type reader struct {
 	value []byte
 }
 
+// ask puts a query for a hash over its bucket, whose key it leaves in r.key.
+func (r *reader) ask(h *Hash, width uint, limit int) error {
+	r.key = bucketKey(r.key[:0], h, width)
+	r.value = appendQuery(r.value[:0], limit, suffixOf(h, width))
+	return r.batch.Merge(r.key, r.value, nil)
+}
+
+func appendAnswer(dst []uint64, answer []byte) []uint64 {
+	for ; len(answer) > 0; answer = answer[8:] {
+		dst = append(dst, binary.LittleEndian.Uint64(answer))
+	}
+	return dst
+}
+
 // borrow returns a reader whose batch is empty, for give to take back. There
 // are as many as there are lookups at once; those not in use go with the
 // garbage.

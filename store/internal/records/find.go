@@ -45,12 +45,17 @@ func find(s *state.State, mh multihash.Multihash) ([]Value, error) {
 		s.Metrics.FindErrors.Inc()
 		return nil, fmt.Errorf("find %s: %w", mh, err)
 	}
+	return answer(s, values), nil
+}
+
+// answer counts a lookup, and cuts what it found to the bound.
+func answer(s *state.State, values []Value) []Value {
 	if len(values) == 0 {
 		s.Metrics.Misses.Inc()
 	} else {
 		s.Metrics.Hits.Inc()
 	}
-	return values[:min(len(values), maxFound(s))], nil
+	return values[:min(len(values), maxFound(s))]
 }
 
 // MaxBatch is how many multihashes FindBatch takes.
@@ -70,8 +75,9 @@ func (e *UndecidedError) Error() string {
 // Unwrap returns Err.
 func (e *UndecidedError) Unwrap() error { return e.Err }
 
-// FindBatch is Find for up to MaxBatch multihashes: the i-th answer is that of mhs[i]. Each is
-// of a moment of its own. If some cannot be looked up, the error is an UndecidedError.
+// FindBatch is Find for up to MaxBatch multihashes: the i-th answer is that of mhs[i]. All are
+// of one moment. If some cannot be looked up, the error is an UndecidedError, and each answer is of a
+// moment of its own.
 func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	if len(mhs) > MaxBatch {
 		return nil, fmt.Errorf("find %d multihashes, at most %d: %w", len(mhs), MaxBatch, rows.ErrInvalid)
@@ -80,10 +86,23 @@ func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 		return nil, err
 	}
 	defer c.s.Exit()
-	answers := make([][]Value, len(mhs))
+	answers, hs := make([][]Value, len(mhs)), c.s.Index.HashAll(nil, mhs)
+	err := atOneMoment(c.s, func(l *lookup, limit int) (more bool, err error) {
+		found, err := c.s.Index.FindBatch(hs, limit)
+		for i := 0; i < len(found) && err == nil; i++ {
+			answers[i], err = l.values(answers[i][:0], found[i])
+			more = more || limit > 0 && len(found[i]) == limit && len(answers[i]) < limit
+		}
+		return more, err
+	})
+	if err == nil {
+		for i := range answers {
+			answers[i] = answer(c.s, answers[i])
+		}
+		return answers, nil
+	}
 	var undecided UndecidedError
 	for i, mh := range mhs {
-		var err error
 		if answers[i], err = find(c.s, mh); err != nil {
 			undecided.Keys, undecided.Err = append(undecided.Keys, i), err
 		}
@@ -219,13 +238,12 @@ func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
 
 // held follows the ID of a posting to its record; nil if the record is removed or has no metadata.
 func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
-	if l.snap == nil {
-		if rec := l.s.Records.Get(id); rec != nil {
-			if gone, err := l.gone(rec.Provider); gone || err != nil {
-				return nil, err
-			}
-			return rec, nil
+	// With a snapshot, memory is of the same moment only until a row changes.
+	if rec := l.s.Records.Get(id); rec != nil && (l.snap == nil || l.changes%2 == 0 && l.s.Changes.Load() == l.changes) {
+		if gone, err := l.gone(rec.Provider); gone || err != nil {
+			return nil, err
 		}
+		return rec, nil
 	}
 	recID, row, ok, err := follow(l.rows(), id)
 	if err != nil || !ok || !row.Held() {

@@ -324,3 +324,36 @@ func TestRecordsInMemoryAreThoseOfTheRows(t *testing.T) {
 		t.Error("nothing was ever found")
 	}
 }
+
+// TestABatchIsOfOneMoment: while a record's metadata changes, all its multihashes in one batch have the same.
+func TestABatchIsOfOneMoment(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	c := storetest.NewChain("pub", "prov")
+	mhs := storetest.MHs(0, records.MaxBatch)
+	storetest.Write(t, s, c.Next("context", "first"), storetest.Content, mhs...)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range 50 {
+			found, err := records.On(s).FindBatch(mhs)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			for i := range found {
+				if len(found[i]) != 1 || string(found[i][0].Metadata) != string(found[0][0].Metadata) {
+					t.Errorf("multihash %d has %v, the first %v", i, found[i], found[0])
+					return
+				}
+			}
+		}
+	}()
+	for i := 0; ; i++ {
+		select {
+		case <-done:
+			return
+		default:
+			storetest.Write(t, s, c.Next("context", fmt.Sprint(i)), storetest.Content, mhs[0])
+		}
+	}
+}
