@@ -209,15 +209,15 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 		}
 	}
 	c := &records.Change{Tx: t, Ad: ad, Again: ad.Pos <= t.Progress(ad.Publisher).Mark.Pos}
-	if err := c.LoadRecord(); err != nil {
+	if err := c.LoadRecord(w.written); err != nil {
 		return err
 	}
 	w.fresh = !c.Rec.Held()
-	known, err := chains.Done(t, ad.Publisher, ad.AdRef, now)
+	prior, by, _, err := chains.Ledger(t, ad.Ad)
 	if err != nil {
 		return err
 	}
-	prior, by, _, err := chains.Ledger(t, ad.Ad)
+	known, err := chains.Done(t, ad.Publisher, ad.AdRef, now)
 	if err != nil {
 		return err
 	}

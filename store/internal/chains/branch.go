@@ -58,8 +58,7 @@ func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 		return err == nil && len(pending) == 0, err
 	}
 	for _, row := range pending {
-		_, dropErr := drop(t, rows.PrefixPending, pub, row.Pos)
-		err = errors.Join(err, dropErr, set(t, rows.PrefixAgain, pub, row.Pos, false, &row))
+		err = errors.Join(err, unset(t, rows.PrefixPending, pub, row.Pos), set(t, rows.PrefixAgain, pub, row.Pos, false, &row))
 	}
 	if len(pending) > limit {
 		t.After(func() { finishLater(t.State, pub) })

@@ -44,7 +44,7 @@ func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	default:
 		next, err = startsBranch(t, pub, ad)
 	}
-	if err != nil || !next || w.Pending == 0 && w.Scans == 0 {
+	if err != nil || !next || w.Pending == 0 && w.Scans == 0 || ad.Pos == w.Mark.Pos+1 {
 		return next, err
 	}
 	return leaveBehind(t, pub, ad)
@@ -63,17 +63,14 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 	if next {
 		return false, errors.Join(markPasses(t, pub, ad), moveMark(t, pub, ad, now))
 	}
-	pending, err := waiting(t, rows.PrefixPending, pub, ad.Pos)
-	if err == nil && pending.Ad.Defined() && pending.Ad.Equals(ad.Ad) {
-		_, err = drop(t, rows.PrefixPending, pub, ad.Pos)
-	}
-	if err != nil {
-		return false, err
-	}
 	if before, err = has(t, rows.PrefixAbove, pub, ad.Pos); err != nil {
 		return false, err
 	}
-	return before, set(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad})
+	pending, err := waiting(t, rows.PrefixPending, pub, ad.Pos)
+	if err == nil && pending.Ad.Defined() && pending.Ad.Equals(ad.Ad) {
+		err = unset(t, rows.PrefixPending, pub, ad.Pos)
+	}
+	return before, errors.Join(err, set(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad}))
 }
 
 // moveMark sets the mark to ad, moves it on over the ads that follow and are done, and

@@ -186,8 +186,7 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 
 // DropAgainAt removes the note that the ad at a position is to be applied again.
 func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
-	was, err := drop(t, rows.PrefixAgain, pub, pos)
-	if err != nil || !was || t.Progress(pub).Again > 0 {
+	if was, err := drop(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
 		return err
 	}
 	return settleRevisit(t, pub)
@@ -227,8 +226,13 @@ func drop(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (was bool, e
 	if was, err = has(t, prefix, pub, pos); err != nil || !was {
 		return false, err
 	}
+	return true, unset(t, prefix, pub, pos)
+}
+
+// unset deletes a row that is there.
+func unset(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) error {
 	t.ChangeProgress(pub).Sub(prefix, 1)
-	return true, t.Delete(rows.PeerPosKey(prefix, pub, pos))
+	return t.Delete(rows.PeerPosKey(prefix, pub, pos))
 }
 
 // isAbove tells whether an ad is done above the mark.

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -13,7 +14,7 @@ import (
 // Tx is one change of rows: it reads its own writes and is applied as one atomic
 // batch. It exists only while DB.Mu is held.
 type Tx struct {
-	Batch   *pebble.Batch
+	Batch   *Batch
 	ids     idAllocator
 	Totals  rows.Totals
 	applied []func() // what to do in memory once it is applied
@@ -21,12 +22,29 @@ type Tx struct {
 	Records []uint64 // IDs of the records whose rows the change writes
 }
 
+// Batch is rows that are not written yet, over those that are.
+type Batch struct {
+	*pebble.Batch
+	db *pebble.DB
+}
+
+// NewBatch returns an empty batch.
+func (s *DB) NewBatch() *Batch { return &Batch{s.Rows.NewIndexedBatch(), s.Rows} }
+
+// Get reads past an empty batch, for which Pebble would make two iterators.
+func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
+	if b.Empty() {
+		return b.db.Get(key)
+	}
+	return b.Batch.Get(key)
+}
+
 // Begin begins a change. The caller holds Mu until Commit has returned.
 func (s *DB) Begin(t *Tx) error {
 	if err := s.Disk.Err(); err != nil {
 		return err // pause relies on this
 	}
-	t.Batch, t.ids, t.Totals = s.Rows.NewIndexedBatch(), s.ids, s.Totals
+	t.Batch, t.ids, t.Totals = s.NewBatch(), s.ids, s.Totals
 	return nil
 }
 
@@ -41,7 +59,7 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	}
 	s.Changes.Add(1)
 	defer s.Changes.Add(1)
-	if err := s.apply(t.Batch); err != nil {
+	if err := s.apply(t.Batch.Batch); err != nil {
 		return 0, err
 	}
 	s.View.Lock()

@@ -26,14 +26,14 @@ type Written struct {
 }
 
 // LoadRecord reads the record the ad is about.
-func (c *Change) LoadRecord() (err error) {
+func (c *Change) LoadRecord(w Written) (err error) {
 	if CheckRecord(c.Ad) != nil { // the writer has checked that the ad touches no record
 		return nil
 	}
 	if c.pub, err = c.MakeNumber(c.Ad.Publisher); err != nil {
 		return err
 	}
-	c.ID, c.Rec, err = Record(c.Tx, c.Ad.Provider, c.Ad.ContextID)
+	c.ID, c.Rec, err = recordOfWriter(c.Tx, c.Ad, w)
 	c.gone = c.Ad.Pos <= c.Rec.SeenList.Of(c.Ad.Publisher).Removed
 	return err
 }

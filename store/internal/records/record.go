@@ -56,6 +56,16 @@ func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, err
 	return id, rec, err
 }
 
+// recordOfWriter is Record without the search, if the ad's multihashes went to the record's own generation.
+func recordOfWriter(t *state.Tx, ad Ad, w Written) (uint64, rows.Record, error) {
+	if n, err := t.ProviderNumber(ad.Provider); err == nil && w.ID != 0 {
+		if rec, ok, err := recordOf(t, w.ID); err == nil && ok && rec.Own.ID == w.ID && rec.Provider == n {
+			return w.ID, rec, nil
+		}
+	}
+	return Record(t, ad.Provider, ad.ContextID)
+}
+
 // recordOf reads the row of a record ID.
 func recordOf(t *state.Tx, id uint64) (rows.Record, bool, error) {
 	rec, ok, err := ReadRecord(t.Batch, id)

@@ -62,7 +62,7 @@ func (s *State) lock() {
 func (s *State) Read(fn func(*Tx) error) error {
 	s.lock()
 	defer s.Mu.Unlock()
-	t := &Tx{State: s, Tx: engine.Tx{Batch: s.Rows.NewIndexedBatch()}}
+	t := &Tx{State: s, Tx: engine.Tx{Batch: s.NewBatch()}}
 	return errors.Join(fn(t), t.Batch.Close())
 }
 
