@@ -3,9 +3,11 @@ package schema
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"math"
+	"math/bits"
 
 	"github.com/ipfs/go-cid"
 )
@@ -157,18 +159,28 @@ func (r *reader) text() ([]byte, bool) {
 	if !r.token('"') {
 		return nil, r.fail("a string")
 	}
-	n := bytes.IndexByte(r.b[r.pos:], '"')
-	if n < 0 {
-		return nil, r.fail("a string with an end")
-	}
-	text := r.b[r.pos : r.pos+n]
-	for _, c := range text {
-		if c < ' ' || c >= 0x80 || c == '\\' {
-			return r.unquote()
-		}
+	rest := r.b[r.pos:]
+	n := plainBytes(rest)
+	if n == len(rest) || rest[n] != '"' {
+		return r.unquote()
 	}
 	r.pos += n + 1
-	return text, true
+	return rest[:n], true
+}
+
+// plainBytes counts the bytes before the first quote, backslash, control character or byte that is not ASCII.
+func plainBytes(b []byte) (n int) {
+	const each = 0x0101010101010101
+	for ; len(b)-n >= 8; n += 8 { // each term sets the high bit of the first byte of its kind, and of none before
+		w := binary.LittleEndian.Uint64(b[n:])
+		if found := (((w ^ each*'"') - each) | ((w ^ each*'\\') - each) | (w - each*' ') | w) & (each * 0x80); found != 0 {
+			return n + bits.TrailingZeros64(found)/8
+		}
+	}
+	for n < len(b) && b[n] != '"' && b[n] != '\\' && b[n] >= ' ' && b[n] < 0x80 {
+		n++
+	}
+	return n
 }
 
 // unquote reads the rest of a dag-json string that has escapes, or is not ASCII.
@@ -279,7 +291,9 @@ const (
 )
 
 func (r *reader) link(dst *cid.Cid) bool {
-	if r.codec == DagJSON {
+	if r.codec == DagJSON && r.cut(`{"/":`) { // nearly all writers use no white space
+		return r.linkText(dst) && r.closes()
+	} else if r.codec == DagJSON {
 		return r.fields([]field{{"/", false, func() bool { return r.linkText(dst) }}})
 	}
 	if major, tag, ok := r.cborHead(); !ok || major != cborTag || tag != cborLink {
