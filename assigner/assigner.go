@@ -139,7 +139,8 @@ type links struct {
 // Open makes an assigner. It calls no indexer yet; Run does.
 func Open(cfg Config) (*Assigner, error) {
 	hc, outside := api.NewHTTPClient(), clients.Outside()
-	sender := message.NewSender(hc)
+	// A context bounds each announce. The client's Timeout would cost two goroutines for each.
+	sender := message.NewSender(&http.Client{Transport: hc.Transport})
 	a, err := open(cfg, links{
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
 			return pool.Connect(m, hc, token)

@@ -25,8 +25,10 @@ package message
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -138,17 +140,21 @@ func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 // directMessage is the message that tells a by HTTP: every address ends in
 // /p2p/<publisher>, and if none is known that part stands alone.
 func directMessage(a Announce) (*Message, error) {
-	info := peer.AddrInfo{ID: a.Publisher.ID}
+	// From bytes, as peer.AddrInfoToP2pAddrs goes through base58 twice more.
+	publisher, addrs := a.Publisher.ID, []multiaddr.Multiaddr(nil)
+	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))), publisher...))
+	if err = cmp.Or(publisher.Validate(), err); err != nil {
+		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
+	}
 	for _, addr := range a.Publisher.Addrs {
 		transport, id := peer.SplitAddr(addr)
-		if id != "" && id != info.ID {
-			return nil, fmt.Errorf("announce %s: address %s is not of publisher %s", a.Head, addr, info.ID)
+		if id != "" && id != publisher {
+			return nil, fmt.Errorf("announce %s: address %s is not of publisher %s", a.Head, addr, publisher)
 		}
-		info.Addrs = append(info.Addrs, transport)
+		addrs = append(addrs, slices.Concat(transport, p2p))
 	}
-	addrs, err := peer.AddrInfoToP2pAddrs(&info)
-	if err = cmp.Or(info.ID.Validate(), err); err != nil {
-		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
+	if len(addrs) == 0 {
+		addrs = append(addrs, p2p)
 	}
 	return &Message{Cid: a.Head, Addrs: addrs}, nil
 }

@@ -188,7 +188,6 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 
 // keep puts an announce into the table and has it sent to the indexers that have the publisher.
 func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error) {
-	an = trim(an)
 	publisher := an.Publisher.ID
 	known := len(t.cfg.Having(publisher)) > 0
 	seq, repeated, isNew, err := t.put(an, known, time.Now())

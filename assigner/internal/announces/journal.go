@@ -167,8 +167,8 @@ func (t *Table) loadRecords(s salt, b []byte) {
 
 // write has an announce written to the journal, if there is one. The caller holds mu.
 func (t *Table) write(e *entry) {
-	number(e.record, e.seq, e.part == &t.strangers)
 	if t.journal != nil {
+		number(e.record, e.seq, e.part == &t.strangers)
 		t.addRecord(recordPut, e.record)
 		wait.Wake(t.journal.wake)
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/signpost-index/signpost/announce/message"
@@ -66,7 +65,7 @@ type entry struct {
 	message.Announce
 	seq    uint64 // grows with every announce, of any publisher
 	at     time.Time
-	record []byte // as the journal has it; nil once an owner has taken the announce
+	record []byte // as the journal has it; nil without a journal, and once an owner has taken the announce
 	size   int    // of the record in the journal
 	part   *part
 	place  *list.Element
@@ -122,9 +121,13 @@ func Open(cfg Config) (*Table, error) {
 // Repeated is true if the announce came before; isNew if it has to be sent nevertheless. The
 // error is [ErrNoRoom] or [ErrJournalFull].
 func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
-	record, err := encode(an, now)
-	if err != nil {
-		return 0, false, false, err
+	an, size := trim(an)
+	var record []byte
+	if t.journal != nil {
+		if record, err = encode(an, now); err != nil {
+			return 0, false, false, err
+		}
+		size = recordHeader + len(record)
 	}
 	key := an.Key()
 	t.mu.Lock()
@@ -137,7 +140,6 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 		return e.seq, true, false, nil
 	}
 	p := t.partFor(known)
-	size := recordHeader + len(record)
 	if !t.makeRoom(p, e, size, now) {
 		t.seen.Forget(key)
 		if t.journal != nil {
@@ -259,15 +261,15 @@ func (t *Table) Publishers() []peer.ID {
 }
 
 // trim cuts the addresses of an announce to what the table keeps. Gossip and HTTP take
-// messages of a MiB, which no honest publisher sends.
-func trim(an message.Announce) message.Announce {
-	size := 0
+// messages of a MiB, which no honest publisher sends. Size is about that of a record in the journal.
+func trim(an message.Announce) (_ message.Announce, size int) {
 	for i, addr := range an.Publisher.Addrs {
-		size += len(addr.Bytes()) + 3
-		if size > maxAddrBytes {
-			an.Publisher.Addrs = append([]multiaddr.Multiaddr(nil), an.Publisher.Addrs[:i]...)
+		n := len(addr.Bytes()) + 3
+		if size+n > maxAddrBytes {
+			an.Publisher.Addrs = slices.Clone(an.Publisher.Addrs[:i])
 			break
 		}
+		size += n
 	}
-	return an
+	return an, size + recordHeader + an.Head.ByteLen() + 2*len(an.Publisher.ID)
 }

@@ -281,15 +281,16 @@ func TestReceiverOutsideThePoolMayRefuse(t *testing.T) {
 
 func TestOversizedAnnounceIsCut(t *testing.T) {
 	an := announcetest.Of("p", "h")
-	if len(trim(an).Publisher.Addrs) != 1 {
+	if kept, _ := trim(an); len(kept.Publisher.Addrs) != 1 {
 		t.Error("a short one was cut")
 	}
 	for i := range 5000 {
 		an.Publisher.Addrs = append(an.Publisher.Addrs, multiaddr.StringCast(fmt.Sprintf("/dns4/host-%d.example/tcp/3104/http", i)))
 	}
-	record, err := encode(trim(an), time.Now())
-	if n := len(trim(an).Publisher.Addrs); err != nil || len(record) > 2*maxAddrBytes || n < 50 {
-		t.Errorf("%d addresses, %d bytes, %v", n, len(record), err)
+	an, size := trim(an)
+	record, err := encode(an, time.Now())
+	if n := len(an.Publisher.Addrs); err != nil || len(record) > 2*maxAddrBytes || n < 50 || size < len(record)*9/10 || size > len(record)*11/10 {
+		t.Errorf("%d addresses, %d bytes, taken for %d: %v", n, len(record), size, err)
 	}
 }
 
