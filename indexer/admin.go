@@ -55,7 +55,7 @@ func (a local) Status(context.Context) (admin.Status, error) {
 	return admin.Status{Frozen: a.ix.store.Frozen(), ID: a.ix.id, Usage: a.ix.disk.percent()}, nil
 }
 
-// assignerMode guards the five assignment endpoints.
+// assignerMode guards the calls that only an assigner makes.
 func (a local) assignerMode() error {
 	if !a.ix.cfg.AssignedOnly {
 		return admin.ErrNotAssigner

@@ -18,10 +18,6 @@ type policy struct {
 	publishers    map[peer.ID]map[peer.ID]bool // by provider
 }
 
-// strictPolicy is the default: every publisher may publish,
-// for itself (doc/engineers/decisions).
-func strictPolicy() admin.Policy { return admin.Policy{Allow: true} }
-
 // newPolicy makes rules ready to be asked. Its error is about the rules.
 func newPolicy(rules admin.Policy) (*policy, error) {
 	p := &policy{

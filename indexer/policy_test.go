@@ -23,8 +23,8 @@ func TestPolicyDecidesWhoMayPublishForWhom(t *testing.T) {
 		id, provider  peer.ID
 		allowed, publ bool
 	}{
-		{"strict: for itself", strictPolicy(), a, a, true, true},
-		{"strict: not for another", strictPolicy(), a, b, true, false},
+		{"strict: for itself", admin.Policy{Allow: true}, a, a, true, true},
+		{"strict: not for another", admin.Policy{Allow: true}, a, b, true, false},
 		{"strict but for one", admin.Policy{Allow: true, PublishExcept: []peer.ID{a}}, a, b, true, true},
 		{"open", admin.Policy{Allow: true, Publish: true}, a, b, true, true},
 		{"open but for one", admin.Policy{Allow: true, Publish: true, PublishExcept: []peer.ID{a}}, a, b, true, false},

@@ -32,7 +32,7 @@ func (ix *Indexer) loadPolicy() error {
 	if err != nil {
 		return err
 	}
-	rules := strictPolicy()
+	rules := admin.Policy{Allow: true} // every publisher may publish, for itself (doc/engineers/decisions)
 	if b != nil {
 		rules = admin.Policy{}
 		if err := json.Unmarshal(b, &rules); err != nil {

@@ -145,11 +145,11 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(RolesPath, h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) { return rolesSince(r, k) }}))
 		mux.HandleFunc(CoveragePath, h.serve(methods{http.MethodGet: coverage(k)}))
 		mux.HandleFunc(PoolMapPath, h.serve(methods{http.MethodGet: value(k.PoolMap), http.MethodPut: put(readBody, k.SetPoolMap)}))
-		mux.HandleFunc(closePath, h.serve(methods{http.MethodPost: batch(readPublishers, k.Close)}))
-		mux.HandleFunc(takeOverPath, h.serve(methods{http.MethodPost: batch(readTakeOver, k.TakeOver)}))
-		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batch(readPublishers, k.Open)}))
-		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batch(readPublishers, k.Backfill)}))
-		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batch(readPublishers, k.Release)}))
+		mux.HandleFunc(closePath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Close)}))
+		mux.HandleFunc(takeOverPath, h.serve(methods{http.MethodPost: batch(checkTakeOver, k.TakeOver)}))
+		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Open)}))
+		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Backfill)}))
+		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Release)}))
 	}
 	if s := cfg.Snapshots; s != nil {
 		id := func(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, SnapshotPath+"/") }

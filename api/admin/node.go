@@ -392,11 +392,8 @@ type Session struct {
 
 func adAction(r *http.Request, op IngestOperator) error {
 	text, action, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, adsPath), "/")
-	if len(text) > maxCIDText {
-		return kindError{ErrBadRequest, "Cannot decode advertisement cid"}
-	}
-	ad, err := cid.Decode(text)
-	if err != nil {
+	ad, err := cid.Decode(text[:min(len(text), maxCIDText)]) // decoding takes time in the square of the length
+	if err != nil || len(text) > maxCIDText {
 		return kindError{ErrBadRequest, "Cannot decode advertisement cid"}
 	}
 	switch action {

@@ -324,43 +324,35 @@ func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
 	return roles, nil
 }
 
-// batch answers a call about several publishers.
-func batch[In, Out any](read func(*http.Request) (In, error), call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
+// batch answers a call about several publishers, unless check refuses it.
+func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		in, err := read(r)
-		if err != nil {
+		var in In
+		if err := readBody(r, &in); err != nil {
 			return nil, err
+		}
+		if err := check(in); err != nil {
+			return nil, badRequest(err)
 		}
 		out, err := call(r.Context(), in)
 		return whole(out), err
 	}
 }
 
-func readPublishers(r *http.Request) (ids []peer.ID, err error) {
-	err = readBody(r, &ids)
-	if err == nil {
-		err = checkBatch(len(ids))
-	}
-	return ids, err
-}
-
-func readTakeOver(r *http.Request) (t TakeOver, err error) {
-	if err = readBody(r, &t); err == nil {
-		err = checkBatch(len(t.Offers))
-	}
-	for _, o := range t.Offers {
-		if err == nil && len(o.Applied) > MaxOfferedAds {
-			err = badRequest(fmt.Errorf("%d applied advertisements of %s, at most %d", len(o.Applied), o.Publisher, MaxOfferedAds))
-		}
-	}
-	return t, err
-}
-
-func checkBatch(n int) error {
-	if n > MaxBatch {
-		return badRequest(fmt.Errorf("batch of %d publishers, at most %d", n, MaxBatch))
+func checkBatch[T any](list []T) error {
+	if len(list) > MaxBatch {
+		return fmt.Errorf("batch of %d publishers, at most %d", len(list), MaxBatch)
 	}
 	return nil
+}
+
+func checkTakeOver(t TakeOver) error {
+	for _, o := range t.Offers {
+		if len(o.Applied) > MaxOfferedAds {
+			return fmt.Errorf("%d applied advertisements of %s, at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
+		}
+	}
+	return checkBatch(t.Offers)
 }
 
 // errNoBody is the error of readBody for an empty body, in the words of package json.
