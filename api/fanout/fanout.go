@@ -138,10 +138,7 @@ func New(cfg Config) *Finder {
 		filters: cfg.Filters,
 		doubts:  newDoubts(),
 		metrics: metrics.New[counts](cfg.Registerer),
-		log:     cfg.Logger,
-	}
-	if f.log == nil {
-		f.log = slog.New(slog.DiscardHandler)
+		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 	}
 	f.links.Store(new(links))
 	f.answers.Store(newAnswers(cfg.CacheFor))
@@ -273,16 +270,17 @@ func partial(ctx context.Context, missing []string) error {
 	return &find.PartialError{Missing: slices.Compact(missing)}
 }
 
-// missingOf names what is missing when backend b failed with err: b, or, if b
-// is a fan-out itself, those of its backends that it missed.
-func missingOf(b *link, err error) []string {
-	var inner *find.PartialError
-	if !errors.As(err, &inner) || len(inner.Missing) == 0 {
-		return []string{b.Name}
-	}
-	names := make([]string, len(inner.Missing))
-	for i, name := range inner.Missing {
-		names[i] = b.Name + "/" + name
+// missingOf names the backends that have an error in errs. For a backend that is a fan-out itself,
+// it names those of its backends that it missed.
+func missingOf(backends []*link, errs []error) (names []string) {
+	for i, err := range errs {
+		if inner, ok := errors.AsType[*find.PartialError](err); ok && len(inner.Missing) > 0 {
+			for _, name := range inner.Missing {
+				names = append(names, backends[i].Name+"/"+name)
+			}
+		} else if err != nil {
+			names = append(names, backends[i].Name)
+		}
 	}
 	return names
 }

@@ -94,7 +94,7 @@ func (f *Finder) find(ctx context.Context, mh multihash.Multihash, yield func(fi
 	case g.denial.whole(), decided && g.denial.err != nil && len(whole) == 0:
 		err = g.denial.err
 	case !decided:
-		err = partial(ctx, g.missing())
+		err = partial(ctx, missingOf(asked, g.errs))
 	case len(whole) == 0:
 		for _, r := range f.doubt(ctx, mh) {
 			if !give(r) {
@@ -299,16 +299,6 @@ func (g *gathering) decided() bool {
 	}
 	slices.Sort(silent)
 	return g.coverage.dispensable(silent, time.Now())
-}
-
-// missing names the backends whose results may not all have been passed on.
-func (g *gathering) missing() (missing []string) {
-	for i, err := range g.errs {
-		if err != nil {
-			missing = append(missing, missingOf(g.backends[i], err)...)
-		}
-	}
-	return missing
 }
 
 // fingerprint tells a result from all others. Copies of the results would take as much memory

@@ -112,12 +112,7 @@ func scatter[T any](ctx context.Context, f *Finder, links []*link, within time.D
 			}
 		}
 	}
-	for i, err := range errs {
-		if err != nil {
-			missing = append(missing, missingOf(links[i], err)...)
-		}
-	}
-	return values, missing
+	return values, missingOf(links, errs)
 }
 
 // newestOfEach keeps the newest record of each provider, sorted by peer ID.
