@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/filter/internal/keymap"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -88,7 +89,7 @@ const (
 // run follows a node until ctx ends. While its keys are read, for the first time or
 // anew, the node is asked itself.
 func (f *Filter) run(ctx context.Context) {
-	wait, distrust := retryFirst, time.Duration(0)
+	retry, distrust := retryFirst, time.Duration(0)
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := f.session(ctx)
@@ -97,10 +98,10 @@ func (f *Filter) run(ctx context.Context) {
 			return
 		}
 		if time.Since(began) > time.Minute {
-			wait = retryFirst
+			retry = retryFirst
 		}
-		pause := wait
-		wait = min(2*wait, retryMost)
+		pause := retry
+		retry = min(2*retry, retryMost)
 		status := fetch.StatusOf(err)
 		switch {
 		case errors.Is(err, errAnew):
@@ -121,10 +122,7 @@ func (f *Filter) run(ctx context.Context) {
 		default:
 			f.fail(err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		wait.For(ctx, pause)
 	}
 }
 

@@ -270,13 +270,9 @@ func (p *Pool) judge(m *keymap.Map, now time.Duration) *judged {
 	defer p.mu.Unlock()
 	j := &judged{m: m, until: now + judgedFor, of: p.kept}
 	for _, f := range p.nodes {
-		h := f.held.Load()
-		if h == nil || now >= h.until || h.regions != p.kept {
-			j.open = append(j.open, f)
-			continue
-		}
+		h := cmp.Or(f.held.Load(), &held{})
 		k, ok := h.keys.(*diskKeys)
-		if !ok || k.m != m {
+		if !ok || k.m != m || now >= h.until || h.regions != p.kept {
 			j.open = append(j.open, f)
 			continue
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/subtle"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -165,8 +164,8 @@ const (
 type client struct{ *fetch.Server }
 
 // body returns the body and the header of an answer with status 200.
-func (c client) body(ctx context.Context, method, path string, query url.Values, limit int64) (b []byte, h http.Header, err error) {
-	h, err = c.Do(ctx, fetch.Ask{Method: method, Path: path, Query: query, Limit: limit}, &b)
+func (c client) body(ctx context.Context, path string, query url.Values, limit int64) (b []byte, h http.Header, err error) {
+	h, err = c.Do(ctx, fetch.Ask{Path: path, Query: query, Limit: limit}, &b)
 	if fetch.StatusOf(err) == http.StatusGone {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}
@@ -182,14 +181,10 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 		q.Set("epoch", at.Epoch)
 		q.Set("from", strconv.FormatUint(at.From, 10))
 	}
-	b, _, err := c.body(ctx, http.MethodPost, openPath, q, maxOpenBytes)
-	if err != nil {
-		return o, err
+	if _, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o); err == nil && o.Epoch == "" {
+		err = fmt.Errorf("open keys at %s: unreadable answer", c)
 	}
-	if err := json.Unmarshal(b, &o); err != nil || o.Epoch == "" {
-		return o, fmt.Errorf("open keys at %s: unreadable answer", c)
-	}
-	return o, nil
+	return o, err
 }
 
 // page reads what a region has from a value on. The next page begins at next, which is the end
@@ -198,7 +193,7 @@ func (c client) page(ctx context.Context, space keyset.Space, region int, from u
 	ctx, cancel := context.WithTimeout(ctx, regionWithin)
 	defer cancel()
 	q := url.Values{"region": {strconv.Itoa(region)}, "values": {strconv.FormatUint(uint64(space), 10)}, "from": {strconv.FormatUint(from, 10)}}
-	b, h, err := c.body(ctx, http.MethodGet, regionPath, q, maxPageBytes)
+	b, h, err := c.body(ctx, regionPath, q, maxPageBytes)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -221,7 +216,7 @@ func (c client) tail(ctx context.Context, o Opened, follower string, from uint64
 	if of != allRegions {
 		q.Set("regions", of.String())
 	}
-	b, h, err := c.body(ctx, http.MethodGet, tailPath, q, maxTailBytes)
+	b, h, err := c.body(ctx, tailPath, q, maxTailBytes)
 	if err != nil {
 		return nil, 0, 0, err
 	}
