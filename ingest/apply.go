@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -147,10 +148,24 @@ func (l *lane) giveUp(j job, no *rejection) error {
 	return l.reject(j, no)
 }
 
-// reject records that an ad is not applied, and why.
+// reject records that an ad is not applied, and why. An ad without a usable provider is booked
+// under its publisher.
 func (l *lane) reject(j job, no *rejection) error {
 	l.i.log.Warn("ad rejected", "publisher", l.publisher, "ad", j.Ad, "err", no)
-	if err := l.commitRejected(j, no); err != nil {
+	bare := *cmp.Or(j.ad, &schema.Advertisement{})
+	provider, err := bare.ProviderID()
+	if err != nil {
+		provider = l.publisher
+	}
+	if len(bare.ContextID) > schema.MaxContextIDBytes {
+		bare.ContextID = nil
+	}
+	if len(bare.Metadata) > schema.MaxMetadataBytes {
+		bare.Metadata = nil
+	}
+	j.ad = &bare
+	l.st.refuse(j.Ad, no.Error())
+	if err := l.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: no.Error()}); err != nil {
 		return err
 	}
 	l.hasVerdict(j.Ad, store.Rejected)
@@ -275,28 +290,6 @@ func (s *session) commit(j job, provider peer.ID, e store.Effect) error {
 	defer w.Abort()
 	_, err = w.Commit(e)
 	return err
-}
-
-// commitRejected records the verdict; an ad without a usable provider is
-// booked under its publisher.
-func (s *session) commitRejected(j job, no *rejection) error {
-	bare := schema.Advertisement{}
-	if j.ad != nil {
-		bare = *j.ad
-	}
-	provider, err := bare.ProviderID()
-	if err != nil {
-		provider = s.publisher
-	}
-	if len(bare.ContextID) > schema.MaxContextIDBytes {
-		bare.ContextID = nil
-	}
-	if len(bare.Metadata) > schema.MaxMetadataBytes {
-		bare.Metadata = nil
-	}
-	j.ad = &bare
-	s.st.refuse(j.Ad, no.Error())
-	return s.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: no.Error()})
 }
 
 // putEntries fetches the entries that are not here yet, puts them, and commits the ad.

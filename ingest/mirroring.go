@@ -38,13 +38,11 @@ func (l *lane) mirrorOf(j job, entries cid.Cid) *mirrored {
 		return m
 	}
 	l.endTurn()
-	w, err := l.i.cfg.Mirror.Create(j.Ad, entries)
-	if err == nil {
-		m.write = w
-		m.wrote(j.Ad, j.raw)
-		return m
+	var err error
+	if m.write, err = l.i.cfg.Mirror.Create(j.Ad, entries); err != nil {
+		m.unwritten(err)
 	}
-	m.unwritten(err)
+	m.wrote(j.Ad, j.raw)
 	return m
 }
 
@@ -58,7 +56,6 @@ func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) 
 		var err error
 		if m.read, err = m.l.i.cfg.MirrorFrom.Entries(ctx, m.ad); err != nil {
 			m.l.i.unread(m.ad, err)
-			m.read = nil
 		}
 	}
 	if m.read == nil {

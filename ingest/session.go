@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -187,9 +188,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		out.err = cause
 	}
-	if out.err == nil {
-		out.err = ferr
-	}
+	out.err = cmp.Or(out.err, ferr)
 	if _, err := s.dueRevisit(); err != nil { // the last ad may have asked for another walk
 		out.err = errors.Join(out.err, err)
 	}

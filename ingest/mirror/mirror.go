@@ -174,7 +174,7 @@ func (m *Mirror) Close() error {
 	if m.spool == nil {
 		return nil
 	}
-	return m.spool.close()
+	return m.spool.lock.Close() // the kernel does so when a process dies
 }
 
 // Has says whether the mirror has a file of the ad. It does not look inside.

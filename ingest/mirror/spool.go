@@ -51,9 +51,6 @@ func openSpool(dir string, maxBytes int64, log *slog.Logger) (*spool, error) {
 	return &spool{dir: dir, lock: lock, maxBytes: maxBytes, log: log}, nil
 }
 
-// close gives the directory back; the kernel does so when a process dies.
-func (s *spool) close() error { return s.lock.Close() }
-
 // create makes an empty spool file.
 func (s *spool) create() (*spoolFile, error) {
 	name := fmt.Sprintf("%s%d", spoolPrefix, s.made.Add(1))

@@ -1,6 +1,7 @@
 package ipnihttp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,17 +44,11 @@ func (c *Client) Publisher(info peer.AddrInfo) (*Publisher, error) {
 		return nil, fmt.Errorf("publisher: %w", err)
 	}
 	p := &Publisher{client: c, id: info.ID, peer: c.peers.Of(info.ID)}
-	seen := make(map[string]bool)
 	for _, addr := range info.Addrs {
 		e := c.httpEndpoint(info.ID, addr)
-		if e == nil {
+		if e == nil || slices.ContainsFunc(p.endpoints, func(has *endpoint) bool { return *has.root == *e.root }) {
 			continue
 		}
-		root := e.root.String()
-		if seen[root] {
-			continue
-		}
-		seen[root] = true
 		if p.endpoints = append(p.endpoints, e); len(p.endpoints) == maxAddresses {
 			break
 		}
@@ -78,10 +73,7 @@ func (p *Publisher) Addr() multiaddr.Multiaddr { return p.current().address() }
 
 // current is the endpoint that served last, or the first one while none has.
 func (p *Publisher) current() *endpoint {
-	if e := p.good.Load(); e != nil {
-		return e
-	}
-	return p.endpoints[0]
+	return cmp.Or(p.good.Load(), p.endpoints[0])
 }
 
 // Stats is a snapshot of what was seen of this publisher, whichever Publisher

@@ -51,12 +51,8 @@ func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
 // that was refused or broke, or a server that says it is busy. What has taken
 // its time already, as time-outs have, is not.
 func passesSoon(err error) bool {
-	if status, ok := errors.AsType[*StatusError](err); ok {
-		switch status.Code {
-		case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-			return true
-		}
-		return false
+	if statusOf(err) != 0 {
+		return hasStatus(err, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)
 	}
 	for _, final := range []error{
 		ErrTimeout, ErrStalled, ErrTooLarge, ErrBadHead, ErrPrivateAddress, errImplausible, errRedirects, errNoStreamHTTP,

@@ -1,6 +1,7 @@
 package ipnihttp
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -82,10 +83,7 @@ type streamTarget struct {
 
 // address is the one that a connection went to, or the first.
 func (t *streamTarget) address() multiaddr.Multiaddr {
-	if a := t.used.Load(); a != nil {
-		return *a
-	}
-	return t.addrs[0]
+	return *cmp.Or(t.used.Load(), &t.addrs[0])
 }
 
 // connectedTo remembers which address works. Names are resolved on the way, so
@@ -116,10 +114,7 @@ func (c *Client) streamEndpoint(info peer.AddrInfo) (*endpoint, error) {
 	t := &streamTarget{id: info.ID}
 	for _, addr := range info.Addrs {
 		a, named := peer.SplitAddr(addr)
-		if named != "" && named != info.ID || !canDial(a) {
-			continue
-		}
-		if multiaddr.Contains(t.addrs, a) {
+		if named != "" && named != info.ID || !canDial(a) || multiaddr.Contains(t.addrs, a) {
 			continue
 		}
 		if t.addrs = append(t.addrs, a); len(t.addrs) == maxAddresses {
@@ -176,9 +171,7 @@ func (e *endpoint) discover(ctx context.Context) (long, short *url.URL, err erro
 				return long, short, nil
 			}
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 		if !answered(err) {
 			break
 		}
