@@ -1,6 +1,7 @@
 package postings
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,15 +68,11 @@ func (c Config) withDefaults() Config {
 		c.MemoryBytes = DefaultMemoryBytes
 	}
 	c.MemoryBytes = max(c.MemoryBytes, minMemoryBytes)
-	if c.Logger == nil {
-		c.Logger = discard
-	}
+	c.Logger = cmp.Or(c.Logger, discard)
 	if c.Alive == nil {
 		c.Alive = allAlive
 	}
-	if c.fill == 0 {
-		c.fill = bucketFill
-	}
+	c.fill = cmp.Or(c.fill, bucketFill)
 	return c
 }
 

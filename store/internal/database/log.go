@@ -50,6 +50,18 @@ func MakeDir(fs vfs.FS, dir string) error {
 	return nil
 }
 
+// WriteFile writes a file and syncs it. The file's name is durable only after SyncDir.
+func WriteFile(fs vfs.FS, name string, content []byte) error {
+	f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(content); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
 // SyncDir makes names in a directory durable.
 func SyncDir(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)

@@ -99,15 +99,7 @@ func raiseFormat(fsys vfs.FS, dir string) error {
 // WriteFormat writes the file so that it is there whole or not at all.
 func WriteFormat(fsys vfs.FS, dir string) error {
 	tmp := fsys.PathJoin(dir, FormatFile+".tmp")
-	f, err := fsys.Create(tmp, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write([]byte(formatPrefix + strconv.Itoa(FormatNumber) + "\n"))
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := database.WriteFile(fsys, tmp, []byte(formatPrefix+strconv.Itoa(FormatNumber)+"\n")); err != nil {
 		return err
 	}
 	if err := fsys.Rename(tmp, fsys.PathJoin(dir, FormatFile)); err != nil {

@@ -70,13 +70,11 @@ func (s *DB) logRows(b *pebble.Batch) error {
 func (s *DB) LogPostings(id uint64, hs []postings.Hash) error {
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], id)
-	for len(hs) > 0 {
-		n := min(len(hs), hashesPerFrame)
-		if err := s.putLogged(id, head[:], hs[:n]); err != nil {
+	for frame := range slices.Chunk(hs, hashesPerFrame) {
+		if err := s.putLogged(id, head[:], frame); err != nil {
 			return err
 		}
-		s.Syncer.wrote(n * len(postings.Hash{}))
-		hs = hs[n:]
+		s.Syncer.wrote(len(frame) * len(postings.Hash{}))
 	}
 	return nil
 }

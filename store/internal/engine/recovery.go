@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store/internal/database"
 )
 
 // A store whose disk failed recovers by itself, in place:
@@ -123,7 +123,7 @@ func (s *DB) tryRecovery(cause error) bool {
 
 // probe finds out whether writing works, and whether there is room if it was
 // room that lacked.
-func (s *DB) probe(cause error) (err error) {
+func (s *DB) probe(cause error) error {
 	if vfs.IsNoSpaceError(cause) {
 		if err := s.Space.remeasure(); err != nil {
 			return err
@@ -131,15 +131,7 @@ func (s *DB) probe(cause error) (err error) {
 	}
 	fs := s.Config.FS
 	name := fs.PathJoin(s.Config.Dir, ProbeFile)
-	f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return fmt.Errorf("create %s: %w", name, err)
-	}
-	_, err = f.Write(make([]byte, probeBytes))
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close(), fs.Remove(name))
+	return cmp.Or(database.WriteFile(fs, name, make([]byte, probeBytes)), fs.Remove(name))
 }
 
 // reopen begins the next life: it closes the parts, opens them anew and loads

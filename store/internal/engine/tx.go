@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -75,14 +76,7 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 // latest with the next batch. The caller holds Mu.
 func (s *DB) apply(b *pebble.Batch) error {
 	n := b.Len()
-	err := s.logRows(b)
-	if cerr := b.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = s.Disk.Err()
-	}
-	if err != nil {
+	if err := cmp.Or(s.logRows(b), b.Close(), s.Disk.Err()); err != nil {
 		return fmt.Errorf("write batch: %w", err)
 	}
 	s.Syncer.wrote(n)

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/store/internal/apply"
+	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -68,10 +69,7 @@ func AfterPowerLoss(t testing.TB, fs *vfs.MemFS) *state.State {
 // SetFormat has a closed store say that it has the format of this number.
 func SetFormat(t testing.TB, fs vfs.FS, number int) {
 	t.Helper()
-	f, err := fs.Create("data/"+engine.FormatFile, vfs.WriteCategoryUnspecified)
-	Must(t, err)
-	_, err = fmt.Fprintf(f, "signpost-store %d\n", number)
-	Must(t, err, f.Sync(), f.Close())
+	Must(t, database.WriteFile(fs, "data/"+engine.FormatFile, fmt.Appendf(nil, "signpost-store %d\n", number)))
 }
 
 // Breakable is a disk whose writes fail while the switch is on.
