@@ -31,6 +31,7 @@ import (
 	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Defaults of Config.
@@ -108,7 +109,6 @@ func (c Config) Validate() error {
 type Assigner struct {
 	cfg             Config
 	id              peer.ID
-	log             *slog.Logger
 	pool            *pool.Pool
 	http            *http.Client
 	outside         *http.Client // for announces beyond the pool
@@ -139,8 +139,9 @@ type links struct {
 // Open makes an assigner. It calls no indexer yet; Run does.
 func Open(cfg Config) (*Assigner, error) {
 	hc, outside := api.NewHTTPClient(), clients.Outside()
-	// A context bounds each announce. The client's Timeout would cost two goroutines for each.
-	sender := message.NewSender(&http.Client{Transport: hc.Transport})
+	untimed := *hc
+	untimed.Timeout = 0 // a context bounds each announce; Timeout would cost two goroutines for each
+	sender := message.NewSender(&untimed)
 	a, err := open(cfg, links{
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
 			return pool.Connect(m, hc, token)
@@ -164,9 +165,8 @@ func open(cfg Config, l links) (*Assigner, error) {
 	cfg = cfg.withDefaults()
 	a := &Assigner{
 		cfg:             cfg,
-		log:             cfg.Logger,
 		links:           l,
-		announceMetrics: announces.NewMetrics(cfg.Registerer),
+		announceMetrics: metrics.New[announces.Metrics](cfg.Registerer),
 		covered:         memo.Last[struct{}, []byte]{Age: coverageAge, Rest: 1},
 	}
 	if cfg.Key != nil {
@@ -192,7 +192,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 		Announced:     func() []peer.ID { return a.announces.Publishers() },
 		Got:           func(m *pool.Member, publisher peer.ID) { a.announces.Send(m, publisher) },
 		SendAnnounces: func(ctx context.Context, m *pool.Member) { a.announces.RunIndexer(ctx, m) },
-		Metrics:       pool.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
+		Metrics:       metrics.New[pool.Metrics](cfg.Registerer), Logger: cfg.Logger,
 	})
 	if err := a.openOperating(); err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 		return a, err
 	}
 	a.board = health.New(health.Config{
-		Checks: append(a.announces.Checks(), a.operators.Checks()...), Logger: a.log, Registerer: cfg.Registerer,
+		Checks: append(a.announces.Checks(), a.operators.Checks()...), Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
 	})
 	a.pages = pages.New(pages.Config{ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board})
@@ -288,11 +288,11 @@ func (a *Assigner) Run(ctx context.Context) error {
 	}
 	start("announces", a.announces.Run)
 	start("serve", func(ctx context.Context) error {
-		return api.ServeDraining(ctx, a.cfg.Draining, a.cfg.Listener, a.handler(), a.log)
+		return api.ServeDraining(ctx, a.cfg.Draining, a.cfg.Listener, a.handler(), a.cfg.Logger)
 	})
 	start("health", a.board.Run)
 	a.operate(start)
-	a.log.Info("assigner started", "id", a.id, "url", a.URL(), "members", len(a.pool.Members(time.Now())))
+	a.cfg.Logger.Info("assigner started", "id", a.id, "url", a.URL(), "members", len(a.pool.Members(time.Now())))
 	a.pool.Run(ctx)
 	return g.Wait()
 }

@@ -51,10 +51,10 @@ func (a *Assigner) openFiles() (err error) {
 	if a.intents, err = intents.Open(cfg.IntentsFile); err != nil {
 		return err
 	}
-	a.charts = charts.Open(cfg.IntentsFile, a.log)
+	a.charts = charts.Open(cfg.IntentsFile, a.cfg.Logger)
 	dropped := promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{Namespace: "signpost", Subsystem: "assigner", Name: "events_dropped_total",
 		Help: "Events that the assigner could not write to the --events file. If it grows, check the disk of that file."})
-	a.events, err = events.Open(cfg.EventsFile, cfg.beside(".states"), dropped, a.log)
+	a.events, err = events.Open(cfg.EventsFile, cfg.beside(".states"), dropped, a.cfg.Logger)
 	return err
 }
 
@@ -77,7 +77,7 @@ func (a *Assigner) openOperating() error {
 	a.operators, err = operators.Open(operators.Config{
 		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active,
 		TasksFile: cfg.beside(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
-		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.log,
+		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (a *Assigner) openOperating() error {
 		},
 		NoteFile: a.noteRoster(EventPoolFile), NoteName: a.noteRoster(EventMember),
 		Failures: promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{Namespace: "signpost", Subsystem: "assigner", Name: "dns_failures_total",
-			Help: "Failed DNS look-ups of names in the pool. If it grows, check the names and --resolver."}), Logger: a.log,
+			Help: "Failed DNS look-ups of names in the pool. If it grows, check the names and --resolver."}), Logger: a.cfg.Logger,
 	}, linesOf(a.cfg.Members))
 	return err
 }
@@ -134,7 +134,7 @@ func (a *Assigner) operate(start func(what string, run func(context.Context) err
 	start("charts", func(ctx context.Context) error { return a.charts.Run(ctx, a.pages.Samples) })
 	start("events", a.events.Run)
 	if ln := a.cfg.Operating.Admin; ln != nil {
-		start("serve admin", func(ctx context.Context) error { return api.Serve(ctx, ln, a.operatorHandler(), a.log) })
+		start("serve admin", func(ctx context.Context) error { return api.Serve(ctx, ln, a.operatorHandler(), a.cfg.Logger) })
 	}
 }
 
@@ -185,7 +185,7 @@ func (a *Assigner) openAnnounces() (err error) {
 	cfg := a.cfg.Announces
 	if cfg.StandbyFor != "" {
 		a.standby = announces.NewStandby(announces.StandbyConfig{
-			Primary: cfg.StandbyFor, Healthy: a.links.healthy, Changed: a.pool.Restarted, Metrics: a.announceMetrics, Logger: a.log,
+			Primary: cfg.StandbyFor, Healthy: a.links.healthy, Changed: a.pool.Restarted, Metrics: a.announceMetrics, Logger: a.cfg.Logger,
 		})
 	}
 	journal := a.links.journal
@@ -201,7 +201,7 @@ func (a *Assigner) openAnnounces() (err error) {
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
 		Allowed: func(publisher peer.ID) bool { return a.intents.Current().Policy.Allows(publisher) },
 		Journal: journal, CallTimeout: a.cfg.CallTimeout, Links: announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
-		Logger: a.log, Metrics: a.announceMetrics,
+		Logger: a.cfg.Logger, Metrics: a.announceMetrics,
 	})
 	return err
 }

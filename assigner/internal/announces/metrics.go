@@ -6,7 +6,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Metrics count what becomes of announces between their coming and the indexers.
@@ -25,11 +24,6 @@ type Metrics struct {
 	bytes        prometheus.Gauge       `metric:"signpost_assigner_journal_live_bytes" help:"Bytes of the announces in the journal that no owner has taken yet."`
 	damaged      prometheus.Counter     `metric:"signpost_assigner_journal_damaged_total" help:"Damaged records that the assigner skipped in the journal. Above 0: check the disk of --journal."`
 	failures     prometheus.Counter     `metric:"signpost_assigner_journal_failures_total" help:"Failed writes of the journal. Above 0: check the disk of --journal."`
-}
-
-// NewMetrics registers them.
-func NewMetrics(r prometheus.Registerer) *Metrics {
-	return metrics.New[Metrics](r)
 }
 
 func (m *Metrics) received(direct bool) {

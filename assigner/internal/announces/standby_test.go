@@ -3,6 +3,8 @@ package announces
 import (
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 func TestStandbyTakesOverAndYields(t *testing.T) {
@@ -15,7 +17,7 @@ func TestStandbyTakesOverAndYields(t *testing.T) {
 		{"two do not", "---++-++-", "..AAAAAAA"},
 		{"over and over", "---+++---+++", "..AAA...AAA."},
 	} {
-		s := NewStandby(StandbyConfig{Changed: func() {}, Metrics: NewMetrics(nil)})
+		s := NewStandby(StandbyConfig{Changed: func() {}, Metrics: metrics.New[Metrics](nil)})
 		var got strings.Builder
 		for _, check := range tc.checks {
 			s.checked(check == '+')

@@ -181,31 +181,26 @@ func (o *Operators) Removable(m pool.Seen) error {
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxNamed, ", "), first)
 }
 
-func (o *Operators) freeze(r *request) (Done, error) {
-	return o.callMember(r, "is frozen", pool.Client.Freeze)
-}
-
-func (o *Operators) unfreeze(r *request) (Done, error) {
-	return o.callMember(r, "takes content again", pool.Client.Unfreeze)
-}
-
-func (o *Operators) callMember(r *request, done string, call func(pool.Client, context.Context) error) (Done, error) {
-	m := r.anyMember(r.value("indexer"))
-	if r.err != nil {
-		return Done{}, r.err
+// callMember is the action that makes one call to an indexer. done says what then holds of the indexer.
+func (o *Operators) callMember(done string, call func(pool.Client, context.Context) error) func(*request) (Done, error) {
+	return func(r *request) (Done, error) {
+		m := r.anyMember(r.value("indexer"))
+		if r.err != nil {
+			return Done{}, r.err
+		}
+		r.event.Indexer = m.ID()
+		if m.LostDisk {
+			return Done{}, fmt.Errorf("%w: indexer %s: %s", admin.ErrUnavailable, m.Name(), m.Error)
+		}
+		o.Pool.Asked(m.ID(), m.Admin, r.why())
+		ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
+		defer cancel()
+		if err := call(m.Client, ctx); err != nil {
+			o.Pool.Asked(m.ID(), m.Admin, intents.Wish{})
+			return Done{}, fmt.Errorf("indexer %s: %w", m.Name(), pool.WithCause(err))
+		}
+		return Done{Text: fmt.Sprintf("indexer %s %s", m.Name(), done)}, nil
 	}
-	r.event.Indexer = m.ID()
-	if m.LostDisk {
-		return Done{}, fmt.Errorf("%w: indexer %s: %s", admin.ErrUnavailable, m.Name(), m.Error)
-	}
-	o.Pool.Asked(m.ID(), m.Admin, r.why())
-	ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
-	defer cancel()
-	if err := call(m.Client, ctx); err != nil {
-		o.Pool.Asked(m.ID(), m.Admin, intents.Wish{})
-		return Done{}, fmt.Errorf("indexer %s: %w", m.Name(), pool.WithCause(err))
-	}
-	return Done{Text: fmt.Sprintf("indexer %s %s", m.Name(), done)}, nil
 }
 
 // TakeRequests repeats what a pool map has of operators' requests. The indexer that kept the map is

@@ -4,7 +4,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Metrics count what the assigner reads of indexers, and has them do.
@@ -18,11 +17,6 @@ type Metrics struct {
 	preferredFailures prometheus.Counter     `metric:"signpost_assigner_preferred_failures_total" help:"Failed reads of the list of publishers that an indexer has content of already. The plan is correct without it."`
 	lookSeconds       prometheus.Histogram   `metric:"signpost_assigner_look_seconds" buckets:"0.001 4 8" help:"Seconds one read of one indexer's state took."`
 	planSeconds       prometheus.Histogram   `metric:"signpost_assigner_plan_seconds" buckets:"0.0001 4 8" help:"Seconds to plan the pool and hand out the steps."`
-}
-
-// NewMetrics registers them.
-func NewMetrics(r prometheus.Registerer) *Metrics {
-	return metrics.New[Metrics](r)
 }
 
 func (m *Metrics) step(k plan.Kind, r result) {

@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // newPool is a pool without members, whose assigner acts.
@@ -22,7 +23,7 @@ func newPool() *Pool {
 	return New(Config{
 		Replication: 1, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
 		Requests: requests, Events: happened, Absent: func(time.Time) int { return 0 }, Announced: func() []peer.ID { return nil }, Got: func(*Member, peer.ID) {},
-		Metrics: NewMetrics(nil), Logger: log,
+		Metrics: metrics.New[Metrics](nil), Logger: log,
 	})
 }
 
