@@ -18,6 +18,7 @@ type memtable struct {
 	entries  int
 	base     uint64 // the first ID that is its distance from base; 0: none was put yet
 	nIDs     uint32 // of other IDs, which have numbers
+	touched  uint64 // keeps the compiler from dropping reads in eachTop
 	readers  atomic.Int64
 	hashes   [putBatch]Hash // of a batch to be written
 	numbers  [putBatch]uint32
@@ -181,6 +182,11 @@ func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
 	tops, order := make([][]posting, 1<<shift), sorter{}
 	for part := range m.parts {
 		head := m.parts[part].Load()
+		// Read a word of each cache line first. These misses overlap; those of the next loop would not.
+		for at := uint32(head >> 32); at != 0; at = m.prev[at] {
+			s := &m.slabs[at]
+			m.touched += s.low[0] + s.low[8] + s.low[16] + s.low[24] + uint64(s.high[0]+s.high[16])
+		}
 		for at, n := uint32(head>>32), uint32(head); n > 0; at = m.prev[at] {
 			in := (n-1)%slabEntries + 1
 			s := &m.slabs[at]
