@@ -191,7 +191,6 @@ func (f *Finder) mayHave(links *links, mh multihash.Multihash) []*link {
 	key := f.filters.Key(mh)
 	asked, ok := f.look(links, key)
 	if !ok {
-		asked = nil
 		for _, l := range links.all {
 			if l.filter == nil || !l.filter.Lacks(key) {
 				asked = append(asked, l)

@@ -31,8 +31,7 @@ type Teller interface {
 // the same backends. The newer report of a backend counts. While a backend is sure to
 // stay frozen, its own report does.
 func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) []Holdings) error {
-	tick := time.NewTicker(holdingsEvery)
-	defer tick.Stop()
+	tick := time.Tick(holdingsEvery)
 	last := make(map[string]Holdings)
 	var known map[string]branch.Known
 	var all []Holdings
@@ -73,7 +72,7 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }
