@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 )
@@ -13,13 +14,24 @@ import (
 func TestAnybodyCanReadTheCounts(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(c *Config) { c.Access = admin.Access{Token: "a token of enough characters"} })
+	var longest time.Duration // of the requests
 	counts := func() (m metering) {
 		t.Helper()
+		defer func(start time.Time) { longest = max(longest, time.Since(start)) }(time.Now())
 		status, header, body := n.call(http.MethodGet, n.admin+meteringPath, "")
 		if err := json.Unmarshal([]byte(body), &m); err != nil || status != http.StatusOK || header.Get("Access-Control-Allow-Origin") != "*" || m.MeasuredAt.IsZero() {
 			t.Fatalf("%d %v %s: %v", status, header, body, err)
 		}
 		return m
+	}
+	// Counts stay for meteringRest times as long as it took to make them, which is long on a busy machine.
+	await := func(what string, so func(metering) bool) {
+		t.Helper()
+		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {
+			if within := testWait + meteringRest*longest; time.Since(start) > within {
+				t.Fatalf("not within %v: %s", within, what)
+			}
+		}
 	}
 	if m := counts(); m.Providers != nil || m.Totals.Active.Entries != 0 {
 		t.Errorf("an empty index has %+v", m)
@@ -33,7 +45,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.eventually("the counts are new", func() bool { return counts().Providers != nil })
+	await("the counts are new", func(now metering) bool { return now.Providers != nil })
 	m := counts()
 	var slots uint64
 	for _, p := range m.Providers {
@@ -45,7 +57,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 	if _, err := n.ix.store.RemoveProvider(info.ID); err != nil {
 		t.Fatal(err)
 	}
-	n.eventually("the removed provider is gone", func() bool { return len(counts().Providers) < len(m.Providers) })
+	await("the removed provider is gone", func(now metering) bool { return len(now.Providers) < len(m.Providers) })
 
 	for url, want := range map[string]int{
 		meteringPath: http.StatusOK, "/sync/status": http.StatusOK, "/sync/status/" + info.ID.String(): http.StatusOK, "/sync/status/ad/" + vectorHead: http.StatusOK, "/status": http.StatusUnauthorized,
