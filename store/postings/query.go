@@ -102,7 +102,7 @@ type reader struct {
 	value []byte
 }
 
-// ask puts a query for a hash over its bucket, whose key it leaves in r.key.
+// ask puts a query for a hash over its bucket. Afterwards r.key is the key of that bucket.
 func (r *reader) ask(h *Hash, width uint, limit int) error {
 	r.key = bucketKey(r.key[:0], h, width)
 	r.value = appendQuery(r.value[:0], limit, suffixOf(h, width))
