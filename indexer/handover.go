@@ -19,7 +19,7 @@ import (
 
 // Close makes the node a holder. What the offers say is on disk when Close returns.
 func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, error) {
-	if err := r.assignerMode(); err != nil {
+	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
 	closed, err := r.ix.store.CloseRoles(publishers, time.Now())
@@ -68,7 +68,7 @@ func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 
 // TakeOver makes the node the owner of publishers another has closed.
 func (r local) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome, error) {
-	if err := r.assignerMode(); err != nil {
+	if err := r.batchMode(len(t.Offers)); err != nil {
 		return nil, err
 	}
 	publishers, errs := make([]peer.ID, len(t.Offers)), make(map[peer.ID]error)

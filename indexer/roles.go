@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,8 +91,16 @@ func rangesOf(ranges []store.Range) []admin.Range {
 	return out
 }
 
+// batchMode is what all calls about several publishers check first.
+func (r local) batchMode(n int) error {
+	if n > admin.MaxBatch {
+		return fmt.Errorf("%w: batch of %d publishers, at most %d", admin.ErrBadRequest, n, admin.MaxBatch)
+	}
+	return r.assignerMode()
+}
+
 func (r local) Open(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
-	if err := r.assignerMode(); err != nil {
+	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
 	return r.outcomes(publishers, r.open(ctx, publishers)), nil
@@ -126,7 +135,7 @@ func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error
 }
 
 func (r local) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
-	if err := r.assignerMode(); err != nil {
+	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
 	errs := make(map[peer.ID]error, len(publishers))
@@ -139,7 +148,7 @@ func (r local) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcom
 }
 
 func (r local) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
-	if err := r.assignerMode(); err != nil {
+	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
 	byPublisher, err := r.ix.store.ProvidersByPublisher()

@@ -421,3 +421,12 @@ func TestRolesTellPublishersNeverFetched(t *testing.T) {
 		t.Errorf("the cause is %q", r.LastError)
 	}
 }
+
+// TestAGoProgramsBatchIsBounded: Indexer.Roles passes no HTTP handler, which has a check of its own.
+func TestAGoProgramsBatchIsBounded(t *testing.T) {
+	t.Parallel()
+	roles := startNode(t, pooled).ix.Roles()
+	if _, err := roles.Backfill(t.Context(), make([]peer.ID, admin.MaxBatch+1)); !errors.Is(err, admin.ErrBadRequest) {
+		t.Errorf("a batch of %d publishers: %v", admin.MaxBatch+1, err)
+	}
+}
