@@ -289,7 +289,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.book.syncs, ix.closers = ix.ingester, append(ix.closers, ix.ingester.Close)
-	ix.lag = newLagWatch(st.Publishers, st.Progress, ix.ingester.Awaited, ix.registry)
+	ix.lag = &lagWatch{list: st.Publishers, progress: st.Progress, awaited: ix.ingester.Awaited, metrics: metrics.New[lagMetrics](ix.registry), now: time.Now}
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry

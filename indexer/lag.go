@@ -10,9 +10,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -56,10 +54,6 @@ type lagWatch struct {
 	metrics  *lagMetrics
 	now      func() time.Time
 	last     atomic.Pointer[lagReport] // nil: nothing was looked at yet
-}
-
-func newLagWatch(list func() []peer.ID, progress func(peer.ID) store.Progress, awaited func(peer.ID) bool, r prometheus.Registerer) *lagWatch {
-	return &lagWatch{list: list, progress: progress, awaited: awaited, metrics: metrics.New[lagMetrics](r), now: time.Now}
 }
 
 // measure makes a new report. One goroutine calls it.

@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -20,14 +21,13 @@ import (
 type lagBook map[peer.ID]store.Progress
 
 func (l lagBook) watch(now *time.Time) *lagWatch {
-	s := newLagWatch(func() (ids []peer.ID) {
+	return &lagWatch{list: func() (ids []peer.ID) {
 		for id := range l {
 			ids = append(ids, id)
 		}
 		return ids
-	}, func(id peer.ID) store.Progress { return l[id] }, func(id peer.ID) bool { return id == "awaited" }, nil)
-	s.now = func() time.Time { return *now }
-	return s
+	}, progress: func(id peer.ID) store.Progress { return l[id] }, awaited: func(id peer.ID) bool { return id == "awaited" },
+		metrics: metrics.New[lagMetrics](nil), now: func() time.Time { return *now }}
 }
 
 func testCID(t *testing.T, of string) cid.Cid {

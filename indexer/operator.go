@@ -56,7 +56,8 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	}
 	for _, p := range o.ix.store.Publishers() {
 		if why := o.ix.cannotReindex(p); why != nil {
-			if o.chainKnown(p) { // else there is nothing to lose
+			// If nothing of the chain was taken on, or all was given up since, there is nothing to lose.
+			if at := o.ix.store.Progress(p); at.Mark.Ad.Defined() || at.AppliedCount > 0 || at.Pending > 0 {
 				o.ix.log.Warn("publisher is not indexed again", "publisher", p, "err", why)
 				done.PassedOver++
 			}
@@ -100,13 +101,6 @@ func (ix *Indexer) cannotReindex(p peer.ID) error {
 }
 
 var errClosedHere = errors.New("it is closed here, and its content is not taken")
-
-// chainKnown tells whether anything of a publisher's chain was taken on, and not
-// given up since.
-func (o local) chainKnown(publisher peer.ID) bool {
-	p := o.ix.store.Progress(publisher)
-	return p.Mark.Ad.Defined() || p.AppliedCount > 0 || p.Pending > 0
-}
 
 func (o local) MarkWhole(_ context.Context, force bool) error {
 	if !force {
