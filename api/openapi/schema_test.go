@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/judge"
 )
 
 // typed are the Go types that cross the wire as encoding/json writes them. The
@@ -40,6 +41,8 @@ func (s schemas) of(t reflect.Type) map[string]any {
 	switch t {
 	case reflect.TypeFor[peer.ID](), reflect.TypeFor[admin.Duration]():
 		return map[string]any{"type": "string"}
+	case reflect.TypeFor[judge.Indexers]():
+		return s.of(reflect.TypeFor[[]peer.ID]())
 	case reflect.TypeFor[time.Time]():
 		return map[string]any{"type": "string", "format": "date-time"}
 	case reflect.TypeFor[json.RawMessage]():

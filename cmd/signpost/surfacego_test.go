@@ -211,8 +211,7 @@ func (s *goSurface) object(obj types.Object) {
 	}
 }
 
-// typeName lists a type with its fields and methods where it has its name, and what
-// it is called there elsewhere.
+// typeName lists a type with its fields and methods under its chosen name. Under any other name it is listed as an alias.
 func (s *goSurface) typeName(obj *types.TypeName) {
 	named, ok := types.Unalias(obj.Type()).(*types.Named)
 	if !ok || s.names[keyOf(named)] != (typeName{s.pkg, obj.Name()}) {
@@ -239,7 +238,19 @@ func (s *goSurface) typeName(obj *types.TypeName) {
 	default:
 		s.add(obj.Pos(), "%s%s %s", head, params, s.text(under))
 	}
+	s.comparability(obj, named)
 	s.methods(obj.Name(), named)
+}
+
+// comparability records that programs can use a struct or array with == and as a map key. No other line implies this, because it also
+// depends on unexported fields and on the fields of internal types.
+func (s *goSurface) comparability(obj *types.TypeName, t *types.Named) {
+	switch t.Underlying().(type) {
+	case *types.Struct, *types.Array:
+		if types.Comparable(t) {
+			s.add(obj.Pos(), "type %s is comparable", obj.Name())
+		}
+	}
 }
 
 // fields lists those a struct has itself, and those it has from embedded types that

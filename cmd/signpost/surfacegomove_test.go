@@ -28,6 +28,32 @@ func TestNamesMayMoveBehindAliases(t *testing.T) {
 	}
 }
 
+// TestLosingComparabilityBreaksAPromise makes types incomparable without changing any of their exported fields.
+func TestLosingComparabilityBreaksAPromise(t *testing.T) {
+	module := func(fieldType string) *txtar.Archive {
+		return txtar.Parse([]byte(strings.ReplaceAll(`
+-- go.mod --
+module example.com/m
+-- internal/inner/inner.go --
+package inner
+type T struct{ Field FIELD }
+-- p/p.go --
+package p
+import "example.com/m/internal/inner"
+type Unexported struct{ field FIELD }
+type Nested struct{ Inner inner.T }
+type Array [2]inner.T
+type Pointer struct{ Inner *inner.T }
+`, "FIELD", fieldType)))
+	}
+	list, _ := merge(nil, promisesOf(t, module("string"), nil))
+	_, lost := merge(list, promisesOf(t, module("[]byte"), list))
+	want := []string{"pkg p, type Array is comparable", "pkg p, type Nested is comparable", "pkg p, type Unexported is comparable"}
+	if diff := cmp.Diff(want, lost); diff != "" {
+		t.Errorf("broken promises (-want +got):\n%s", diff)
+	}
+}
+
 // listModule lists the module in testdata/surface/NAME.txtar.
 func listModule(t *testing.T, name string, list []string) []string {
 	t.Helper()
@@ -35,6 +61,13 @@ func listModule(t *testing.T, name string, list []string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	lines, _ := merge(nil, promisesOf(t, files, list))
+	return lines
+}
+
+// promisesOf returns the Go API of the module in files. Types keep the names that they have in list.
+func promisesOf(t *testing.T, files *txtar.Archive, list []string) []promise {
+	t.Helper()
 	dir := t.TempDir()
 	if err := txtar.Write(files, dir); err != nil {
 		t.Fatal(err)
@@ -43,6 +76,5 @@ func listModule(t *testing.T, name string, list []string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines, _ := merge(nil, goPromises(src, list))
-	return lines
+	return goPromises(src, list)
 }

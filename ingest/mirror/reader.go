@@ -26,7 +26,7 @@ func (m *Mirror) Ad(ctx context.Context, ad cid.Cid) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return f.ad, nil
+	return []byte(f.ad), nil
 }
 
 // Entries opens the file of the ad behind its first block. Its stream lives no
@@ -39,7 +39,7 @@ func (m *Mirror) Entries(ctx context.Context, ad cid.Cid) (*Entries, error) {
 // read once, from front to back.
 type Entries struct {
 	name   string
-	ad     []byte
+	ad     string            // the block of the advertisement; a string keeps Entries comparable
 	raw    *source           // nil when closed
 	left   *io.LimitedReader // decompressed; a file that reaches the bound is too long
 	zip    *gzip.Reader      // nil: uncompressed
