@@ -39,13 +39,35 @@ type PoolMember struct {
 
 // ReadPoolLines reads the pool at path as ParsePoolLines does. A relative
 // token-file is taken from the directory of the pool file.
-func ReadPoolLines(path string) ([]PoolLine, error) {
+func ReadPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path, allAPIs) }
+
+// ReadFrontendPoolLines is like [ReadPoolLines], but a line needs only the address of the find API:
+// find=URL, or a name with find-port=N. Fields that a line omits are zero.
+func ReadFrontendPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path, findAPI) }
+
+// requiredAPIs says for which of an indexer's APIs a pool line must give an address.
+type requiredAPIs int
+
+const (
+	allAPIs requiredAPIs = iota
+	findAPI
+)
+
+// form describes a line with URLs, for error messages.
+func (r requiredAPIs) form() string {
+	if r == findAPI {
+		return "find=URL [ingest=URL] [admin=URL]"
+	}
+	return poolForm
+}
+
+func readPoolLines(path string, required requiredAPIs) ([]PoolLine, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("pool file: %w", err)
 	}
 	defer f.Close()
-	all, err := ParsePoolLines(f)
+	all, err := parsePoolLines(f, required)
 	if err != nil {
 		return nil, fmt.Errorf("pool file %s: %w", path, err)
 	}
@@ -140,7 +162,9 @@ func (l *PoolLine) UnmarshalText(text []byte) (err error) {
 }
 
 // ParsePoolLine reads one line of a pool, which has to name a member or several.
-func ParsePoolLine(text string) (l PoolLine, err error) {
+func ParsePoolLine(text string) (l PoolLine, err error) { return parsePoolLine(text, allAPIs) }
+
+func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
 	if len(text) > maxPoolLine {
 		return l, fmt.Errorf("longer than %d bytes", maxPoolLine)
 	}
@@ -149,7 +173,7 @@ func ParsePoolLine(text string) (l PoolLine, err error) {
 	}
 	fields := userinput.Words(text)
 	if len(fields) == 0 {
-		return l, errors.New("no indexer: want " + poolForm)
+		return l, errors.New("no indexer: want " + required.form())
 	}
 	given := make(map[string]bool)
 	for _, field := range fields {
@@ -160,13 +184,13 @@ func ParsePoolLine(text string) (l PoolLine, err error) {
 		}
 		given[key] = true
 		if hasValue == (key == "standby") || (hasValue && value == "") {
-			return l, fmt.Errorf("%q: want %s", field, poolForm)
+			return l, fmt.Errorf("%q: want %s", field, required.form())
 		}
 		if err := l.set(key, value); err != nil {
 			return l, fmt.Errorf("%s: %w", key, err)
 		}
 	}
-	return l, l.complete(given)
+	return l, l.complete(given, required)
 }
 
 // ParsePoolLines reads a pool, one indexer or name a line:
@@ -179,7 +203,9 @@ func ParsePoolLine(text string) (l PoolLine, err error) {
 // no scheme. The letter case of the words before "=" does not matter. A "#" at the
 // begin of a word starts a comment. No URL and no name may appear in two lines; in one,
 // behind a proxy, the URLs may be the same. There must be a line, else the error is ErrNotFound. Errors name the line and what to write there.
-func ParsePoolLines(r io.Reader) ([]PoolLine, error) {
+func ParsePoolLines(r io.Reader) ([]PoolLine, error) { return parsePoolLines(r, allAPIs) }
+
+func parsePoolLines(r io.Reader, required requiredAPIs) ([]PoolLine, error) {
 	text, err := userinput.ReadAll(r, maxPoolBytes)
 	if err != nil {
 		return nil, err
@@ -190,7 +216,7 @@ func ParsePoolLines(r io.Reader) ([]PoolLine, error) {
 		if len(userinput.Words(line)) == 0 {
 			continue
 		}
-		l, err := ParsePoolLine(line)
+		l, err := parsePoolLine(line, required)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n+1, err)
 		}
@@ -203,7 +229,7 @@ func ParsePoolLines(r io.Reader) ([]PoolLine, error) {
 		all = append(all, l)
 	}
 	if len(all) == 0 {
-		return nil, kindError{ErrNotFound, "no indexer: add a line such as " + poolForm}
+		return nil, kindError{ErrNotFound, "no indexer: add a line such as " + required.form()}
 	}
 	return all, nil
 }
@@ -238,10 +264,10 @@ func (l *PoolLine) set(key, value string) (err error) {
 	return err
 }
 
-// complete holds the fields of a line against its form.
-func (l *PoolLine) complete(given map[string]bool) error {
+// complete checks that the given fields belong together and include the required ones.
+func (l *PoolLine) complete(given map[string]bool, required requiredAPIs) error {
 	urls, ports := []string{"find", "ingest", "admin"}, []string{"find-port", "ingest-port", "admin-port"}
-	want, refuse, form, value := urls, ports, poolForm, "URL"
+	want, refuse, form, value := urls, ports, required.form(), "URL"
 	switch {
 	case l.DNS != "" && l.SRV != "":
 		return fmt.Errorf("dns and srv in one line: want %s, or %s", nameForm, srvForm)
@@ -249,6 +275,9 @@ func (l *PoolLine) complete(given map[string]bool) error {
 		want, refuse, form, value = ports, urls, nameForm, "N"
 	case l.SRV != "":
 		want, refuse, form, value = ports[:2], urls, srvForm, "N"
+	}
+	if required == findAPI {
+		want = want[:1]
 	}
 	for _, key := range refuse {
 		if given[key] {
@@ -260,7 +289,8 @@ func (l *PoolLine) complete(given map[string]bool) error {
 			return fmt.Errorf("no %s: add %s=%s", key, key, value)
 		}
 	}
-	if l.Name() != "" && len(slices.Compact(slices.Sorted(slices.Values([]uint16{l.FindPort, l.IngestPort, l.AdminPort})))) < 3 {
+	same := func(a, b uint16) bool { return a != 0 && a == b }
+	if same(l.FindPort, l.IngestPort) || same(l.FindPort, l.AdminPort) || same(l.IngestPort, l.AdminPort) {
 		return errors.New("two ports are the same: each API of an indexer has a port of its own")
 	}
 	return nil

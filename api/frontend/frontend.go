@@ -177,7 +177,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	}
 	f.registry.MustRegister(f.names.Failures)
 	if cfg.PoolFile != "" {
-		f.file = &members.File{Path: cfg.PoolFile, Note: func(text string, err error) {
+		f.file = &members.File{Path: cfg.PoolFile, FindOnly: true, Note: func(text string, err error) {
 			if err == nil {
 				text = "reloaded"
 			}

@@ -176,7 +176,7 @@ func checkPool(c *cli.Context) error {
 		return misused("--%s is required: a file with one line per indexer: find=URL ingest=URL admin=URL", flagPool)
 	}
 	_, err := admin.ReadPoolLines(file)
-	if err == nil || errors.Is(err, admin.ErrNotFound) && c.Command.Name == "assigner" { // Open knows if operators have added members
+	if err == nil || errors.Is(err, admin.ErrNotFound) { // Open knows if operators have added members
 		return nil
 	}
 	return misused("--%s: %v", flagPool, err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
@@ -33,7 +34,7 @@ func frontendCommand() *cli.Command {
 			"you need. doc/manual/clients.md says how programs ask it.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` for lookups"),
-			stringFlag(flagPool, "", "pool `FILE` with a line for each indexer, read again when it changes (this or --assigner is required)"),
+			stringFlag(flagPool, "", "pool `FILE` with a line find=URL for each indexer, read again when it changes (this or --assigner is required)"),
 			stringFlag(flagAssigner, "", "`URL` of the assigner that names the pool's indexers; they add to those of --pool"),
 			resolverFlag(),
 			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret: with it the frontend asks only indexers that may have a key; made if missing"),
@@ -76,7 +77,9 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		cfg.FilterMemory = -1
 	}
 	if cfg.PoolFile != "" {
-		errs[4] = checkPool(c)
+		if _, err := admin.ReadFrontendPoolLines(cfg.PoolFile); err != nil {
+			errs[4] = misused("--%s: %v", flagPool, err)
+		}
 	}
 	if err := errors.Join(errs[:]...); err != nil {
 		return cfg, err

@@ -27,19 +27,23 @@ type answers struct {
 	hosts map[string][]endpoint
 }
 
-// resolve returns the members of the pool, in the order of lines: each line with URLs, and
-// for each other line a member for each endpoint of its name. Of members with one
-// admin URL, or with one address and port of the admin API, there is one: that of
-// the first line with URLs, or else of the first name.
+// identifyingURL returns the URL by which duplicates of a member are recognized: its admin URL, or its
+// find URL if the pool file of a frontend gives no other.
+func identifyingURL(m admin.PoolMember) string { return cmp.Or(m.Admin, m.Find) }
+
+// resolve returns the members of the pool in the order of lines: one for each line with URLs, and one for
+// each endpoint of a line's name. Members whose identifying URLs lead to the same address and port are
+// duplicates. Of those, resolve keeps the first line with URLs, or else the first name.
 func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
-	taken := make(map[string]bool) // admin URLs, and host:port of addresses
+	taken := make(map[string]bool) // identifying URLs, and host:port of addresses
 	own := make([]bool, len(lines))
 	for i, l := range lines {
-		if l.Name() != "" || taken[l.Admin] {
+		id := identifyingURL(l.PoolMember)
+		if l.Name() != "" || taken[id] {
 			continue
 		}
-		own[i], taken[l.Admin] = true, true
-		host, port := AdminHost(l.Admin), adminPort(l.Admin)
+		own[i], taken[id] = true, true
+		host, port := AdminHost(id), adminPort(id)
 		taken[net.JoinHostPort(host, port)] = true
 		for _, e := range a.hosts[host] {
 			taken[net.JoinHostPort(e.Addr().String(), port)] = true
@@ -52,7 +56,7 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 		}
 		for _, e := range a.names[l.Name()] { // none for a line with URLs
 			m := memberAt(l, e)
-			at := net.JoinHostPort(e.Addr().String(), adminPort(m.Admin))
+			at := net.JoinHostPort(e.Addr().String(), adminPort(identifyingURL(m)))
 			if !taken[at] {
 				taken[at] = true
 				members = append(members, m)
@@ -62,10 +66,15 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 	return members
 }
 
-// memberAt is the member of a line with a name that is reached at e.
+// memberAt returns the member that a line with a name has at e. An API without a port gets no URL.
 func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
 	m := l.PoolMember
-	at := func(port uint16) string { return "http://" + netip.AddrPortFrom(e.Addr(), port).String() }
+	at := func(port uint16) string {
+		if port == 0 {
+			return ""
+		}
+		return "http://" + netip.AddrPortFrom(e.Addr(), port).String()
+	}
 	m.Find, m.Ingest, m.Admin = at(l.FindPort), at(l.IngestPort), at(cmp.Or(l.AdminPort, e.Port()))
 	return m
 }

@@ -3,6 +3,8 @@ package members
 import (
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -32,6 +34,27 @@ func at(texts ...string) (es []endpoint) {
 		es = append(es, netip.AddrPortFrom(netip.MustParseAddr(text), 0))
 	}
 	return es
+}
+
+// TestLinesWithOnlyTheFindAPIResolve checks that members without admin URLs are neither merged nor duplicated.
+func TestLinesWithOnlyTheFindAPIResolve(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "pool.txt")
+	text := "find=10.0.0.1:3000\nfind=h:3000\ndns=p find-port=3000\n"
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	lines, err := admin.ReadFrontendPoolLines(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := resolve(lines, answers{
+		names: map[string][]endpoint{"p": at("10.0.0.1", "10.0.0.2", "10.0.0.3")},
+		hosts: map[string][]endpoint{"h": at("10.0.0.2")},
+	})
+	want := []admin.PoolMember{{Find: "http://10.0.0.1:3000"}, {Find: "http://h:3000"}, {Find: "http://10.0.0.3:3000"}}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("members (-want +got):\n%s", diff)
+	}
 }
 
 func TestNamesResolveToMembers(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 // File follows a pool file. It is safe for concurrent use.
 type File struct {
 	Path string
+	// FindOnly accepts lines that give only the address of the find API, which is all that a frontend needs.
+	FindOnly bool
 	// Use makes lines the pool's. After an error the pool is as before.
 	Use func([]admin.PoolLine) error
 	// MayBeEmpty reports whether the pool needs no line of the file now. Nil: it always does.
@@ -28,7 +30,11 @@ type File struct {
 // Read uses the file as it is now.
 func (f *File) Read() error {
 	stamp := filestamp.Stamp{}.And(f.Path) // before it is read
-	lines, err := admin.ReadPoolLines(f.Path)
+	read := admin.ReadPoolLines
+	if f.FindOnly {
+		read = admin.ReadFrontendPoolLines
+	}
+	lines, err := read(f.Path)
 	if errors.Is(err, admin.ErrNotFound) && f.MayBeEmpty != nil && f.MayBeEmpty() {
 		err = nil
 	}

@@ -85,7 +85,7 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 	}
 	asked := make(map[[2]string]bool)
 	lines = slices.DeleteFunc(slices.Clone(lines), func(l admin.PoolLine) (again bool) {
-		key := [2]string{l.Name(), AdminHost(l.Admin)}
+		key := [2]string{l.Name(), AdminHost(identifyingURL(l.PoolMember))}
 		again, asked[key] = asked[key], true
 		return again
 	})
@@ -93,12 +93,12 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 		if l.SRV != "" {
 			return targets(ctx, r, l.SRV)
 		}
-		return addresses(ctx, r, cmp.Or(l.DNS, AdminHost(l.Admin)), 0)
+		return addresses(ctx, r, cmp.Or(l.DNS, AdminHost(identifyingURL(l.PoolMember))), 0)
 	})
 	for i, l := range lines {
 		switch name := l.Name(); {
 		case name == "": // after an error the host is only not known again
-			a.hosts[AdminHost(l.Admin)] = found[i]
+			a.hosts[AdminHost(identifyingURL(l.PoolMember))] = found[i]
 		case failed[i] != nil:
 			errs[name] = failed[i]
 		default:

@@ -44,7 +44,7 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 	for _, l := range lines {
 		name := l.Name()
 		if name == "" {
-			host := AdminHost(l.Admin)
+			host := AdminHost(identifyingURL(l.PoolMember))
 			if hosts[host] = fresh.hosts[host]; hosts[host] == nil {
 				hosts[host] = n.hosts[host]
 			}
