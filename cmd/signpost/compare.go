@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/urfave/cli/v2"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -29,11 +26,9 @@ import (
 const (
 	flagManifest = "manifest"
 
-	// comparedAtOnce is how many keys are asked about in one request.
-	comparedAtOnce = 200
-	// providersAtOnce are asked about at the same time.
-	providersAtOnce = 32
-	maxManifest     = 64 << 20
+	maxManifest = 64 << 20
+	// defaultPublisherSample is the number of multihashes to take from a publisher without --sample.
+	defaultPublisherSample = 1000
 	// sampledAds bounds the advertisements that a sample is taken from.
 	sampledAds = 100
 )
@@ -46,39 +41,22 @@ func compareCommand() *cli.Command {
 		Description: "For operators who move to another index, or doubt a copy. Example:\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000 --publisher 12D3KooW... --addr https://pub.example.com\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000 --manifest cids.txt\n\n" +
-			"Each URL is a frontend or indexer, of Signpost or storetheindex. The command asks all of\n" +
-			"them for the same multihashes: of the publisher's newest advertisements, or of a file with\n" +
-			"a CID a line (- for stdin). It lists, for each provider, how much each index lacks.\n\n" +
-			"Exit status: 0 if all answer the same, 1 if not, 2 for wrong usage, 3 if an index could not\n" +
-			"be asked.",
+			"Each URL is a frontend or indexer, of Signpost or storetheindex. The command looks up the same\n" +
+			"multihashes in all of them: those in a manifest with one CID per line (- for stdin), or a sample\n" +
+			"of a publisher's newest advertisements. It compares the providers, context IDs, metadata,\n" +
+			"addresses and number of results, and reports the differences for each provider.\n\n" +
+			"Exit code: 0 if all results are equal, 1 if they differ, 2 for wrong usage, 3 if the comparison\n" +
+			"is inconclusive because an index did not answer or no index found any of the multihashes.",
 		Flags: []cli.Flag{
 			stringFlag(flagManifest, "", "`FILE` with a CID or multihash a line, or - for stdin"),
 			stringFlag(flagPublisher, "", "`PEERID` of the publisher whose newest advertisements give the sample"),
 			settings.ListFlag(flagAddr, "with --publisher: `ADDR` (multiaddr or URL) of its chain; repeatable"),
-			&cli.IntFlag{Name: flagSample, Value: 1000, EnvVars: settings.Env(flagSample), Usage: "`NUMBER` of multihashes to ask for, at most"},
+			&cli.IntFlag{Name: flagSample, Value: defaultPublisherSample, EnvVars: settings.Env(flagSample),
+				DefaultText: "the whole manifest, or 1000 with --publisher", Usage: "maximum `NUMBER` of multihashes to look up"},
 			wideFlag(),
 		},
 		Action: runCompare,
 	}
-}
-
-// comparison is what compare prints with --json. Lists with an element for each index
-// are in the order of URLs.
-type comparison struct {
-	URLs      []string
-	Asked     int // multihashes
-	Equal     bool
-	Undecided []int              // multihashes that an index could not decide
-	Providers []comparedProvider // that some index lacks something of
-}
-
-// comparedProvider is a provider of which the indexes know different things.
-type comparedProvider struct {
-	ID peer.ID
-	// Lacks counts the multihashes that another index finds with this provider.
-	Lacks []int
-	// Unlisted: the index does not have the provider in its list of providers.
-	Unlisted []bool
 }
 
 func runCompare(c *cli.Context) error {
@@ -110,9 +88,11 @@ func runCompare(c *cli.Context) error {
 	case err != nil:
 		return err
 	case slices.Max(result.Undecided) > 0:
-		return cli.Exit("some multihashes are not decided: an indexer did not answer", exitUnknown)
-	case !result.Equal:
+		return cli.Exit("some lookups were inconclusive: an indexer did not answer, or an answer was too large", exitUnknown)
+	case len(result.Providers) > 0:
 		return cli.Exit("", exitFailed)
+	case result.Found == 0:
+		return cli.Exit("no index found any of the multihashes, so no results were compared: use CIDs that are indexed", exitUnknown)
 	}
 	return nil
 }
@@ -154,6 +134,7 @@ func thin(keys []multihash.Multihash, n int) []multihash.Multihash {
 	return out
 }
 
+// sampleFile returns the multihashes of a manifest: all of them, unless --sample is set.
 func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
 	var text []byte
 	var err error
@@ -177,7 +158,10 @@ func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
 		}
 		keys = append(keys, key)
 	}
-	return thin(keys, c.Int(flagSample)), nil
+	if c.IsSet(flagSample) {
+		keys = thin(keys, c.Int(flagSample))
+	}
+	return keys, nil
 }
 
 // samplePublisher takes a part of the first entry chunk of each of the newest
@@ -233,143 +217,43 @@ func firstChunk(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid) (*sche
 	return ad, chunk.Entries, nil
 }
 
-// compareIndexes asks all indexes for the same keys, and for their providers.
-func compareIndexes(c *cli.Context, indexes []*find.Client, keys []multihash.Multihash) (r comparison, err error) {
-	r = comparison{Asked: len(keys), Undecided: make([]int, len(indexes))}
-	all := make(map[peer.ID]*comparedProvider)
-	of := func(id peer.ID) *comparedProvider {
-		if all[id] == nil {
-			all[id] = &comparedProvider{ID: id, Lacks: make([]int, len(indexes)), Unlisted: make([]bool, len(indexes))}
-		}
-		return all[id]
-	}
-	listed := make(knownBy)
-	for n, ix := range indexes {
-		r.URLs = append(r.URLs, ix.String())
-		infos, err := ix.Providers(c.Context)
-		if err != nil {
-			return r, fmt.Errorf("ask %s for its providers: %w", ix, err)
-		}
-		for _, info := range infos {
-			listed.add(info.AddrInfo.ID, n, len(indexes))
-		}
-	}
-	var g errgroup.Group
-	g.SetLimit(providersAtOnce)
-	listed.lacking(func(id peer.ID, n int) { // indexstar's list is not whole when it has just started
-		by := listed[id]
-		g.Go(func() error {
-			_, err := indexes[n].Provider(c.Context, id)
-			if by[n] = err == nil; errors.Is(err, find.ErrNotFound) {
-				return nil
-			}
-			return err
-		})
-	})
-	if err := g.Wait(); err != nil {
-		return r, fmt.Errorf("ask for a provider: %w", err)
-	}
-	listed.lacking(func(id peer.ID, n int) { of(id).Unlisted[n] = true })
-	defer screen.Progress(c.App.ErrWriter, "")
-	asked := 0
-	for part := range slices.Chunk(keys, comparedAtOnce) {
-		found, err := r.ask(c.Context, indexes, part)
-		if err != nil {
-			return r, err
-		}
-		for _, providers := range found {
-			providers.lacking(func(id peer.ID, n int) { of(id).Lacks[n]++ })
-		}
-		asked += len(part)
-		screen.Progress(c.App.ErrWriter, fmt.Sprintf("%d of %d multihashes", asked, len(keys)))
-	}
-	for _, p := range all {
-		r.Providers = append(r.Providers, *p)
-	}
-	slices.SortFunc(r.Providers, func(a, b comparedProvider) int {
-		return cmp.Or(cmp.Compare(slices.Max(b.Lacks), slices.Max(a.Lacks)), cmp.Compare(a.ID, b.ID))
-	})
-	r.Equal = len(r.Providers) == 0 && slices.Max(r.Undecided) == 0
-	return r, nil
-}
-
-// knownBy says of providers which of the indexes know them.
-type knownBy map[peer.ID][]bool
-
-func (k knownBy) add(id peer.ID, index, indexes int) {
-	if k[id] == nil {
-		k[id] = make([]bool, indexes)
-	}
-	k[id][index] = true
-}
-
-// lacking calls do for each provider and each index that does not know it.
-func (k knownBy) lacking(do func(id peer.ID, index int)) {
-	for id, by := range k {
-		for n, knows := range by {
-			if !knows {
-				do(id, n)
-			}
-		}
-	}
-}
-
-// ask returns the providers of each key that all indexes can decide, and counts the others.
-func (r *comparison) ask(ctx context.Context, indexes []*find.Client, keys []multihash.Multihash) (map[string]knownBy, error) {
-	found := make(map[string]knownBy)
-	var undecided []multihash.Multihash
-	for n, ix := range indexes {
-		batch, err := ix.FindBatch(ctx, keys)
-		if err != nil {
-			return nil, fmt.Errorf("ask %s: %w", ix, err)
-		}
-		for _, f := range batch.Results {
-			if found[string(f.Multihash)] == nil {
-				found[string(f.Multihash)] = make(knownBy)
-			}
-			for _, p := range f.ProviderResults {
-				found[string(f.Multihash)].add(p.Provider.ID, n, len(indexes))
-			}
-			if len(batch.Missing) > 0 { // it may have more providers
-				batch.Unknown = append(batch.Unknown, f.Multihash)
-			}
-		}
-		r.Undecided[n] += len(batch.Unknown)
-		undecided = append(undecided, batch.Unknown...)
-	}
-	for _, mh := range undecided {
-		delete(found, string(mh))
-	}
-	return found, nil
-}
-
-func comparisonText(s screen.Layout, r comparison) (text string) {
+func comparisonText(s screen.Layout, r comparison) string {
+	var out strings.Builder
+	fmt.Fprintf(&out, "%s of %s multihashes were found in at least one index\n", comma(r.Found), comma(r.Asked))
 	if r.Equal {
-		return fmt.Sprintf("all %d indexes answer the same for %s multihashes, and list the same providers\n", len(r.URLs), humanize.Comma(int64(r.Asked)))
+		fmt.Fprintf(&out, "all %d indexes return the same results and list the same providers\n", len(r.URLs))
+		return out.String()
 	}
 	head := []string{"provider"}
 	for n, u := range r.URLs {
-		text += fmt.Sprintf("index %d: %s", n+1, u)
+		fmt.Fprintf(&out, "index %d: %s found %s", n+1, u, comma(r.FoundBy[n]))
 		if r.Undecided[n] > 0 {
-			text += fmt.Sprintf(", %s multihashes not decided", humanize.Comma(int64(r.Undecided[n])))
+			fmt.Fprintf(&out, "; %s lookups were inconclusive", comma(r.Undecided[n]))
 		}
-		text += "\n"
+		out.WriteString("\n")
 		head = append(head, fmt.Sprintf("index %d lacks", n+1))
 	}
 	if len(r.Providers) == 0 {
-		return text
+		return out.String()
 	}
+	head = append(head, "other contexts", "other metadata", "other addresses")
 	var rows [][]any
 	for _, p := range r.Providers {
 		row := []any{p.ID}
 		for n := range r.URLs {
-			cell := humanize.Comma(int64(p.Lacks[n]))
+			cell := comma(p.Lacks[n])
 			if p.Unlisted[n] {
 				cell += ", not listed"
 			}
 			row = append(row, cell)
 		}
-		rows = append(rows, row)
+		rows = append(rows, append(row, comma(p.Contexts), comma(p.Metadata), comma(p.Addresses)))
 	}
-	return text + fmt.Sprintf("of %s multihashes:\n%s", humanize.Comma(int64(r.Asked)), s.Table(head, rows))
+	fmt.Fprintf(&out, "multihashes with different results: %s\n%s", comma(r.Different), s.Table(head, rows))
+	for _, example := range r.Examples {
+		fmt.Fprintf(&out, "for example %s: %s\n", example.Multihash, example.Difference)
+	}
+	return out.String()
 }
+
+func comma(n int) string { return humanize.Comma(int64(n)) }
