@@ -162,6 +162,13 @@ func (ix *Indexer) offered(publisher peer.ID, infos []find.ProviderInfo) (provid
 				p.Extended = new(extendedSet(false, x.Providers, x.Metadatas))
 			}
 			for _, c := range x.Contextual {
+				// Indexers that send context IDs only as JSON strings replace each invalid byte with the three bytes of U+FFFD.
+				// No content has such an ID, and refusing it would block the handoff for ever.
+				if len(c.ContextID) > store.MaxContextIDBytes {
+					ix.log.Warn("extended providers of a context are left out: the other indexer did not send its binary ID intact",
+						"provider", p.ID)
+					continue
+				}
 				p.Contextual = append(p.Contextual, store.ContextualSet{
 					ContextID: []byte(c.ContextID), ExtendedSet: extendedSet(c.Override, c.Providers, c.Metadatas),
 				})

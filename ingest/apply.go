@@ -345,20 +345,20 @@ func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	}
 }
 
-// registryUpdate is what the ad says about its provider. Malformed addresses
-// are left out; an extended provider without any address has no effect (spec).
-// Where the publisher is reached is no part of it: a walk from a new head says
-// that, see promoteAddr.
+// registryUpdate returns what the ad says about its provider. Malformed addresses are left out. As the specification requires, an
+// extended provider without any address has no effect, unless it is the ad's own provider in any spelling of its peer ID.
+// The publisher's address is not part of the update; see promoteAddr.
 func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	u := &store.ProviderUpdate{Addrs: validAddrs(ad.Addresses), Time: time.Now()}
 	if ad.ExtendedProvider == nil {
 		return u
 	}
 	set := &store.ExtendedSet{Override: ad.ExtendedProvider.Override}
+	provider, _ := ad.ProviderID() // judge has rejected ads with an invalid provider
 	for _, p := range ad.ExtendedProvider.Providers {
 		id, err := peer.Decode(p.ID)
 		addrs := validAddrs(p.Addresses)
-		if err != nil || (len(addrs) == 0 && p.ID != ad.Provider) {
+		if err != nil || (len(addrs) == 0 && id != provider) {
 			continue
 		}
 		set.Providers = append(set.Providers, store.ExtendedProvider{ID: id, Addrs: addrs, Metadata: p.Metadata})

@@ -1,11 +1,13 @@
 package find
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -56,14 +58,43 @@ type ExtendedProviders struct {
 // ContextualExtendedProviders is the set for one context ID. With Override the
 // chain-level set does not apply there.
 //
-// ContextID is the raw bytes of the context ID as a string. In JSON it is a
-// string of these bytes as well, not base64, so bytes that are not UTF-8
-// arrive as U+FFFD; that is how the reference does it.
+// ContextID holds the raw bytes of the context ID. The reference implementation writes them as a JSON string, which replaces bytes
+// that are not UTF-8 with U+FFFD. Signpost writes the same string, and adds the exact bytes of such an ID in base64 as
+// "ContextIDBytes". That field takes precedence when the JSON is read.
 type ContextualExtendedProviders struct {
 	Override  bool
 	ContextID string
 	Providers []peer.AddrInfo
 	Metadatas [][]byte
+}
+
+// contextualFields is ContextualExtendedProviders without its methods.
+type contextualFields ContextualExtendedProviders
+
+// contextualJSON is the JSON form of a ContextualExtendedProviders.
+type contextualJSON struct {
+	contextualFields
+	ContextIDBytes []byte `json:",omitempty"`
+}
+
+// MarshalJSON implements [json.Marshaler].
+func (c ContextualExtendedProviders) MarshalJSON() ([]byte, error) {
+	wire := contextualJSON{contextualFields: contextualFields(c)}
+	if !utf8.ValidString(c.ContextID) {
+		wire.ContextIDBytes = []byte(c.ContextID)
+	}
+	return json.Marshal(wire)
+}
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (c *ContextualExtendedProviders) UnmarshalJSON(b []byte) error {
+	wire := contextualJSON{contextualFields: contextualFields(*c)}
+	if err := json.Unmarshal(b, &wire); err != nil {
+		return err
+	}
+	*c = ContextualExtendedProviders(wire.contextualFields)
+	c.ContextID = cmp.Or(string(wire.ContextIDBytes), c.ContextID)
+	return nil
 }
 
 // MarshalJSON writes the JSON that [ProviderInfo] describes.
@@ -135,11 +166,12 @@ func (x *ExtendedProviders) orNil() *ExtendedProviders {
 
 // extendedSet reads a set of extended providers, that of a whole chain or of one context ID.
 type extendedSet struct {
-	Override   bool
-	ContextID  string
-	Providers  []addrInfo
-	Metadatas  [][]byte
-	Contextual []extendedSet
+	Override       bool
+	ContextID      string
+	ContextIDBytes []byte
+	Providers      []addrInfo
+	Metadatas      [][]byte
+	Contextual     []extendedSet
 }
 
 // value leaves out providers that have no ID. It is nil if that is all.
@@ -153,7 +185,7 @@ func (s *extendedSet) value() (*ExtendedProviders, error) {
 		return nil, err
 	}
 	for _, c := range s.Contextual {
-		set := ContextualExtendedProviders{Override: c.Override, ContextID: c.ContextID}
+		set := ContextualExtendedProviders{Override: c.Override, ContextID: cmp.Or(string(c.ContextIDBytes), c.ContextID)}
 		if set.Providers, set.Metadatas, err = withIDs(c.Providers, c.Metadatas); err != nil {
 			return nil, err
 		}

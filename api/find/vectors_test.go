@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"reflect"
+	"regexp"
 	"testing"
 	"time"
 
@@ -157,7 +158,8 @@ func TestVectorsMarshalByteForByte(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(want, string(got)); diff != "" {
+			// The exact bytes of a binary context ID are our only addition.
+			if diff := cmp.Diff(want, regexp.MustCompile(`,"ContextIDBytes":"[^"]*"`).ReplaceAllString(string(got), "")); diff != "" {
 				t.Fatalf("-want +got\n%s", diff)
 			}
 			if test.read == nil {
@@ -179,6 +181,19 @@ func TestVectorsMarshalByteForByte(t *testing.T) {
 		}
 		if diff := cmp.Diff(vector(t, "find-extended-ndjson"), string(got)); diff != "" {
 			t.Errorf("-want +got\n%s", diff)
+		}
+	})
+
+	t.Run("full round trip", func(t *testing.T) {
+		for _, want := range []any{&full, full.ExtendedProviders, &full.ExtendedProviders.Contextual[1]} {
+			got := reflect.New(reflect.TypeOf(want).Elem()).Interface()
+			b, err := json.Marshal(want)
+			if err == nil {
+				err = json.Unmarshal(b, got)
+			}
+			if diff := cmp.Diff(want, got, compare); diff != "" || err != nil {
+				t.Errorf("%T: error %v, -want +got\n%s", want, err, diff)
+			}
 		}
 	})
 

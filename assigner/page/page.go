@@ -171,7 +171,11 @@ func see(cfg Config, q url.Values) (*shown, int) {
 		s.Recalled, s.Turns = id, cfg.History(id)
 	}
 	s.Events = s.Pool.Events
-	if s.About = asked(q, "about"); s.About != "" && cfg.Events != nil {
+	s.About = asked(q, "about")
+	if id, err := userinput.PeerID(s.About); err == nil {
+		s.About = id.String() // events are searched by the base58 form
+	}
+	if s.About != "" && cfg.Events != nil {
 		s.Events = cfg.Events(s.About)
 	}
 	if s.Publisher = asked(q, "publisher"); s.Publisher != "" {

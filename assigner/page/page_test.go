@@ -395,3 +395,19 @@ func TestUnknownPathsLeadBack(t *testing.T) {
 		t.Error("a link does not work below a path")
 	}
 }
+
+func TestEventsAreFoundByAPeerIDInCIDForm(t *testing.T) {
+	id := newID(t)
+	var searched string
+	h := Handler(Config{
+		Pool: func() *Pool { return &Pool{At: time.Now()} },
+		Events: func(about string) []Event {
+			searched = about
+			return nil
+		},
+	})
+	h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/?about="+peer.ToCid(id).String(), nil))
+	if searched != id.String() {
+		t.Errorf("searched the events for %q, want %q", searched, id)
+	}
+}

@@ -1,0 +1,174 @@
+package indexer
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/crypto"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multibase"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/schema"
+)
+
+const mainAddr = "/ip4/203.0.113.1/tcp/1"
+
+// builtChain is a chain that a test extends one advertisement at a time.
+type builtChain struct {
+	*growing
+	key, extendedKey crypto.PrivKey
+}
+
+func newBuiltChain(t *testing.T) *builtChain {
+	c := &builtChain{key: newKey(t), extendedKey: newKey(t)}
+	mem := ipnisync.NewMemory(c.key, "")
+	c.growing = &growing{t: t, mem: mem, info: serveChain(t, mem)}
+	return c
+}
+
+// add completes and signs ad, appends it to the chain, and waits until the nodes have indexed it.
+func (c *builtChain) add(ad schema.Advertisement, mh multihash.Multihash, nodes ...*node) {
+	c.t.Helper()
+	must := func(err error) {
+		c.t.Helper()
+		if err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	chunk, err := (&schema.EntryChunk{Entries: []multihash.Multihash{mh}}).Encode(schema.DagJSON)
+	must(err)
+	ad.Entries = c.mem.Put(chunk, schema.DagJSON)
+	ad.Addresses = []string{mainAddr}
+	ad.Metadata = []byte("main")
+	ad.PreviousID = cid.Undef
+	if len(c.ads) > 0 {
+		ad.PreviousID = c.ads[len(c.ads)-1]
+	}
+	if ad.ExtendedProvider == nil {
+		must(ad.Sign(c.key))
+	} else {
+		must(ad.SignWithExtended(c.key, func(string) (crypto.PrivKey, error) { return c.extendedKey, nil }))
+	}
+	block, err := ad.Encode(schema.DagJSON)
+	must(err)
+	c.ads = append(c.ads, c.mem.Put(block, schema.DagJSON))
+	c.grow(len(c.ads)-1, nodes...)
+}
+
+// peerIDForms returns the spellings of a peer ID, by name.
+func peerIDForms(id peer.ID) map[string]string {
+	c := peer.ToCid(id)
+	return map[string]string{
+		"base58":     id.String(),
+		"base32 CID": c.String(),
+		"base36 CID": c.Encode(multibase.MustNewEncoder(multibase.Base36)),
+	}
+}
+
+// TestTheMainProviderIsRecognizedInAnyForm: its own entry among the extended providers may leave out the addresses.
+func TestTheMainProviderIsRecognizedInAnyForm(t *testing.T) {
+	t.Parallel()
+	n, c := startNode(t, nil), newBuiltChain(t)
+	id := c.info.ID
+	for adForm, provider := range peerIDForms(id) {
+		for entryForm, entry := range peerIDForms(id) {
+			name := "ad " + adForm + ", entry " + entryForm
+			mh := mustSum([]byte(name))
+			extended := &schema.ExtendedProvider{Providers: []schema.Provider{{ID: entry, Metadata: []byte("second")}}}
+			c.add(schema.Advertisement{Provider: provider, ContextID: []byte(name), ExtendedProvider: extended}, mh, n)
+			var got []string
+			for _, r := range n.results(mh) {
+				for _, addr := range r.Provider.Addrs {
+					got = append(got, r.Provider.ID.String()+" "+addr.String()+" "+string(r.Metadata))
+				}
+			}
+			slices.Sort(got)
+			want := []string{id.String() + " " + mainAddr + " main", id.String() + " " + mainAddr + " second"}
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Errorf("%s: results (-want +got):\n%s", name, diff)
+			}
+		}
+	}
+	for form, text := range peerIDForms(id) {
+		for _, route := range []string{n.find + "/providers/", n.ingest + "/sync/status/"} {
+			status, _, body := n.call(http.MethodGet, route+text, "")
+			if status != http.StatusOK || !bytes.Contains([]byte(body), []byte(id.String())) {
+				t.Errorf("GET %s with a %s: got %d %.200s, want 200 with the peer", route, form, status, body)
+			}
+		}
+	}
+}
+
+// TestBinaryContextIDsSurviveAHandoff: the new owner applies a context's extended providers to content that is added to it later.
+func TestBinaryContextIDsSurviveAHandoff(t *testing.T) {
+	t.Parallel()
+	// JSON strings cannot tell the first two apart, and make the third too long for a context ID.
+	contexts := [][]byte{{0xff, 1}, {0xfe, 1}, bytes.Repeat([]byte{0x80}, schema.MaxContextIDBytes), []byte("text \ufffd")}
+	takeOver := func(t *testing.T, source, target *node, publisher peer.ID, edit func([]byte) []byte) {
+		offers, err := source.roleClient().Close(t.Context(), []peer.ID{publisher})
+		if err != nil {
+			t.Fatal(err)
+		}
+		offers[0].Providers[0] = json.RawMessage(edit(offers[0].Providers[0]))
+		out, err := target.roleClient().TakeOver(t.Context(), admin.TakeOver{From: source.ix.ID(), Offers: offers})
+		wantDone(t, out, err)
+	}
+	for name, test := range map[string]struct {
+		handOff func(t *testing.T, source, target *node, publisher peer.ID)
+		kept    [][]byte
+	}{
+		"through the assigner": {kept: contexts, handOff: func(t *testing.T, source, target *node, publisher peer.ID) {
+			takeOver(t, source, target, publisher, bytes.Clone)
+		}},
+		"from a frozen indexer": {kept: contexts, handOff: func(t *testing.T, source, target *node, publisher peer.ID) {
+			if err := source.ix.Admin().Freeze(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if err := target.ix.Admin().Handoff(t.Context(), publisher, admin.Handoff{FrozenID: source.ix.ID(), FrozenURL: source.find}); err != nil {
+				t.Fatal(err)
+			}
+		}},
+		"from an indexer that sends only strings": {kept: contexts[3:], handOff: func(t *testing.T, source, target *node, publisher peer.ID) {
+			takeOver(t, source, target, publisher, func(info []byte) []byte {
+				return regexp.MustCompile(`,"ContextIDBytes":"[^"]*"`).ReplaceAll(info, nil)
+			})
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			source, target, c := startNode(t, pooled), startNode(t, pooled), newBuiltChain(t)
+			out, err := source.roleClient().Open(t.Context(), []peer.ID{c.info.ID})
+			wantDone(t, out, err)
+			other, err := peer.IDFromPrivateKey(c.extendedKey)
+			if err != nil {
+				t.Fatal(err)
+			}
+			provider := c.info.ID.String()
+			for _, id := range contexts {
+				extended := &schema.ExtendedProvider{Providers: []schema.Provider{
+					{ID: provider},
+					{ID: other.String(), Addresses: []string{"/ip4/203.0.113.2/tcp/2"}, Metadata: id},
+				}}
+				c.add(schema.Advertisement{Provider: provider, ContextID: id, ExtendedProvider: extended}, mustSum(id), source)
+			}
+			test.handOff(t, source, target, c.info.ID)
+			for _, id := range test.kept {
+				mh := mustSum(append([]byte("later"), id...))
+				c.add(schema.Advertisement{Provider: provider, ContextID: id}, mh, target)
+				results := target.results(mh)
+				if len(results) != 2 || results[1].Provider.ID != other || !bytes.Equal(results[1].Metadata, id) {
+					t.Errorf("context %x: got %v, want the provider and the context's extended provider", id, results)
+				}
+			}
+		})
+	}
+}
