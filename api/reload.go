@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/filestamp"
@@ -20,8 +21,9 @@ type Reloaded[T any] struct {
 	what  string
 	log   *slog.Logger
 
-	mu     sync.Mutex
-	now    T
+	now atomic.Pointer[T]
+
+	mu     sync.Mutex // held while the files are checked or read
 	stamp  filestamp.Stamp
 	looked time.Time
 }
@@ -31,22 +33,24 @@ type Reloaded[T any] struct {
 func Reload[T any](what string, log *slog.Logger, load func() (T, error), files ...string) (*Reloaded[T], error) {
 	r := &Reloaded[T]{files: files, load: load, what: what, log: cmp.Or(log, slog.New(slog.DiscardHandler)), looked: time.Now()}
 	r.stamp = filestamp.Stamp{}.And(files...) // before they are read
-	var err error
-	r.now, err = load()
+	now, err := load()
+	r.now.Store(&now)
 	return r, err
 }
 
-// Get is what the files say. A change is seen after two seconds.
+// Get returns the content of the files. A change is seen after two seconds. One call at a time checks the files; concurrent calls
+// return the previous content without waiting, so a hung file system blocks only that one call.
 func (r *Reloaded[T]) Get() T {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if time.Since(r.looked) >= reloadEvery {
-		r.looked = time.Now()
-		if stamp := (filestamp.Stamp{}).And(r.files...); stamp != r.stamp {
-			_ = r.read(stamp) // which is logged
+	if r.mu.TryLock() {
+		defer r.mu.Unlock()
+		if time.Since(r.looked) >= reloadEvery {
+			r.looked = time.Now()
+			if stamp := (filestamp.Stamp{}).And(r.files...); stamp != r.stamp {
+				_ = r.read(stamp) // read logs the error
+			}
 		}
 	}
-	return r.now
+	return *r.now.Load()
 }
 
 // Now reads the files again, changed or not.
@@ -63,7 +67,7 @@ func (r *Reloaded[T]) read(stamp filestamp.Stamp) error {
 		r.log.Error("read again; what was read before stays in force", "what", r.what, "err", err)
 		return err
 	}
-	r.now = now
+	r.now.Store(&now)
 	r.log.Info("read again", "what", r.what)
 	return nil
 }

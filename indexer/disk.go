@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,17 +13,23 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 
 	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// diskWatch measures usage and freezes the indexer when it reaches the limit. It
-// is the only one that sets or lifts the latch (frozen.go).
+// statTimeout is how long a check waits for a file system to report its usage. A healthy one answers within a millisecond.
+const statTimeout = 2 * time.Second
+
+// diskWatch measures usage and freezes the indexer when it reaches the limit. Nothing else sets or lifts the latch (frozen.go).
+//
+// statfs on a network file system can block indefinitely and cannot be canceled. Each volume is therefore measured by its own
+// goroutine, without holding mu, so a hung volume delays neither health checks, nor the other volumes, nor shutdown.
 type diskWatch struct {
 	latch   latch
 	log     *slog.Logger
 	stat    func(dir string) (*disk.UsageStat, error)
 	metrics *diskMetrics
 
-	mu      sync.Mutex // one measurement or decision at a time
+	mu      sync.Mutex // serializes decisions; never held during a measurement
 	limit   float64    // percent; negative: none
 	volumes []*fileSystem
 	hold    hold
@@ -72,11 +79,22 @@ func (d *diskWatch) setLimit(percent float64) {
 	d.metrics.limit.Set(percent)
 }
 
-// check measures once, and freezes the node if it is time to.
+// run checks the volumes until ctx ends.
+func (d *diskWatch) run(ctx context.Context) error {
+	for {
+		d.check()
+		if !wait.For(ctx, diskCheckEvery) {
+			return nil
+		}
+	}
+}
+
+// check measures all volumes once, and freezes the indexer if one of them is full.
 func (d *diskWatch) check() {
+	d.measure()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	err := d.measure()
+	err := d.unmeasured()
 	if why := d.full(); why != "" {
 		if ferr := d.freeze(why); ferr != nil {
 			err = errors.Join(err, fmt.Errorf("freeze; will be tried again: %w", ferr))
@@ -85,25 +103,70 @@ func (d *diskWatch) check() {
 	d.report(err)
 }
 
-// measure measures all volumes. One that cannot be measured keeps its last usage. The caller
-// holds mu.
-func (d *diskWatch) measure() error {
-	now := time.Now()
+// measurement is a request for a volume's usage that has not returned yet.
+type measurement struct {
+	started time.Time
+	done    chan struct{} // closed after the result is stored in the volume
+}
+
+// measure updates the usage of all volumes. It waits for each until statTimeout after its measurement started, so a hung volume
+// delays only the first call. The caller must not hold mu.
+func (d *diskWatch) measure() {
+	d.mu.Lock()
+	var running []*measurement
+	for _, v := range d.volumes {
+		if v.measuring == nil {
+			d.startMeasurement(v)
+		}
+		running = append(running, v.measuring)
+	}
+	d.mu.Unlock()
+	for _, m := range running {
+		select {
+		case <-m.done:
+		case <-time.After(statTimeout - time.Since(m.started)):
+		}
+	}
+}
+
+// startMeasurement measures v in the background. If that fails, v keeps its last usage. The caller holds mu.
+func (d *diskWatch) startMeasurement(v *fileSystem) {
+	m := &measurement{started: time.Now(), done: make(chan struct{})}
+	v.measuring = m
+	stat := d.stat
+	if v.quota {
+		total := v.usage.Total
+		stat = func(string) (*disk.UsageStat, error) {
+			used := uint64(max(d.latch.DiskUsage(), 0))
+			return &disk.UsageStat{Total: total, Used: used, Free: total - min(used, total)}, nil
+		}
+	}
+	go func() {
+		defer close(m.done)
+		usage, err := stat(v.dirs[0])
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		v.measuring = nil
+		v.err = err
+		if err == nil {
+			v.usage = *usage
+			v.known = true
+			v.growth.add(time.Now(), float64(usage.Used))
+		}
+	}()
+}
+
+// unmeasured returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.
+func (d *diskWatch) unmeasured() error {
 	var errs []error
 	for _, v := range d.volumes {
-		if v.quota {
-			v.usage.Used = uint64(max(d.latch.DiskUsage(), 0))
-			v.usage.Free = v.usage.Total - min(v.usage.Used, v.usage.Total)
-		} else {
-			u, err := d.stat(v.dirs[0])
-			if err != nil {
-				errs = append(errs, fmt.Errorf("measure disk usage of %s: %w", v.dirs[0], err))
-				continue
-			}
-			v.usage = *u
+		err := v.err
+		if v.measuring != nil && time.Since(v.measuring.started) >= statTimeout {
+			err = fmt.Errorf("the file system has not responded since %s", v.measuring.started.UTC().Format(time.RFC3339))
 		}
-		v.known = true
-		v.growth.add(now, float64(v.usage.Used))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("measure disk usage of %s: %w", v.dirs[0], err))
+		}
 	}
 	return errors.Join(errs...)
 }

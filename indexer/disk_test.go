@@ -87,7 +87,7 @@ func watched(t *testing.T, w *diskWatch, d time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	if err := every(ctx, diskCheckEvery, w.check); err != nil {
+	if err := w.run(ctx); err != nil {
 		t.Error(err)
 	}
 }

@@ -22,6 +22,9 @@ type fileSystem struct {
 	usage  disk.UsageStat // in bytes
 	known  bool           // usage was measured
 	growth forecast
+
+	measuring *measurement // nil unless a measurement is running
+	err       error        // of the last measurement that returned
 }
 
 // size is what percent are of.

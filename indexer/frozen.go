@@ -64,8 +64,9 @@ func (d *diskWatch) freezeOnRequest() error {
 	return d.freeze(string(admin.FrozenByRequest) + ": an operator asked for it")
 }
 
-// unfreeze lifts the latch, unless the node would freeze again at once.
+// unfreeze lifts the latch, unless the indexer is held, a volume cannot be measured, or it would freeze again immediately.
 func (d *diskWatch) unfreeze() error {
+	d.measure()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.latch.Frozen() {
@@ -74,7 +75,7 @@ func (d *diskWatch) unfreeze() error {
 	if left := d.hold.left(time.Now()); left > 0 {
 		return fmt.Errorf("%w for another %v, as frontends were told (%s): try again then", admin.ErrHeld, left.Round(time.Second), d.hold.Reason)
 	}
-	if err := d.measure(); err != nil {
+	if err := d.unmeasured(); err != nil {
 		return fmt.Errorf("%w: the node stays frozen, as nobody knows whether there is room: %w", admin.ErrUnavailable, err)
 	}
 	if why := d.full(); why != "" {

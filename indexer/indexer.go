@@ -344,7 +344,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })
 	g.Go(func() error { return ix.copier.run(ctx) })
-	g.Go(func() error { return every(ctx, diskCheckEvery, ix.disk.check) })
+	g.Go(func() error { return ix.disk.run(ctx) })
 	g.Go(func() error { return every(ctx, lookMin, ix.thaw) })
 	if ix.cfg.AwayFor > 0 {
 		g.Go(func() error { ix.leave(ctx); return nil })

@@ -311,13 +311,13 @@ func (b *publisherBook) run(ctx context.Context) error {
 	}
 }
 
-// every calls f until ctx ends. Between two calls it waits for the given time, and at least twenty
-// times as long as the first one took.
+// every calls f until ctx ends, pausing for at least the given time between calls. The pause grows to twenty times the duration of
+// the last call, which bounds the share of CPU that f uses, but only up to lookMax, so that one stall does not suspend f for hours.
 func every(ctx context.Context, least time.Duration, f func()) error {
 	for {
 		start := time.Now()
 		f()
-		if !wait.For(ctx, max(least, 20*time.Since(start))) {
+		if !wait.For(ctx, max(least, min(20*time.Since(start), lookMax))) {
 			return nil
 		}
 	}
