@@ -89,6 +89,9 @@ type Config struct {
 	// PublisherRate is the most that is read from one publisher, in bytes a second; 0
 	// is no limit.
 	PublisherRate int64
+	// FetchTimeout is the longest that a request to a slow publisher waits; see
+	// ipnihttp.ClientConfig.MaxTimeout. 0 means ipnihttp.DefaultMaxTimeout.
+	FetchTimeout time.Duration
 	// PublisherAllowance bounds what the indexer takes from one publisher.
 	PublisherAllowance ingest.Allowance
 	// MirrorTo is where applied ads are written as CAR files, MirrorFrom where
@@ -223,9 +226,11 @@ func Open(cfg Config) (*Indexer, error) {
 		seenProviders: seenProviders,
 		tried:         memo.New(maxTried, func(peer.ID) *rate.Limiter { return rate.NewLimiter(rate.Every(triedFor), 1) }),
 		registry:      prometheus.NewRegistry(),
-		client:        ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, Streams: streams, Roots: cfg.Roots}),
-		probes:        make(chan struct{}, maxProbes),
-		since:         time.Now().UTC(),
+		client: ipnisync.NewClient(ipnisync.ClientConfig{
+			AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: streams, Roots: cfg.Roots,
+		}),
+		probes: make(chan struct{}, maxProbes),
+		since:  time.Now().UTC(),
 	}
 	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
 	ix.close = sync.OnceValue(ix.end)
@@ -283,6 +288,7 @@ func (ix *Indexer) open() error {
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
 		MemoryBytes: ix.cfg.IngestMemory,
+		Processors:  ix.cfg.Processors,
 		Logger:      ix.log, Registerer: ix.registry, Tracers: ix.cfg.Tracers,
 	})
 	if err != nil {

@@ -139,6 +139,9 @@ type Config struct {
 	Walked func(publisher peer.ID, ad, after cid.Cid)
 	// MemoryBytes bounds what running syncs hold together; 0 means DefaultMemoryBytes.
 	MemoryBytes int64
+	// Processors is the number of CPUs that the process may use, which bounds how many blocks are
+	// processed concurrently. 0 means runtime.GOMAXPROCS, which respects container CPU limits.
+	Processors int
 	// RetryMin and RetryMax bound the back-off after a failed sync; 0 means
 	// 500 ms and 5 min.
 	RetryMin, RetryMax time.Duration
@@ -202,6 +205,7 @@ func Open(cfg Config) (*Ingester, error) {
 	if cfg.MemoryBytes < minMemoryBytes {
 		return nil, fmt.Errorf("open ingester: ingest memory of %d bytes is below the %d one block can take", cfg.MemoryBytes, minMemoryBytes)
 	}
+	cfg.Processors = cmp.Or(cfg.Processors, runtime.GOMAXPROCS(0))
 	cfg.RetryMin = cmp.Or(cfg.RetryMin, 500*time.Millisecond)
 	cfg.RetryMax = cmp.Or(cfg.RetryMax, 5*time.Minute)
 	cfg.AdRetryMin = cmp.Or(cfg.AdRetryMin, time.Minute)
@@ -226,7 +230,7 @@ func Open(cfg Config) (*Ingester, error) {
 		tracer:          cfg.Tracers.Tracer("github.com/signpost-index/signpost/ingest"),
 		slots:           newSlots(maxSessions, slice),
 		unverifiedSlots: newSlots(maxUnverifiedSessions, slice),
-		turns:           newSlots(max(runtime.NumCPU(), 2)+spareTurns, turnLasts),
+		turns:           newSlots(max(cfg.Processors, 2)+spareTurns, turnLasts),
 		lanes:           semaphore.NewWeighted(maxAllLanes),
 		memory:          ipnihttp.NewBudget(cfg.MemoryBytes / 4),
 		stages:          newStageBook(m.stageSeconds),

@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -37,6 +38,7 @@ const (
 	flagPublisherRate = "publisher-rate"
 	flagPublisherAds  = "publisher-ads"
 	flagPublisherByte = "publisher-bytes"
+	flagFetchTimeout  = "fetch-timeout"
 	flagMirror        = "mirror"
 	flagMirrorFrom    = "mirror-from"
 	flagListenMirror  = "listen-mirror"
@@ -76,6 +78,8 @@ func indexerCommand() *cli.Command {
 			&cli.Int64Flag{Name: flagPublisherAds, EnvVars: settings.Env(flagPublisherAds),
 				Usage: "at most `COUNT` new advertisements an hour, averaged, to take from each publisher; 0 for no limit"},
 			stringFlag(flagPublisherByte, "0", "at most `BYTES` an hour, averaged, to fetch from each publisher; 0 for no limit"),
+			durationFlag(flagFetchTimeout, ipnisync.DefaultMaxTimeout,
+				"longest `TIME` to wait for a slow publisher's response; the timeout starts at 20s and triples with each retry up to this limit"),
 			stringFlag(flagMirror, "", "`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each applied advertisement with its entries"),
 			stringFlag(flagMirrorFrom, "", "`URL` of such a copy, or of another indexer's --listen-mirror, which the indexer reads before it asks the publisher"),
 			stringFlag(flagListenMirror, none, "`ADDR` where other indexers, storetheindex too, can read --mirror over HTTP, or none"),
@@ -127,10 +131,13 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	}
 	cfg.PublisherAllowance.AdsAnHour = c.Int64(flagPublisherAds)
 	cfg.AwayFor = c.Duration(flagAwayFor)
+	cfg.FetchTimeout = c.Duration(flagFetchTimeout)
 	switch {
 	case err != nil:
 	case cfg.AwayFor < 0 || cfg.AwayFor > admin.MaxHold:
 		err = misused("--%s %v: give a time from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
+	case cfg.FetchTimeout < time.Second:
+		err = misused("--%s %v: give a time of a second or more, such as 5m", flagFetchTimeout, cfg.FetchTimeout)
 	case cfg.PublisherAllowance.AdsAnHour < 0:
 		err = misused("--%s %d: give a number of advertisements an hour, or 0 for no limit", flagPublisherAds, cfg.PublisherAllowance.AdsAnHour)
 	case cfg.StoreMemory < minStoreMemory || cfg.IngestMemory < minIngestMemory:

@@ -21,6 +21,7 @@ import (
 // See package ipnihttp.
 const (
 	BlocksPath        = ipnihttp.BlocksPath
+	DefaultMaxTimeout = ipnihttp.DefaultMaxTimeout
 	HintAdvertisement = ipnihttp.HintAdvertisement
 	HintEntryChunk    = ipnihttp.HintEntryChunk
 	HintHeader        = ipnihttp.HintHeader

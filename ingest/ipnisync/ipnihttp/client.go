@@ -54,6 +54,10 @@ type ClientConfig struct {
 	// after decompression, whatever its addresses and however many Publisher
 	// objects stand for it. Zero means no bound.
 	RateBytes int64
+	// MaxTimeout is the longest that a request waits for a response to begin, or for a body to continue.
+	// The timeout for a publisher starts at 20 s and triples each time it expires, up to this limit.
+	// Zero or negative means [DefaultMaxTimeout].
+	MaxTimeout time.Duration
 	// Streams reaches publishers over libp2p streams. It belongs to the caller,
 	// who closes it after the Client. Nil: only HTTP addresses can be used.
 	Streams *Streams
@@ -78,11 +82,14 @@ type Client struct {
 
 // NewClient returns a client. [Client.Close] it when done.
 func NewClient(cfg ClientConfig) *Client {
+	if cfg.MaxTimeout <= 0 {
+		cfg.MaxTimeout = DefaultMaxTimeout
+	}
 	c := &Client{
 		streams:   cfg.Streams,
 		userAgent: cmp.Or(cfg.UserAgent, "signpost"),
 		pause:     firstPause,
-		peers:     memo.New(maxPeers, func(peer.ID) *peerState { return newPeerState(cfg.RateBytes) }),
+		peers:     memo.New(maxPeers, func(peer.ID) *peerState { return newPeerState(cfg.RateBytes, cfg.MaxTimeout) }),
 		http:      guarded(cfg.AllowPrivate, cfg.Roots),
 	}
 	if cfg.Streams != nil {

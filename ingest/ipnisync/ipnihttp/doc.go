@@ -16,7 +16,8 @@
 // multiaddr, a DNS answer or a redirect says. It does not promise that a block
 // is what its CID says: package schema checks that while decoding.
 //
-// An answer has to begin within 20 s, and a body has to keep coming, 16 KiB every 10 s.
+// A response must begin within 20 s, and its body must deliver 16 KiB every 10 s. When a
+// publisher exceeds either limit, later requests to it wait longer, up to [ClientConfig.MaxTimeout].
 // Memory follows the caller: [Publisher.Fetch] takes it from a [Budget] that all
 // publishers share. What passes in a second is tried again, at most twice.
 //

@@ -20,6 +20,7 @@ type endpoint struct {
 	hc        *http.Client
 	userAgent string
 	peer      *peerState
+	probing   bool         // the endpoint belongs to a Probe
 	rtt       atomic.Int64 // of the last answer, nanoseconds; 0: there was none
 
 	addr multiaddr.Multiaddr
@@ -62,7 +63,7 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 		long = short.JoinPath(Path)
 	} else {
 		var err error
-		if long, short, err = e.discover(ctx); err != nil {
+		if long, short, err = e.discover(ctx, r.forHead); err != nil {
 			return nil, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/wait"
@@ -21,6 +22,9 @@ type request struct {
 	hint       Hint   // may be empty
 	limitBytes int64
 	budget     *Budget // may be nil
+	// forHead marks a request for the signed head. It has its own timeout, and neither uses nor reduces the
+	// publisher's limit of concurrent requests: it may go to an address from a forged announce.
+	forHead bool
 	// check reports whether a body is plausibly the resource. It is used to
 	// find out which address and path work; what they then serve is the
 	// caller's to judge.
@@ -42,63 +46,82 @@ func (a *answer) release() {
 	}
 }
 
-const (
-	// answerTimeout is how long the head of an answer is waited for: twice as long as the reference
-	// waits, as some publishers make entries anew when asked.
-	answerTimeout = 20 * time.Second
-	// maxConnectDuration bounds the way to a connection: mostly waiting for one that is in use, as
-	// connecting itself has its own time-out.
-	maxConnectDuration = 2 * time.Minute
-)
+// maxConnectDuration bounds the time until a request has a connection. That is mostly the wait for a
+// connection in use, because dialing has its own timeout.
+const maxConnectDuration = 2 * time.Minute
 
-// get performs one GET below base, once it has one of the publisher's places.
-// Any status but 200 is a *StatusError.
+// get performs one GET below base. Any status but 200 is a *StatusError.
 func (e *endpoint) get(ctx context.Context, base *url.URL, r request) (*answer, error) {
 	u := base.JoinPath(r.resource)
 	if !strings.HasPrefix(u.Path, "/") { // base is a host alone
 		u.Path = "/" + u.Path
 	}
+	if r.forHead {
+		return e.timed(ctx, u, r, &e.peer.headTimeout)
+	}
 	if err := e.peer.places.Acquire(ctx, 1); err != nil {
 		return nil, fmt.Errorf("fetch %s: %w", u, err)
 	}
-	e.peer.requests.Add(1)
-	e.peer.inFlight.Add(1)
-	wctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	a, err := e.exchange(wctx, cancel, u, r)
-	e.peer.inFlight.Add(-1)
-	if ctx.Err() != nil { // which says nothing of the publisher
+	a, err := e.timed(ctx, u, r, &e.peer.blockTimeout)
+	if ctx.Err() != nil { // cancellation says nothing about the publisher
 		e.peer.places.Release(1)
 	} else {
 		e.peer.leave(err == nil || answered(err) && !hasStatus(err, http.StatusTooManyRequests, http.StatusServiceUnavailable))
 	}
+	return a, err
+}
+
+// timed performs one GET within the publisher's current timeout, and raises that timeout if it expires.
+// A probe always uses the initial timeout and does not change it.
+func (e *endpoint) timed(ctx context.Context, u *url.URL, r request, timeout *adaptiveTimeout) (*answer, error) {
+	limits := timeout.current()
+	if e.probing {
+		limits = timeout.initial()
+	}
+	e.peer.requests.Add(1)
+	e.peer.inFlight.Add(1)
+	defer e.peer.inFlight.Add(-1)
+	wctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	start := time.Now()
+	a, err := e.exchange(wctx, cancel, u, r, limits)
 	if err == nil {
+		timeout.succeeded(time.Since(start))
 		return a, nil
 	}
-	if cause := context.Cause(wctx); cause != nil && ctx.Err() == nil && !errors.Is(err, ErrStalled) {
-		err = fmt.Errorf("fetch %s: %w", u, cause) // it says what the error came from
+	if cause := context.Cause(wctx); cause != nil && ctx.Err() == nil && !errors.Is(err, ErrStalled) && statusOf(err) == 0 {
+		err = fmt.Errorf("fetch %s: %w", u, cause) // the cause says more than "context canceled"
 	}
 	switch {
 	case errors.Is(err, ErrTimeout):
 		e.peer.timeouts.Add(1)
 	case errors.Is(err, ErrStalled):
 		e.peer.stalls.Add(1)
+	default:
+		return nil, err
 	}
-	return nil, err
+	if e.probing {
+		return nil, err
+	}
+	return nil, &slowError{err, limits, timeout.expired(limits)}
 }
 
-// exchange sends one request and reads the answer. cancel ends ctx with the reason when the publisher
-// takes too long: until there is a connection, and then until the answer begins. Redirects have to fit in
-// the same time.
-func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request) (*answer, error) {
+// exchange sends one request and reads the response. It calls cancel with the reason when the publisher
+// exceeds a time limit. All redirects together must fit within limits.answer.
+func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts) (*answer, error) {
 	var asked time.Time
+	var connected atomic.Bool
 	cutOff := time.AfterFunc(maxConnectDuration, func() {
-		cancel(fmt.Errorf("%w: no connection within %v, or nothing within %v of it", ErrTimeout, maxConnectDuration, answerTimeout))
+		if connected.Load() {
+			cancel(fmt.Errorf("%w: the publisher took more than %v to respond", ErrTimeout, limits.answer))
+		} else {
+			cancel(fmt.Errorf("%w: no connection within %v", ErrTimeout, maxConnectDuration))
+		}
 	})
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
-		if asked.IsZero() {
+		if !connected.Swap(true) {
 			asked = time.Now()
-			cutOff.Reset(answerTimeout)
+			cutOff.Reset(limits.answer)
 		}
 	}})
 	// Not http.NewRequest, which parses the URL again.
@@ -116,7 +139,9 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 	a := &answer{rtt: time.Since(asked), proto: resp.Proto}
 	e.rtt.Store(int64(max(a.rtt, 1)))
 	if resp.StatusCode != http.StatusOK {
-		// Read so that the connection can be used again; the text is of no use.
+		// Drain the body so that the connection can be reused, but do not wait long for it.
+		cutOff.Reset(limits.stall)
+		defer cutOff.Stop()
 		_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes)
 		return nil, &StatusError{URL: u.String(), Code: resp.StatusCode, RetryAfter: retryAfter(resp.Header)}
 	}
@@ -126,7 +151,7 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 	if resp.Header[blocksHeader] != nil {
 		e.peer.manyServed.Store(true)
 	}
-	if a.body, err = e.readBody(ctx, cancel, resp, r.limitBytes, a.held); err != nil {
+	if a.body, err = e.readBody(ctx, cancel, resp, r.limitBytes, a.held, limits); err != nil {
 		a.release()
 		return nil, fmt.Errorf("fetch %s: %w", u, err)
 	}
@@ -145,7 +170,7 @@ func retryAfter(h http.Header) time.Duration {
 	return 0
 }
 
-// What a body has to achieve. 16 KiB in 10 s is a fifth of a 64 kbit/s line, so
+// The initial limits of a body. 16 KiB in 10 s is a fifth of a 64 kbit/s line, so
 // no link that could ever carry an index falls below it; a body that trickles
 // one byte a second is cut off. The bound over all lets 8 MiB through at 28 KB/s.
 const (
@@ -158,9 +183,11 @@ const (
 // advertisements fit in it.
 const firstBytes = 4 << 10
 
-// readBody reads all of a body that has to be at most limit bytes long. cancel ends ctx when the
-// body stalls. Only the time that reading takes counts: the rest is spent by this program.
-func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response, limit int64, held *reservation) ([]byte, error) {
+// readBody reads a body of at most limit bytes, and calls cancel if it stalls. Only time spent reading
+// counts against the publisher, not time spent waiting for memory or for the rate limit.
+func (e *endpoint) readBody(
+	ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response, limit int64, held *reservation, within timeouts,
+) ([]byte, error) {
 	if resp.ContentLength > limit {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrTooLarge, resp.ContentLength, limit)
 	}
@@ -171,7 +198,7 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 	buf := newBuffer(int(min(final, first)) + 1) // seeing the end takes room for one byte more
 	var took, all time.Duration                  // since the last stallBytes came, and for the whole body
 	came := 0                                    // in that time
-	stalled := time.AfterFunc(stallWindow, func() { cancel(ErrStalled) })
+	stalled := time.AfterFunc(within.stall, func() { cancel(ErrStalled) })
 	defer stalled.Stop()
 	for {
 		if len(buf) == cap(buf) {
@@ -183,7 +210,7 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 			buf = grown
 		}
 		room := buf[len(buf):cap(buf)]
-		stalled.Reset(stallWindow - took)
+		stalled.Reset(within.stall - took)
 		start := time.Now()
 		n, err := resp.Body.Read(room[:min(len(room), readStep)])
 		stalled.Stop()
@@ -198,11 +225,11 @@ func (e *endpoint) readBody(ctx context.Context, cancel context.CancelCauseFunc,
 		case err == io.EOF:
 		case context.Cause(ctx) == ErrStalled:
 			return nil, fmt.Errorf("%w: %d bytes in the last %v, %d in all; at least %d are expected in %v",
-				ErrStalled, came, stallWindow, len(buf), stallBytes, stallWindow)
+				ErrStalled, came, within.stall, len(buf), stallBytes, within.stall)
 		case err != nil:
 			return nil, err
-		case all >= maxBodyDuration:
-			return nil, fmt.Errorf("%w: not complete after %v, %d bytes came", ErrStalled, maxBodyDuration, len(buf))
+		case all >= within.body:
+			return nil, fmt.Errorf("%w: not complete after %v, %d bytes came", ErrStalled, within.body, len(buf))
 		case came >= stallBytes:
 			came, took = 0, 0
 		}

@@ -28,6 +28,8 @@ type peerState struct {
 	limiter *rate.Limiter       // of bytes read
 	places  *semaphore.Weighted // of maxInFlight, less those taken away
 
+	headTimeout, blockTimeout adaptiveTimeout
+
 	mu      sync.Mutex // guards the next two
 	away    int        // places taken away
 	answers int
@@ -44,7 +46,7 @@ type Stats struct {
 	// RTT is the time from the last request to the head of its answer, at the
 	// address that served last. Zero while none has answered.
 	RTT time.Duration
-	// AnswerTimeout is how long an answer is waited for.
+	// AnswerTimeout is how long the next request for a block waits for its response to begin.
 	AnswerTimeout time.Duration
 	Requests      int64 // HTTP requests, retries and discovery included
 	Retries       int64 // rounds over the addresses that were repeated
@@ -54,13 +56,15 @@ type Stats struct {
 	InFlight      int   // requests now
 }
 
-func newPeerState(rateBytes int64) *peerState {
+func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	limit, burst := rate.Inf, int64(readStep)
 	if rateBytes > 0 {
 		limit, burst = rate.Limit(rateBytes), max(min(rateBytes, 1<<30), readStep) // a second's worth may come at once
 	}
 	s := &peerState{places: semaphore.NewWeighted(maxInFlight), away: maxInFlight - firstInFlight, limiter: rate.NewLimiter(limit, int(burst))}
 	s.places.TryAcquire(int64(s.away))
+	s.headTimeout.limit = maxTimeout
+	s.blockTimeout.limit = maxTimeout
 	return s
 }
 

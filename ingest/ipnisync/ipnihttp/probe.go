@@ -148,7 +148,8 @@ func (p *probe) run(ctx context.Context, c *Client, a multiaddr.Multiaddr) {
 	if e == nil {
 		return
 	}
-	pub := &Publisher{client: c, id: p.id, peer: c.peers.Of(p.id), endpoints: []*endpoint{e}, once: true}
+	e.probing = true
+	pub := &Publisher{client: c, id: p.id, peer: c.peers.Of(p.id), endpoints: []*endpoint{e}}
 	head, answer, err := pub.head(ctx)
 	if err != nil {
 		p.head(e, err)

@@ -30,7 +30,6 @@ type Publisher struct {
 	client    *Client
 	id        peer.ID
 	peer      *peerState
-	once      bool // nothing is asked again
 	endpoints []*endpoint
 	good      atomic.Pointer[endpoint] // the one that served last; nil before that
 }
@@ -81,7 +80,7 @@ func (p *Publisher) current() *endpoint {
 func (p *Publisher) Stats() Stats {
 	e := p.current()
 	return Stats{
-		RTT: time.Duration(e.rtt.Load()), AnswerTimeout: answerTimeout,
+		RTT: time.Duration(e.rtt.Load()), AnswerTimeout: p.peer.blockTimeout.current().answer,
 		Requests: p.peer.requests.Load(), Retries: p.peer.retries.Load(),
 		Timeouts: p.peer.timeouts.Load(), Stalls: p.peer.stalls.Load(),
 		Bytes: p.peer.bytes.Load(), InFlight: int(p.peer.inFlight.Load()),
@@ -99,6 +98,7 @@ func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 func (p *Publisher) head(ctx context.Context) (*schema.SignedHead, *answer, error) {
 	a, err := p.get(ctx, request{
 		resource:   "head",
+		forHead:    true,
 		limitBytes: schema.MaxHeadBytes,
 		check: func(body []byte) error {
 			_, err := p.verifyHead(body)

@@ -27,7 +27,7 @@ const firstPause = 200 * time.Millisecond
 func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
 	for try := 0; ; try++ {
 		a, err := p.round(ctx, r)
-		if err == nil || p.once || try == maxRetries || ctx.Err() != nil || !passesSoon(err) {
+		if err == nil || p.current().probing || try == maxRetries || ctx.Err() != nil || !passesSoon(err) {
 			return a, err
 		}
 		pause := p.client.pause << (2 * try)

@@ -158,11 +158,11 @@ func refuseLeavingTheStream(req *http.Request, via []*http.Request) error {
 	return boundRedirects(req, via)
 }
 
-// discover asks over the stream below which path the protocol is served, first
-// at the present place and then at the one older servers have. short is nil if only long can be it.
-func (e *endpoint) discover(ctx context.Context) (long, short *url.URL, err error) {
+// discover asks over the stream at which path the protocol is served, first at the current well-known
+// location and then at that of older servers. short is nil if long is the only candidate.
+func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url.URL, err error) {
 	root := &url.URL{Scheme: "http", Host: e.to.id.String(), Path: "/"}
-	r := request{limitBytes: maxProtocolsBytes}
+	r := request{limitBytes: maxProtocolsBytes, forHead: forHead}
 	var first error // what the present place says counts
 	for _, r.resource = range []string{".well-known/libp2p/protocols", ".well-known/libp2p"} {
 		a, err := e.get(ctx, root, r)

@@ -144,35 +144,6 @@ func TestBodyHasFiveMinutes(t *testing.T) {
 	})
 }
 
-func TestAnswerHasToBeginInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newMemory(t)
-		cids := chain(t, m, 1)
-		h := NewHandler(m)
-		var delay atomic.Int64
-		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) {
-			if wait.For(r.Context(), time.Duration(delay.Load())) {
-				h.ServeHTTP(w, r)
-			}
-		})
-		defer stop()
-		p := atWith(t, c, m.ID(), pipeURL)
-		for _, tc := range []struct{ delay, took time.Duration }{
-			{time.Hour, answerTimeout}, {answerTimeout - time.Second, answerTimeout - time.Second}, {time.Hour, answerTimeout},
-		} {
-			delay.Store(int64(tc.delay))
-			start := time.Now()
-			_, err := p.Block(t.Context(), cids[0], "")
-			if took := time.Since(start); took != tc.took || errors.Is(err, ErrTimeout) != (tc.delay > answerTimeout) {
-				t.Errorf("answers after %v: after %v: %v", tc.delay, took, err)
-			}
-		}
-		if s := p.Stats(); s.RTT != answerTimeout-time.Second || s.AnswerTimeout != answerTimeout || s.Timeouts != 2 {
-			t.Errorf("%+v", s)
-		}
-	})
-}
-
 // TestPublisherInTroubleGetsFewerRequests: one that limits rates, for example.
 func TestPublisherInTroubleGetsFewerRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

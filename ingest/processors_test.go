@@ -1,0 +1,28 @@
+package ingest
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// The runtime derives GOMAXPROCS from the container's CPU limit, while NumCPU counts the CPUs of the host.
+func TestConcurrencyFollowsTheCPULimitNotTheHost(t *testing.T) {
+	limit := runtime.NumCPU() + 5
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(limit))
+	cfg := openNode(t, vfs.NewMem()).i.cfg
+	for configured, want := range map[int]int{0: limit, 3: 3} {
+		cfg.Processors = configured
+		i, err := Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := i.turns.free - spareTurns; got != want {
+			t.Errorf("Processors %d, GOMAXPROCS %d: sized for %d CPUs, want %d", configured, limit, got, want)
+		}
+		if err := i.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}
