@@ -15,23 +15,33 @@ type policy struct {
 	rules         admin.Policy
 	allowExcept   map[peer.ID]bool
 	publishExcept map[peer.ID]bool
-	publishers    map[peer.ID]map[peer.ID]bool // by provider
+	publishers    map[peer.ID]publisherSet // by provider
 }
 
-// newPolicy makes rules ready to be asked. Its error is about the rules.
+// publisherSet holds the peers that may publish for one provider: only the listed ones, or anyone but those.
+type publisherSet struct {
+	anyone bool
+	listed map[peer.ID]bool
+}
+
+// newPolicy validates rules and indexes them for lookups.
 func newPolicy(rules admin.Policy) (*policy, error) {
 	p := &policy{
 		rules:       rules,
 		allowExcept: peerSet(rules.AllowExcept), publishExcept: peerSet(rules.PublishExcept),
-		publishers: make(map[peer.ID]map[peer.ID]bool),
+		publishers: make(map[peer.ID]publisherSet),
 	}
 	all := [][]peer.ID{rules.AllowExcept, rules.PublishExcept}
 	for _, l := range rules.Publishers {
-		if p.publishers[l.Provider] != nil {
+		if _, repeated := p.publishers[l.Provider]; repeated {
 			return nil, fmt.Errorf("%w: two lists of publishers for provider %s", admin.ErrBadRequest, l.Provider)
 		}
-		p.publishers[l.Provider] = peerSet(l.Publishers)
-		all = append(all, []peer.ID{l.Provider}, l.Publishers)
+		if l.Anyone && len(l.Publishers) > 0 || !l.Anyone && len(l.Except) > 0 {
+			return nil, fmt.Errorf("%w: provider %s: give either Publishers, or Anyone with Except", admin.ErrBadRequest, l.Provider)
+		}
+		listed := slices.Concat(l.Publishers, l.Except)
+		p.publishers[l.Provider] = publisherSet{anyone: l.Anyone, listed: peerSet(listed)}
+		all = append(all, []peer.ID{l.Provider}, listed)
 	}
 	for _, ids := range all {
 		if slices.ContainsFunc(ids, func(id peer.ID) bool { return id.Validate() != nil }) {
@@ -41,11 +51,12 @@ func newPolicy(rules admin.Policy) (*policy, error) {
 	return p, nil
 }
 
-// checkSize bounds what comes over HTTP. An import can bring more, and then single peers can be added.
+// checkSize limits a policy that arrives over HTTP. An imported policy may be larger, and single peers can
+// still be added to it.
 func checkSize(rules admin.Policy) error {
 	n := len(rules.AllowExcept) + len(rules.PublishExcept)
 	for _, l := range rules.Publishers {
-		n += 1 + len(l.Publishers)
+		n += 1 + len(l.Publishers) + len(l.Except)
 	}
 	if n > admin.MaxPolicyEntries {
 		return fmt.Errorf("%w: policy of %d peers, at most %d", admin.ErrBadRequest, n, admin.MaxPolicyEntries)
@@ -69,7 +80,7 @@ func (p *policy) allowed(id peer.ID) bool {
 	return p.rules.Allow
 }
 
-// mayPublish says whether id, the publisher of a chain or the signer of an ad,
+// mayPublish reports whether id, the publisher of a chain or the signer of an ad,
 // may publish for provider.
 func (p *policy) mayPublish(id, provider peer.ID) bool {
 	if !p.allowed(id) || !p.allowed(provider) {
@@ -78,8 +89,8 @@ func (p *policy) mayPublish(id, provider peer.ID) bool {
 	if id == provider {
 		return true
 	}
-	if list, ok := p.publishers[provider]; ok {
-		return list[id]
+	if set, ok := p.publishers[provider]; ok {
+		return set.anyone != set.listed[id]
 	}
 	if p.publishExcept[id] {
 		return !p.rules.Publish

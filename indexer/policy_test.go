@@ -17,6 +17,7 @@ import (
 func TestPolicyDecidesWhoMayPublishForWhom(t *testing.T) {
 	const a, b, c = peer.ID("a"), peer.ID("b"), peer.ID("c")
 	lists := []admin.PublisherList{{Provider: b, Publishers: []peer.ID{a}}}
+	allButA := []admin.PublisherList{{Provider: b, Anyone: true, Except: []peer.ID{a}}}
 	tests := []struct {
 		name          string
 		rules         admin.Policy
@@ -33,6 +34,8 @@ func TestPolicyDecidesWhoMayPublishForWhom(t *testing.T) {
 		{"not in the provider's list", admin.Policy{Allow: true, Publish: true, Publishers: lists}, c, b, true, false},
 		{"the list is not about others", admin.Policy{Allow: true, Publishers: lists}, a, c, true, false},
 		{"the provider needs no list", admin.Policy{Allow: true, Publishers: lists}, b, b, true, true},
+		{"the provider accepts anyone", admin.Policy{Allow: true, Publishers: allButA}, c, b, true, true},
+		{"the provider accepts anyone else", admin.Policy{Allow: true, Publish: true, Publishers: allButA}, a, b, true, false},
 		{"blocked", admin.Policy{Allow: true, AllowExcept: []peer.ID{a}}, a, a, false, false},
 		{"for a blocked provider", admin.Policy{Allow: true, Publish: true, AllowExcept: []peer.ID{b}}, a, b, true, false},
 		{"nobody but one", admin.Policy{AllowExcept: []peer.ID{a}}, a, a, true, true},
@@ -66,6 +69,8 @@ func TestPolicyIsBoundedAndChecked(t *testing.T) {
 		"too many":   {AllowExcept: many},
 		"too many 2": {Publishers: []admin.PublisherList{{Provider: "p", Publishers: many[1:]}}},
 		"empty ID":   {PublishExcept: []peer.ID{""}},
+		"both kinds": {Publishers: []admin.PublisherList{{Provider: "p", Anyone: true, Publishers: many[:1]}}},
+		"no Anyone":  {Publishers: []admin.PublisherList{{Provider: "p", Except: many[:1]}}},
 		"twice":      {Publishers: []admin.PublisherList{{Provider: "p"}, {Provider: "p"}}},
 	} {
 		_, err := newPolicy(rules)

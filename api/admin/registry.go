@@ -66,6 +66,9 @@ type Policy struct {
 type PublisherList struct {
 	Provider   peer.ID
 	Publishers []peer.ID
+	// Anyone lets all peers but those in Except publish for the provider. Publishers must then be empty.
+	Anyone bool      `json:",omitempty"`
+	Except []peer.ID `json:",omitempty"`
 }
 
 // MaxPolicyEntries bounds the peer IDs of a policy.

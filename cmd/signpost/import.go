@@ -34,8 +34,9 @@ func importCommand() *cli.Command {
 		Description: "For operators who move to Signpost. Example:\n" +
 			"  signpost import /var/lib/storetheindex --data /var/lib/signpost-indexer\n\n" +
 			"Stop storetheindex first, or stop it while you copy its directory, and give the copy.\n" +
-			"Nothing changes there. If the command was stopped, run it again: it goes on. Then start\n" +
-			"an indexer with that --data. doc/manual/migrate.md has the other steps.",
+			"The import changes nothing there. It prefers stores inside DIR to absolute paths in the\n" +
+			"configuration. If the import is interrupted, run it again to resume. At the end it prints the\n" +
+			"command that starts the indexer. doc/manual/migrate.md has the other steps.",
 		Flags: []cli.Flag{
 			stringFlag(flagData, "", "`DIR` for all data of the new indexer; made if missing (required)"),
 			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in --data", EnvVars: settings.Env(flagIndexSecret),
@@ -57,7 +58,8 @@ type imported struct {
 	Sampled, Equal        int      // multihashes looked up in both, and with equal answers
 	Seconds               float64  // of the last run
 	AnyPublisher          bool     // publishers publish for others, so the indexer needs --any-publisher
-	Notes                 []string // what the data does not tell
+	Flags                 []string // further arguments with which the indexer behaves as storetheindex did
+	Notes                 []string // what was not carried over, or what the data does not tell
 }
 
 func runImport(c *cli.Context) error {
@@ -68,6 +70,9 @@ func runImport(c *cli.Context) error {
 	from, err := storetheindex.Open(c.Args().First(), c.String(flagRelayx))
 	if err != nil {
 		return err
+	}
+	for _, note := range from.Notes { // before an import that may take hours
+		fmt.Fprintln(c.App.ErrWriter, note)
 	}
 	data, err := dataDir(c)
 	if err != nil {
@@ -186,6 +191,9 @@ func printImported(c *cli.Context, data string, r *imported) error {
 	}
 	if r.AnyPublisher {
 		start += " --" + flagAnyPublisher
+	}
+	for _, arg := range r.Flags {
+		start += " " + arg
 	}
 	fmt.Fprintf(c.App.ErrWriter, "now start the indexer: %s\n", start)
 	return nil

@@ -21,7 +21,6 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/durable"
@@ -133,7 +132,7 @@ func (im *indexImport) checkSpace(*imported) error {
 	return nil
 }
 
-// register brings the providers, the policy, and from where on each publisher's chain is to be followed.
+// register imports the providers, the position in each publisher's chain, and the settings that the store keeps.
 func (im *indexImport) register(r *imported) error {
 	known, err := im.from.Registry()
 	if err != nil {
@@ -179,20 +178,14 @@ func (im *indexImport) register(r *imported) error {
 			return err
 		}
 	}
-	policy := im.from.Policy
-	r.Providers, r.AnyPublisher = len(im.publisher), r.AnyPublisher && policy.Publish
+	r.Providers = len(im.publisher)
+	r.Notes = append(r.Notes, im.from.Notes...)
 	r.note(whole > 0, text.Count(whole, "publisher")+" without a position: the indexer applies the whole chains")
 	r.note(silent > 0, text.Count(silent, "publisher")+" without an address: the indexer follows them once they announce")
 	r.note(known.Frozen, "storetheindex was frozen: the indexer fetches what it has left out since")
-	r.note(len(known.Continued) > 0, "frozen indexers have the older content of some publishers; import these too: "+strings.Join(text.All(known.Continued), ", "))
-	r.note(r.AnyPublisher, "some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
-	r.note(true, "if storetheindex was ever killed, or a relayx before v1.2.0 was stopped, it lost its last writes, and no data tells which: signpost ad resync PEERID brings a publisher's content back")
-	rules := admin.Policy{Allow: policy.Allow, AllowExcept: policy.Except}
-	if !policy.Publish { // else these are the peers that may not
-		rules.PublishExcept = policy.PublishExcept
-	}
-	b, err := json.Marshal(rules)
-	return cmp.Or(err, im.to.SetPolicy(b))
+	r.note(len(known.Continued) > 0,
+		"frozen indexers have the older content of some publishers; import these too: "+strings.Join(text.All(known.Continued), ", "))
+	return im.carrySettings(r, known)
 }
 
 func (r *imported) note(holds bool, text string) {

@@ -71,6 +71,10 @@ func policyText(s screen.Layout, p admin.Policy) string {
 	}
 	text := s.Table([]string{"who", "taken", "may publish for others"}, rows)
 	for _, l := range p.Publishers {
+		if l.Anyone {
+			text += fmt.Sprintf("for %s anyone except: %v\n", l.Provider, l.Except)
+			continue
+		}
 		text += fmt.Sprintf("for %s besides itself: %v\n", l.Provider, l.Publishers)
 	}
 	return text

@@ -1,8 +1,6 @@
 package storetheindex
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,94 +10,106 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/syndtr/goleveldb/leveldb"
 	"github.com/syndtr/goleveldb/leveldb/opt"
 
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-const maxConfigBytes = 16 << 20
+// MaxConfigBytes limits the size of a configuration file.
+const MaxConfigBytes = 16 << 20
 
 // Dir is an open data directory. Its methods may be called concurrently.
 type Dir struct {
-	Policy    Policy       // which peers may publish
+	Config *Config
+	// Notes name the stores that are not read from the configured place inside the directory.
+	Notes     []string
 	Undecoded atomic.Int64 // multihashes that were left out
 	paths     [2]string    // of the datastore and the index
 	rows      *leveldb.DB
 	index     index
 }
 
-// Policy is Discovery.Policy of the configuration.
-type Policy struct {
-	Allow         bool // all peers but Except; false: only those
-	Except        []peer.ID
-	Publish       bool // all peers but PublishExcept may publish for other providers; false: only those
-	PublishExcept []peer.ID
-}
-
-// settings are the parts of the configuration that are read.
-type settings struct {
-	Indexer   struct{ ValueStoreDir, ValueStoreType, DHStoreURL string }
-	Datastore struct{ Dir string }
-	Discovery struct {
-		Policy      Policy
-		UseAssigner bool
-	}
-}
-
-// Open opens the data directory of storetheindex. relayx is that of the relayx server which has
-// the index, if the daemon does not keep it itself.
+// Open opens the data directory of storetheindex, or a copy of it. If the daemon keeps its index in a relayx
+// server, relayx is the directory of that server.
 func Open(path, relayx string) (*Dir, error) {
 	file := filepath.Join(path, "config")
-	text, err := userinput.ReadFile(file, maxConfigBytes)
+	text, err := userinput.ReadFile(file, MaxConfigBytes)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%w: give the directory that STORETHEINDEX_PATH names, or else ~/.storetheindex", err)
+		return nil, fmt.Errorf("%w: give the directory that STORETHEINDEX_PATH names, or else ~/.storetheindex; "+
+			"if the stores are on a volume of their own, copy the configuration file next to them", err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	var cfg settings
-	cfg.Discovery.Policy = Policy{Allow: true, Publish: true}
-	if err := json.Unmarshal(text, &cfg); err != nil {
+	cfg, err := ParseConfig(text)
+	if err != nil {
 		return nil, fmt.Errorf("%s is not the configuration of a storetheindex: %w", file, err)
 	}
-	if err := hasIndex(cfg, relayx); err != nil {
-		return nil, fmt.Errorf("%s: %w", filepath.Dir(file), err)
+	dir := filepath.Dir(file)
+	if err := checkIndexType(cfg.Indexer.ValueStoreType, relayx); err != nil {
+		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
-	d := &Dir{Policy: cfg.Discovery.Policy, paths: [2]string{cmp.Or(cfg.Datastore.Dir, "datastore"), cmp.Or(cfg.Indexer.ValueStoreDir, "valuestore")}}
-	if cfg.Discovery.UseAssigner { // then Allow is false, as the assigner says which peers to allow
-		d.Policy.Allow, d.Policy.Except = true, nil
+	d := &Dir{Config: cfg}
+	if err := d.locateStores(dir, relayx); err != nil {
+		return nil, err
 	}
-	for i := range d.paths {
-		if !filepath.IsAbs(d.paths[i]) {
-			d.paths[i] = filepath.Join(filepath.Dir(file), d.paths[i])
+	if err := d.openStores(); err != nil {
+		if len(d.Notes) > 0 {
+			err = fmt.Errorf("%w\n%s", err, strings.Join(d.Notes, "\n"))
 		}
-	}
-	d.paths[1] = cmp.Or(relayx, d.paths[1])
-	if d.rows, err = leveldb.OpenFile(d.paths[0], &opt.Options{ReadOnly: true, ErrorIfMissing: true}); err != nil {
-		return nil, explain(d.paths[0], err)
-	}
-	if d.index, err = openIndex(d.paths[1]); err != nil {
-		return nil, errors.Join(explain(d.paths[1], err), d.rows.Close())
+		return nil, err
 	}
 	return d, nil
+}
+
+// locateStores sets paths and Notes.
+func (d *Dir) locateStores(dir, relayx string) error {
+	rows, err := locate(dir, "Datastore.Dir", d.Config.Datastore.Dir, defaultDatastoreDir)
+	if err != nil {
+		return err
+	}
+	stores := []location{rows}
+	d.paths = [2]string{rows.path, relayx}
+	if relayx == "" {
+		values, err := locate(dir, "Indexer.ValueStoreDir", d.Config.Indexer.ValueStoreDir, defaultValueStoreDir)
+		if err != nil {
+			return err
+		}
+		stores = append(stores, values)
+		d.paths[1] = values.path
+	}
+	for _, l := range stores {
+		if note := l.note(dir); note != "" {
+			d.Notes = append(d.Notes, note)
+		}
+	}
+	return checkComplete(dir, stores)
+}
+
+func (d *Dir) openStores() (err error) {
+	if d.rows, err = leveldb.OpenFile(d.paths[0], &opt.Options{ReadOnly: true, ErrorIfMissing: true}); err != nil {
+		return explain(d.paths[0], err)
+	}
+	if d.index, err = openIndex(d.paths[1]); err != nil {
+		return errors.Join(explain(d.paths[1], err), d.rows.Close())
+	}
+	return nil
 }
 
 // Close closes what Open has opened.
 func (d *Dir) Close() error { return errors.Join(d.index.Close(), d.rows.Close()) }
 
-// hasIndex refuses a configuration whose index is somewhere else.
-func hasIndex(cfg settings, relayx string) error {
-	kind := cfg.Indexer.ValueStoreType
+// checkIndexType returns an error unless the index is in a Pebble database that the import can reach.
+func checkIndexType(kind, relayx string) error {
 	switch {
-	case (kind == "" || kind == "none") && cfg.Indexer.DHStoreURL != "", kind == "dhstore":
+	case kind == "dhstore":
 		return errors.New("this storetheindex keeps its index in a dhstore, with hashed keys, which cannot be imported: have Signpost fetch the chains")
 	case kind == "relayx" && relayx == "":
 		return errors.New("this storetheindex keeps its index in a relayx server: stop that too, and give the directory of its --pebblePath with --relayx")
 	case kind != "relayx" && relayx != "":
 		return errors.New("this storetheindex keeps its index itself: leave --relayx out")
-	case kind != "" && kind != "none" && kind != "pebble" && kind != "relayx":
+	case kind != "pebble" && kind != "relayx":
 		return fmt.Errorf("this storetheindex keeps its index in %q, which cannot be imported: have Signpost fetch the chains", kind)
 	}
 	return nil

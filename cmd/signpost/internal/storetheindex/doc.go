@@ -1,7 +1,7 @@
 // Package storetheindex reads the data directory of a storetheindex daemon that does not run, or a
 // copy of it. It changes nothing there, and does not read the daemon's private key.
 //
-//	config      where the rest is (directory.go)
+//	config      the settings (config.go), which also say where the stores are (locate.go)
 //	datastore/  LevelDB: providers, and how far each publisher's chain is applied (registry.go)
 //	valuestore/ Pebble (pebble.go): which multihashes belong to which records (index.go)
 //

@@ -47,6 +47,9 @@ func (d *Dir) Registry() (Registry, error) {
 	err = errors.Join(err, d.eachRow("/registry/pinfo/", func(id peer.ID, value []byte) {
 		var row providerRow
 		_ = json.Unmarshal(value, &row) // the key names the provider all the same
+		if row.Publisher == id && row.PublisherAddr == "" && len(row.AddrInfo.Addrs) > 0 {
+			row.PublisherAddr = row.AddrInfo.Addrs[0] // as storetheindex does when it loads the row
+		}
 		row.Publisher = cmp.Or(row.Publisher, id)
 		rows = append(rows, row)
 		r.Providers = append(r.Providers, row.provider(id))

@@ -345,6 +345,22 @@ func TestPositionsThatCount(t *testing.T) {
 	}
 }
 
+func TestAProviderWithoutAPublisherAddressIsPolledAtItsOwn(t *testing.T) {
+	dir := writeDir(t, map[string]string{
+		"/registry/pinfo/" + p1: `{"Publisher":"` + p1 + `","AddrInfo":{"Addrs":["/ip4/192.0.2.7/tcp/4001"]}}`,
+	})
+	writeIndex(t, filepath.Join(dir, "valuestore"), 13)
+	d, err := Open(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	r, err := d.Registry()
+	if err != nil || !r.Publishers[decode(t, p1)].Reached || !slices.Equal(r.Providers[0].PublisherAddrs, r.Providers[0].Addrs) {
+		t.Errorf("registry is %+v, %v; want the provider's address as that of its publisher", r, err)
+	}
+}
+
 // TestRefusalsSayWhatToDo for each directory that cannot be imported.
 func TestRefusalsSayWhatToDo(t *testing.T) {
 	good := writeDir(t, nil)
@@ -367,7 +383,9 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 		{t.TempDir(), "", "STORETHEINDEX_PATH"},
 		{filepath.Join(home, "missing"), "", "no such file"},
 		{with(`"ValueStoreType":"dhstore"`), "", "fetch the chains"},
-		{with(`"DHStoreURL":"http://dhstore"`), "", "fetch the chains"},
+		{with(`"ValueStoreType":"none","DHStoreURL":"http://dhstore"`), "", "fetch the chains"},
+		{with(`"DHStoreURL":"http://dhstore"`), "", "make it anew"}, // Without a type the index is in Pebble.
+		{with(`"ValueStoreDir":"~other/valuestore"`), "", "other users"},
 		{with(`"ValueStoreType":"memory"`), "", "memory"},
 		{with(`"ValueStoreType":"sth"`), "", "fetch the chains"},
 		{with(`"ValueStoreType":"relayx"`), "", "--relayx"},

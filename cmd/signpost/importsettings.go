@@ -1,0 +1,151 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
+	manet "github.com/multiformats/go-multiaddr/net"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
+	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/store"
+)
+
+// pollSetting is a polling flag of the indexer with the value that storetheindex used.
+type pollSetting struct {
+	flag             string
+	value, byDefault time.Duration
+}
+
+func pollSettings(d storetheindex.Discovery) []pollSetting {
+	return []pollSetting{
+		{flagPollInterval, time.Duration(d.PollInterval), indexer.DefaultPollInterval},
+		{flagPollRetry, time.Duration(d.PollRetryAfter), indexer.DefaultPollRetry},
+		{flagDeactivateAfter, time.Duration(d.DeactivateAfter), indexer.DefaultDeactivateAfter},
+		{flagRemoveAfter, time.Duration(d.PollStopAfter), indexer.DefaultRemoveAfter},
+	}
+}
+
+// carrySettings handles the settings of storetheindex that decide which content is accepted, shown and kept.
+// Each is stored, becomes a flag of the start command, or is reported in a note.
+func (im *indexImport) carrySettings(r *imported, known storetheindex.Registry) error {
+	cfg := im.from.Config
+	if cfg.Discovery.UseAssigner {
+		r.Flags = append(r.Flags, "--"+flagAssignedOnly)
+	}
+	for _, s := range pollSettings(cfg.Discovery) {
+		if s.value != s.byDefault {
+			r.Flags = append(r.Flags, "--"+s.flag, s.value.String())
+		}
+	}
+	if err := im.carryPolicy(r); err != nil {
+		return err
+	}
+	if err := im.carryPollOverrides(r, known); err != nil {
+		return err
+	}
+
+	private := 0
+	for _, p := range known.Providers {
+		if im.publisher[p.ID] != "" && slices.ContainsFunc(slices.Concat(p.Addrs, p.PublisherAddrs), isPrivateAddr) {
+			private++
+		}
+	}
+	r.note(private > 0 && !cfg.Discovery.FilterIPs, text.Count(private, "provider")+" with private or loopback addresses: "+
+		"unlike storetheindex, the indexer returns and contacts such addresses only with --"+flagAllowPrivate)
+	r.note(cfg.Indexer.VSNoNewMH, "Indexer.VSNoNewMH is set: multihashes that storetheindex wrote only to its dhstore are missing")
+	lostWrites := "if storetheindex was ever killed, or a relayx before v1.2.0 was stopped, it lost its last writes"
+	if cfg.Indexer.PebbleDisableWAL || cfg.Indexer.DisableWAL {
+		lostWrites = "storetheindex ran without a write-ahead log, so it may have lost its last writes at each stop"
+	}
+	r.note(true, lostWrites+", and no data tells which: signpost ad resync PEERID brings a publisher's content back")
+	r.note(true, "signpost config import converts the other settings, such as listen addresses, gossip peers and the mirror")
+	return nil
+}
+
+func isPrivateAddr(addr string) bool {
+	parsed, err := multiaddr.NewMultiaddr(addr)
+	return err == nil && !manet.IsPublicAddr(parsed)
+}
+
+// carryPolicy stores the policy of storetheindex. r.AnyPublisher must say whether any publisher has published
+// for another provider.
+//
+// By default storetheindex lets anyone publish for any provider, which includes removing its content. That
+// default is left to --any-publisher, so that the operator can decide. If the rule has exceptions it must be
+// stored, because the flag cannot express them.
+func (im *indexImport) carryPolicy(r *imported) error {
+	policy := im.from.Config.Discovery.Policy
+	rules := policy.Rules()
+	r.AnyPublisher = r.AnyPublisher && policy.Publish
+	if policy.Publish && len(policy.PublishExcept) == 0 {
+		rules.Publish = false
+		r.note(r.AnyPublisher, "some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
+		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but none did; "+
+			"the indexer allows that only with --"+flagAnyPublisher)
+	}
+	blocked := 0
+	for provider := range im.publisher {
+		if !policy.Contains(provider) {
+			blocked++
+		}
+	}
+	r.note(blocked > 0, "the policy blocks "+text.Count(blocked, "provider")+", whose content is imported but not returned by lookups")
+	hasRules := !policy.Allow || len(rules.AllowExcept)+len(rules.PublishExcept)+len(rules.Publishers) > 0
+	r.note(hasRules, "the policy applies to this indexer only: signpost policy show prints it, "+
+		"and doc/manual/policy.md says how to copy it to other indexers")
+	encoded, err := json.Marshal(rules)
+	if err != nil {
+		return err
+	}
+	return im.to.SetPolicy(encoded)
+}
+
+// carryPollOverrides applies each provider's polling interval to its publisher, because Signpost polls publishers.
+// If several providers share a publisher, the shortest times win.
+func (im *indexImport) carryPollOverrides(r *imported, known storetheindex.Registry) error {
+	discovery := im.from.Config.Discovery
+	overrides := make(map[peer.ID]storetheindex.PollOverride)
+	for _, o := range discovery.PollOverrides {
+		overrides[o.ProviderID] = o // storetheindex uses the last entry.
+	}
+	var skipped, otherDeadlines []peer.ID
+	for provider, o := range overrides {
+		if o.StopAfter != discovery.PollStopAfter || o.DeactivateAfter != discovery.DeactivateAfter {
+			otherDeadlines = append(otherDeadlines, provider)
+		}
+		publisher := im.publisher[provider]
+		if !known.Publishers[publisher].Reached {
+			skipped = append(skipped, provider)
+			continue
+		}
+		_, err := im.to.UpdatePublisherState(publisher, func(st *store.PublisherState) {
+			st.PollInterval = shortestSet(st.PollInterval, time.Duration(o.Interval))
+			st.PollRetry = shortestSet(st.PollRetry, time.Duration(o.RetryAfter))
+		})
+		if err != nil {
+			return fmt.Errorf("set the polling times of publisher %s: %w", publisher, err)
+		}
+	}
+	slices.Sort(skipped)
+	slices.Sort(otherDeadlines)
+	const named = 10
+	r.note(len(skipped) > 0, "Discovery.PollOverrides is not carried over for providers that are not in this import "+
+		"or whose publisher has no address: "+text.Some(skipped, named, ", "))
+	r.note(len(otherDeadlines) > 0, "StopAfter and DeactivateAfter in Discovery.PollOverrides are not carried over; --"+flagRemoveAfter+
+		" and --"+flagDeactivateAfter+" also apply to "+text.Some(otherDeadlines, named, ", "))
+	return nil
+}
+
+// shortestSet returns the shorter duration. A current value of zero means that none is set.
+func shortestSet(current, next time.Duration) time.Duration {
+	if current == 0 {
+		return next
+	}
+	return min(current, next)
+}

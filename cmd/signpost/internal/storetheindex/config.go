@@ -1,0 +1,239 @@
+package storetheindex
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// Defaults of storetheindex v0.12.1 and its assigner.
+const (
+	defaultDatastoreDir  = "datastore"
+	defaultValueStoreDir = "valuestore"
+	defaultTopic         = "/indexer/ingest/mainnet"
+
+	defaultPollInterval    = admin.Duration(24 * time.Hour)
+	defaultPollRetryAfter  = admin.Duration(5 * time.Hour)
+	defaultDeactivateAfter = admin.Duration(7 * 24 * time.Hour)
+	defaultPollStopAfter   = 2 * defaultDeactivateAfter
+
+	// DefaultSyncTimeout is the default of Ingest.HttpSyncTimeout.
+	DefaultSyncTimeout = admin.Duration(10 * time.Second)
+)
+
+// Config holds the settings that matter for a migration, with the values that storetheindex or its assigner
+// would use. An indexer's configuration has no Assignment and Daemon, and an assigner's has only those two,
+// Bootstrap, Peering and Logging.
+type Config struct {
+	Addresses struct{ Admin, Finder, Ingest, P2PAddr string }
+	Bootstrap struct {
+		Peers        PeerList
+		MinimumPeers int // 0 disables Peers
+	}
+	Datastore struct{ Dir string }
+	Discovery Discovery
+	Indexer   struct {
+		ValueStoreDir, ValueStoreType, DHStoreURL string
+		FreezeAtPercent                           float64
+		PebbleDisableWAL                          bool
+		// DisableWAL is the name of PebbleDisableWAL in older releases. With VSNoNewMH, those releases
+		// wrote new multihashes only to a dhstore.
+		DisableWAL, VSNoNewMH bool
+	}
+	Ingest struct {
+		AdvertisementMirror Mirror
+		HTTPSyncTimeout     admin.Duration `json:"HttpSyncTimeout"`
+		PubSubTopic         string
+	}
+	Logging struct{ Level string }
+	Peering struct{ Peers []string }
+
+	Assignment Assignment
+	Daemon     struct{ HTTPAddr, P2PAddr string }
+}
+
+// PeerList is a list of multiaddrs that distinguishes an absent setting from an empty one.
+type PeerList struct {
+	Addrs []string
+	Given bool
+}
+
+// UnmarshalJSON reads an array or null.
+func (l *PeerList) UnmarshalJSON(b []byte) error {
+	l.Given = true
+	return json.Unmarshal(b, &l.Addrs)
+}
+
+// Discovery says which publishers an indexer accepts and how it polls them.
+type Discovery struct {
+	FilterIPs   bool
+	UseAssigner bool // restricts the publishers further; Policy still applies
+	Policy      Policy
+
+	PollInterval, PollRetryAfter, PollStopAfter, DeactivateAfter admin.Duration
+	PollOverrides                                                []PollOverride
+}
+
+// PollOverride holds the polling times of one provider.
+type PollOverride struct {
+	ProviderID                                       peer.ID
+	Interval, RetryAfter, StopAfter, DeactivateAfter admin.Duration
+}
+
+// PeerSet is all peers but Except if Allow is true, and only those in Except otherwise.
+type PeerSet struct {
+	Allow  bool
+	Except []peer.ID
+}
+
+// Contains reports whether id is in the set.
+func (s PeerSet) Contains(id peer.ID) bool { return s.Allow != slices.Contains(s.Except, id) }
+
+// Policy is Discovery.Policy.
+type Policy struct {
+	PeerSet // the peers that are accepted as publishers and providers
+	// Publish and PublishExcept form the set of peers that may publish for other providers.
+	Publish       bool
+	PublishExcept []peer.ID
+	// PublishersForProvider replaces that set for single providers.
+	PublishersForProvider []struct {
+		Provider peer.ID
+		PeerSet
+	}
+}
+
+// Rules returns the Signpost policy with the same meaning.
+func (p Policy) Rules() admin.Policy {
+	rules := admin.Policy{Allow: p.Allow, AllowExcept: p.Except, Publish: p.Publish, PublishExcept: p.PublishExcept}
+	position := make(map[peer.ID]int)
+	for _, entry := range p.PublishersForProvider {
+		list := admin.PublisherList{Provider: entry.Provider, Publishers: entry.Except}
+		if entry.Allow {
+			list = admin.PublisherList{Provider: entry.Provider, Anyone: true, Except: entry.Except}
+		}
+		if n, repeated := position[entry.Provider]; repeated { // storetheindex uses the last entry.
+			rules.Publishers[n] = list
+			continue
+		}
+		position[entry.Provider] = len(rules.Publishers)
+		rules.Publishers = append(rules.Publishers, list)
+	}
+	return rules
+}
+
+// Mirror is Ingest.AdvertisementMirror.
+type Mirror struct {
+	Read, Write        bool
+	Retrieval, Storage FileStore
+	// Releases after v0.12.1 have these fields instead.
+	LocalMode string
+	Local     FileStore
+	External  FileStores
+}
+
+// FileStore is the location of a mirror. Type selects the field that applies.
+type FileStore struct {
+	Type  string
+	Local struct{ BasePath string }
+	HTTP  struct{ BaseURL string }
+	S3    struct{ BucketName, Endpoint, Region, AccessKey string }
+}
+
+// FileStores is a list of mirrors.
+type FileStores []FileStore
+
+// UnmarshalJSON reads an array or a single object.
+func (s *FileStores) UnmarshalJSON(b []byte) error {
+	if bytes.HasPrefix(b, []byte("{")) {
+		*s = make(FileStores, 1)
+		return json.Unmarshal(b, &(*s)[0])
+	}
+	return json.Unmarshal(b, (*[]FileStore)(s))
+}
+
+// Assignment holds the assigner's own settings.
+type Assignment struct {
+	ForwardAnnounceURLs []string
+	IndexerPool         []struct {
+		AdminURL, FindURL, IngestURL string
+		PresetPeers                  []peer.ID
+	}
+	Policy                         PeerSet
+	PubSubTopic                    string
+	PresetReplication, Replication int
+	ResendHTTP                     bool `json:"ResendHttp"`
+	ResendPubsub                   bool
+}
+
+// ParseConfig reads a configuration the way storetheindex does: keys are case-insensitive, absent keys keep
+// their defaults, and most zero values are replaced afterwards. The two steps do not always give the same value.
+func ParseConfig(text []byte) (*Config, error) {
+	c := new(Config)
+	c.Bootstrap.MinimumPeers = 4
+	c.Discovery.Policy.Allow = true
+	c.Discovery.Policy.Publish = true
+	c.Discovery.DeactivateAfter = defaultDeactivateAfter
+	c.Indexer.ValueStoreType = "pebble"
+	c.Assignment.Policy.Allow = true
+	c.Assignment.ResendHTTP = true
+	if err := json.Unmarshal(text, c); err != nil {
+		return nil, err
+	}
+	c.replaceZeroValues()
+	c.Discovery.resolvePolling()
+	return c, nil
+}
+
+func (c *Config) replaceZeroValues() {
+	setDefault(&c.Addresses.Admin, "/ip4/127.0.0.1/tcp/3002")
+	setDefault(&c.Addresses.Finder, "/ip4/0.0.0.0/tcp/3000")
+	setDefault(&c.Addresses.Ingest, "/ip4/0.0.0.0/tcp/3001")
+	setDefault(&c.Addresses.P2PAddr, "/ip4/0.0.0.0/tcp/3003")
+	setDefault(&c.Datastore.Dir, defaultDatastoreDir)
+	setDefault(&c.Indexer.ValueStoreDir, defaultValueStoreDir)
+	setDefault(&c.Indexer.FreezeAtPercent, 95)
+	setDefault(&c.Ingest.HTTPSyncTimeout, DefaultSyncTimeout)
+	setDefault(&c.Ingest.PubSubTopic, defaultTopic)
+	setDefault(&c.Logging.Level, "info")
+	if kind := &c.Indexer.ValueStoreType; *kind == "" || *kind == "none" {
+		*kind = "pebble"
+		if c.Indexer.DHStoreURL != "" {
+			*kind = "dhstore"
+		}
+	}
+
+	setDefault(&c.Daemon.HTTPAddr, "/ip4/0.0.0.0/tcp/3001")
+	setDefault(&c.Daemon.P2PAddr, "/ip4/0.0.0.0/tcp/3003")
+	setDefault(&c.Assignment.PubSubTopic, defaultTopic)
+	c.Assignment.Replication = max(c.Assignment.Replication, 1)
+	c.Assignment.PresetReplication = max(c.Assignment.PresetReplication, 1)
+}
+
+// resolvePolling replaces the polling times with those in effect. Zero never means "never" in storetheindex,
+// content is not removed before it has been deactivated, and polls are at least a minute apart. Negative times
+// have always elapsed, so they become the shortest time that Signpost accepts.
+func (d *Discovery) resolvePolling() {
+	const (
+		shortest      = admin.Duration(time.Second)
+		shortestRetry = admin.Duration(time.Minute)
+	)
+	d.PollInterval = max(cmp.Or(d.PollInterval, defaultPollInterval), shortest)
+	d.PollRetryAfter = max(cmp.Or(d.PollRetryAfter, defaultPollRetryAfter), shortestRetry)
+	d.DeactivateAfter = max(cmp.Or(d.DeactivateAfter, defaultPollStopAfter), shortest)
+	d.PollStopAfter = max(cmp.Or(d.PollStopAfter, defaultPollStopAfter), d.DeactivateAfter)
+	for i := range d.PollOverrides {
+		o := &d.PollOverrides[i]
+		o.Interval = max(cmp.Or(o.Interval, d.PollInterval), shortest)
+		o.RetryAfter = max(cmp.Or(o.RetryAfter, d.PollRetryAfter), shortestRetry)
+		o.DeactivateAfter = max(cmp.Or(o.DeactivateAfter, d.DeactivateAfter), shortest)
+		o.StopAfter = max(cmp.Or(o.StopAfter, d.PollStopAfter), o.DeactivateAfter)
+	}
+}
+
+func setDefault[T comparable](setting *T, value T) { *setting = cmp.Or(*setting, value) }

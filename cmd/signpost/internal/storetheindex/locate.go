@@ -1,0 +1,117 @@
+package storetheindex
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// location is the directory from which the datastore or the value store is read.
+type location struct {
+	setting    string // the name of the setting
+	configured string // the path that storetheindex would open
+	path       string // the path to read
+	// copied is true if path is a copy in the given directory of a store that is configured to be elsewhere.
+	copied bool
+	// outside is true if the given directory does not contain the store.
+	outside bool
+}
+
+// locate finds a store for the configuration in dir. value is the setting as written.
+//
+// The configuration in a copied directory still names the original stores if its paths are absolute or start
+// with "~" or "..". For such a path, locate prefers a store inside dir: first under the longest suffix of the
+// path, then under the store's default name. It returns the configured path only if dir has neither.
+func locate(dir, setting, value, defaultName string) (location, error) {
+	l := location{setting: setting, configured: value}
+	switch {
+	case value == "~" || strings.HasPrefix(value, "~/"):
+		// Without a home directory the path stays as it is. That only matters if dir has no copy.
+		if home, err := os.UserHomeDir(); err == nil {
+			l.configured = filepath.Join(home, value[1:])
+		}
+	case strings.HasPrefix(value, "~"):
+		return l, fmt.Errorf("%s is %q, but storetheindex does not expand the home directories of other users", setting, value)
+	case filepath.IsLocal(value):
+		l.configured = filepath.Join(dir, value)
+		l.path = l.configured
+		return l, nil
+	case !filepath.IsAbs(value):
+		l.configured = filepath.Join(dir, value)
+	}
+
+	for _, name := range append(localSuffixes(value), defaultName) {
+		candidate := filepath.Join(dir, name)
+		if isStore(candidate) {
+			l.path = candidate
+			l.copied = !sameFile(candidate, l.configured)
+			return l, nil
+		}
+	}
+	if _, err := os.Stat(l.configured); errors.Is(err, fs.ErrNotExist) {
+		return l, fmt.Errorf("%s is %s, which does not exist, and %s has no copy of it: copy it to %s while storetheindex is stopped",
+			setting, l.configured, dir, filepath.Join(dir, defaultName))
+	}
+	l.path = l.configured
+	l.outside = true
+	return l, nil
+}
+
+// localSuffixes returns "a/b" and "b" for "/a/b" or "../a/b".
+func localSuffixes(path string) (suffixes []string) {
+	for rest, ok := filepath.Clean(path), true; ok; _, rest, ok = strings.Cut(rest, "/") {
+		if filepath.IsLocal(rest) {
+			suffixes = append(suffixes, rest)
+		}
+	}
+	return suffixes
+}
+
+// isStore reports whether dir holds a LevelDB or Pebble database. An unreadable directory counts as one, so
+// that the import reports the permission error instead of opening the original.
+func isStore(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "MANIFEST-") || e.Name() == "LOCK" {
+			return true
+		}
+	}
+	return errors.Is(err, fs.ErrPermission)
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+// checkComplete refuses to combine a copy of one store with the original of the other: the positions in the
+// datastore would not describe the content of the value store.
+func checkComplete(dir string, stores []location) error {
+	for _, copied := range stores {
+		for _, missing := range stores {
+			if copied.copied && missing.outside {
+				return fmt.Errorf("%s has a copy of %s but none of %s: copy that too while storetheindex is stopped, "+
+					"or move %s away if it is not a copy", dir, copied.configured, missing.configured, copied.path)
+			}
+		}
+	}
+	return nil
+}
+
+// note tells the operator if the store is not simply the configured one inside dir. It is empty otherwise.
+func (l location) note(dir string) string {
+	if l.outside {
+		return fmt.Sprintf("%s: reading %s, which is outside %s, because that directory has no copy of it", l.setting, l.path, dir)
+	}
+	if target, err := os.Readlink(l.path); err == nil {
+		return fmt.Sprintf("%s: reading %s, which is a symbolic link to %s", l.setting, l.path, target)
+	}
+	if l.copied {
+		return fmt.Sprintf("%s: reading %s instead of %s", l.setting, l.path, l.configured)
+	}
+	return ""
+}
