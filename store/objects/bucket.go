@@ -2,8 +2,6 @@ package objects
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -16,8 +14,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// bucket is a part of a bucket of an S3 server. A file is one PUT of at most 5 GiB, which servers
-// make visible whole or not at all; parts would leave something behind in a crash.
+// bucket stores files under a prefix in a bucket of an S3 server.
 type bucket struct {
 	core         *minio.Core
 	name, prefix string
@@ -52,37 +49,6 @@ func openBucket(ctx context.Context, p Place, cfg Config) (*bucket, error) {
 }
 
 func (b *bucket) Close() { b.transport.CloseIdleConnections() }
-
-// Put reads r twice: the server compares the bytes with their SHA-256.
-func (b *bucket) Put(ctx context.Context, r io.ReadSeeker, name func(sum string) string) error {
-	hash, source := sha256.New(), pacedSource{ctx, r, b.pace}
-	n, err := io.Copy(hash, source)
-	if err != nil {
-		return err
-	}
-	sum := hex.EncodeToString(hash.Sum(nil))
-	to := name(sum)
-	if to == "" {
-		return nil
-	}
-	if _, err := r.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	limit := b.stall + TimeFor(n)
-	if b.pace != nil {
-		limit += time.Duration(float64(n) / float64(b.pace.Limit()) * 8 * float64(time.Second)) // other uploads share the rate
-	}
-	ctx, cancel := context.WithTimeout(ctx, MaxTries*limit)
-	defer cancel()
-	body := struct { // it can be sent again from its beginning
-		io.Reader
-		io.Seeker
-	}{source, r}
-	_, err = b.core.PutObject(ctx, b.name, b.prefix+to, body, n, "", sum, minio.PutObjectOptions{
-		ContentType: "application/octet-stream", DisableMultipart: true,
-	})
-	return err
-}
 
 func (b *bucket) Move(ctx context.Context, path, name string) error {
 	return putFile(ctx, b, path, name)
