@@ -2,13 +2,11 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
-	"time"
 
-	"github.com/ipfs/boxo/blockservice"
 	"github.com/ipfs/boxo/blockstore"
-	"github.com/ipfs/boxo/gateway"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	format "github.com/ipfs/go-ipld-format"
@@ -16,19 +14,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-const (
-	// gatewayRequests bounds the gateway's requests at one time; more are
-	// answered 429. A request holds one block, or for a CAR one block and the
-	// places of those already sent.
-	gatewayRequests = 512
-	// gatewayDuration bounds one request, long enough for a large CAR.
-	gatewayDuration = 24 * time.Hour
-	// writeIdle is how long a client may take for one write; it replaces the
-	// server's time-out for a whole answer, which a CAR would run into.
-	writeIdle = time.Minute
-	// listed bounds the contents named on the index page.
-	listed = 1000
-)
+// listed bounds the contents named on the index page.
+const listed = 1000
 
 // Handler serves everything the publisher has:
 //
@@ -39,9 +26,8 @@ const (
 //	/ipfs/{cid}?format=raw|car            a trustless gateway, for everyone
 //	/                                     what is here, as text
 //
-// The gateway is boxo's with deserialized responses off: it answers raw blocks
-// and CARs, asked for by ?format or Accept, of exactly the blocks that are in
-// the publisher's CARs. 404 for others, 500 for a block whose CAR has changed.
+// The gateway serves raw blocks and CARs, selected by ?format or Accept, of exactly the blocks that are in the
+// publisher's CARs. It answers 404 for other blocks, and 500 for a block whose CAR was moved or changed.
 func (p *Publisher) Handler() http.Handler {
 	mux := http.NewServeMux()
 	chain := ipnihttp.NewHandler(p)
@@ -50,26 +36,9 @@ func (p *Publisher) Handler() http.Handler {
 	mux.Handle(ipnihttp.BlocksPath, chain)
 	mux.Handle("/.well-known/libp2p/", chain)
 	mux.Handle("/.well-known/libp2p", chain)
-	mux.Handle("/ipfs/", patient(p.gateway))
+	mux.Handle("/ipfs/", p.gateway)
 	mux.HandleFunc("GET /{$}", p.serveIndex)
 	return mux
-}
-
-func newGateway(p *Publisher) (http.Handler, error) {
-	store := blockstore.NewIdStore(blockReader{p: p})
-	backend, err := gateway.NewBlocksBackend(blockservice.New(store, nil))
-	if err != nil {
-		return nil, fmt.Errorf("publish: gateway: %w", err)
-	}
-	h := gateway.NewHandler(gateway.Config{
-		DeserializedResponses: false,
-		NoDNSLink:             true,
-		DisableHTMLErrors:     true,
-		MaxConcurrentRequests: gatewayRequests,
-		MaxRequestDuration:    gatewayDuration,
-		MetricsRegistry:       p.cfg.Registerer,
-	}, backend)
-	return gateway.NewHeaders(nil).ApplyCors().Wrap(h), nil // browsers fetch and verify too
 }
 
 // serveIndex says what is here. It names roots, which any client may fetch, not paths.
@@ -96,34 +65,14 @@ func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// patient lets an answer take as long as its client keeps reading.
-func patient(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.ServeHTTP(&patientWriter{w, http.NewResponseController(w)}, r)
-	})
-}
-
-type patientWriter struct {
-	http.ResponseWriter
-	control *http.ResponseController
-}
-
-func (w *patientWriter) Write(b []byte) (int, error) {
-	// Writers without deadlines, as in tests, need none.
-	_ = w.control.SetWriteDeadline(time.Now().Add(writeIdle))
-	return w.ResponseWriter.Write(b)
-}
-
-func (w *patientWriter) Flush()                      { _ = w.control.Flush() }
-func (w *patientWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
 // ReadBlock returns a block of the published content, compared with its CID. The
 // error is one for which format.IsNotFound holds if no content has it.
 func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	var failed error
+	var failed *source
+	var cause error
 	for _, c := range p.now.Load().contents {
 		for _, s := range c.Sources {
 			data, err := s.block(k)
@@ -131,24 +80,22 @@ func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 				return data, nil
 			}
 			if !format.IsNotFound(err) {
-				failed = err
-				p.unreadable(s, err)
+				failed, cause = s, err
 			}
 		}
 	}
-	if failed != nil {
-		return nil, fmt.Errorf("read block %s: %w", k, failed)
+	if failed == nil {
+		return nil, format.ErrNotFound{Cid: k}
 	}
-	return nil, format.ErrNotFound{Cid: k}
+	unreadableBlocks.Inc()
+	if failed.reported.CompareAndSwap(false, true) {
+		p.cfg.Logger.Warn("published blocks cannot be read", "path", failed.Path, "err", cause)
+	}
+	return nil, fmt.Errorf("read block %s: %w", k, cause)
 }
 
-// unreadable counts a block that should have been there, and logs the first of a source.
-func (p *Publisher) unreadable(s *source, err error) {
-	unreadableBlocks.Inc()
-	if s.reported.CompareAndSwap(false, true) {
-		p.cfg.Logger.Warn("published blocks cannot be read", "path", s.Path, "err", err)
-	}
-}
+// errUnreadableBlock is what clients learn about a block that cannot be read. The cause names local paths, so it is only logged.
+var errUnreadableBlock = errors.New("the block is published, but the publisher cannot read it")
 
 // blockReader is the published blocks as a blockstore, of which the gateway only reads.
 type blockReader struct {
@@ -156,8 +103,19 @@ type blockReader struct {
 	p                     *Publisher
 }
 
+func (r blockReader) read(ctx context.Context, k cid.Cid) ([]byte, error) {
+	data, err := r.p.ReadBlock(ctx, k)
+	switch {
+	case err == nil, format.IsNotFound(err):
+		return data, err
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	}
+	return nil, errUnreadableBlock
+}
+
 func (r blockReader) Has(ctx context.Context, k cid.Cid) (bool, error) {
-	_, err := r.p.ReadBlock(ctx, k)
+	_, err := r.read(ctx, k)
 	if format.IsNotFound(err) {
 		return false, nil
 	}
@@ -165,7 +123,7 @@ func (r blockReader) Has(ctx context.Context, k cid.Cid) (bool, error) {
 }
 
 func (r blockReader) Get(ctx context.Context, k cid.Cid) (blocks.Block, error) {
-	data, err := r.p.ReadBlock(ctx, k)
+	data, err := r.read(ctx, k)
 	if err != nil {
 		return nil, err
 	}
@@ -173,6 +131,6 @@ func (r blockReader) Get(ctx context.Context, k cid.Cid) (blocks.Block, error) {
 }
 
 func (r blockReader) GetSize(ctx context.Context, k cid.Cid) (int, error) {
-	data, err := r.p.ReadBlock(ctx, k)
+	data, err := r.read(ctx, k)
 	return len(data), err
 }

@@ -121,8 +121,8 @@ func TestGatewayRefusesWhatItDoesNotServe(t *testing.T) {
 		path   string
 		status int
 	}{
-		{"/ipfs/" + root.String(), http.StatusNotAcceptable}, // no deserialized responses
-		{"/ipfs/" + root.String() + "/a", http.StatusNotAcceptable},
+		{"/ipfs/" + root.String(), http.StatusBadRequest}, // no deserialized responses
+		{"/ipfs/" + root.String() + "/a", http.StatusBadRequest},
 		{"/ipfs/" + root.String() + "?format=tar", http.StatusNotAcceptable},
 		{"/ipfs/" + absent.String() + "?format=raw", http.StatusNotFound},
 		{"/ipfs/nonsense?format=raw", http.StatusBadRequest},

@@ -1,0 +1,191 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/ipfs/boxo/blockservice"
+	"github.com/ipfs/boxo/blockstore"
+	"github.com/ipfs/boxo/gateway"
+	"github.com/ipfs/boxo/ipld/merkledag"
+	"github.com/ipfs/boxo/ipld/unixfs"
+	"github.com/ipfs/boxo/path"
+	"github.com/ipfs/boxo/verifcid"
+	"github.com/ipfs/go-cid"
+	format "github.com/ipfs/go-ipld-format"
+)
+
+// The trustless gateway (https://specs.ipfs.tech/http-gateways/trustless-gateway/) is boxo's, with deserialized
+// responses turned off. boxo is designed to fetch blocks from the network, so it commits to a status before it has
+// read any. This file corrects its responses for a gateway that knows what it has:
+//
+//   - A request for a block or path that is not published gets 404, whatever its format and preconditions.
+//   - Only complete, successful responses can be cached. Errors have Cache-Control: no-store, and a CAR that cannot be
+//     completed aborts the response.
+//   - entity-bytes implies dag-scope=entity, and an empty range returns the entity's root block.
+//   - A request without a format and without an Accept header gets 400.
+
+const (
+	// gatewayRequests bounds the number of concurrent requests; further ones get 429. A request holds one block in
+	// memory, and for a CAR also the CIDs of the blocks that it has sent.
+	gatewayRequests = 512
+	// gatewayDuration bounds one request, and is long enough for a large CAR.
+	gatewayDuration = 24 * time.Hour
+	// writeIdle is how long a client may take to accept one write. It replaces the server's timeout for a whole
+	// response, which a large CAR would exceed.
+	writeIdle = time.Minute
+)
+
+type trustlessGateway struct {
+	blocks blockstore.Blockstore
+	boxo   http.Handler
+}
+
+func newGateway(p *Publisher) (http.Handler, error) {
+	store := blockstore.NewIdStore(blockReader{p: p})
+	service := blockservice.New(store, nil)
+	backend, err := gateway.NewBlocksBackend(service)
+	if err != nil {
+		return nil, fmt.Errorf("publish: gateway: %w", err)
+	}
+	boxo := gateway.NewHandler(gateway.Config{
+		DeserializedResponses: false,
+		NoDNSLink:             true,
+		DisableHTMLErrors:     true,
+		MaxConcurrentRequests: gatewayRequests,
+		MaxRequestDuration:    gatewayDuration,
+		MetricsRegistry:       p.cfg.Registerer,
+	}, localBackend{backend, merkledag.NewDAGService(service)})
+	return gateway.NewHeaders(nil).ApplyCors().Wrap(trustlessGateway{store, boxo}), nil // browsers fetch and verify too
+}
+
+// headRequest is the context key that marks a HEAD request.
+type headRequest struct{}
+
+func (g trustlessGateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	r = r.Clone(context.WithValue(r.Context(), headRequest{}, r.Method == http.MethodHead))
+	query := r.URL.Query()
+	w := &gatewayWriter{
+		ResponseWriter: rw,
+		control:        http.NewResponseController(rw),
+		noFormat:       !query.Has("format") && r.Header.Get("Accept") == "",
+	}
+	w.Header().Add("Vary", "Accept")
+
+	if scope := query.Get("dag-scope"); query.Has("entity-bytes") && (scope == "" || scope == string(gateway.DagScopeAll)) {
+		query.Set("dag-scope", string(gateway.DagScopeEntity))
+		r.URL.RawQuery = query.Encode()
+	}
+	if root, ok := rootOf(r); ok {
+		if err := verifcid.ValidateCid(verifcid.DefaultAllowlist, root); err != nil { // such blocks cannot be published
+			http.Error(w, err.Error(), http.StatusNotFound)
+			return
+		}
+		if r.Header.Get("If-None-Match") != "" {
+			// boxo would answer 304 without looking for the block, which keeps removed content in caches.
+			if has, _ := g.blocks.Has(r.Context(), root); !has {
+				r.Header.Del("If-None-Match")
+			}
+		}
+	}
+
+	g.boxo.ServeHTTP(w, r)
+
+	// boxo sets this header, too late for it to be sent, when a CAR stream fails. Only net/http recovers from the panic.
+	if w.Header().Get("X-Stream-Error") != "" && r.Context().Value(http.ServerContextKey) != nil {
+		w.Flush()
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// rootOf returns the CID in the path of a GET or HEAD request.
+func rootOf(r *http.Request) (root cid.Cid, ok bool) {
+	name, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/ipfs/"), "/")
+	root, err := cid.Decode(name)
+	return root, err == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+}
+
+// gatewayWriter corrects error responses, and lets a response take as long as its client keeps reading.
+type gatewayWriter struct {
+	http.ResponseWriter
+	control  *http.ResponseController
+	noFormat bool // the request names no response format
+}
+
+func (w *gatewayWriter) WriteHeader(status int) {
+	if status == http.StatusNotAcceptable && w.noFormat {
+		status = http.StatusBadRequest
+	}
+	if status >= http.StatusBadRequest {
+		// boxo may already have set the headers of the content. Even a 404 must not be cached: the content may be published next.
+		w.Header().Set("Cache-Control", "no-store")
+		for _, name := range []string{"Etag", "Content-Disposition", "Content-Location"} {
+			w.Header().Del(name)
+		}
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *gatewayWriter) Write(b []byte) (int, error) {
+	// This fails only for writers without deadlines, which need no extension.
+	_ = w.control.SetWriteDeadline(time.Now().Add(writeIdle))
+	return w.ResponseWriter.Write(b)
+}
+
+func (w *gatewayWriter) Flush()                      { _ = w.control.Flush() }
+func (w *gatewayWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// localBackend is a backend whose CAR requests fail before streaming starts if their first blocks are unavailable.
+type localBackend struct {
+	*gateway.BlocksBackend
+	nodes format.NodeGetter
+}
+
+func (b localBackend) GetCAR(
+	ctx context.Context, p path.ImmutablePath, params gateway.CarParams,
+) (gateway.ContentPathMetadata, io.ReadCloser, error) {
+	resolved, err := b.ResolvePath(ctx, p)
+	if err != nil {
+		return resolved, nil, err
+	}
+	node, err := b.nodes.Get(ctx, resolved.LastSegment.RootCid())
+	switch {
+	case format.IsNotFound(err), errors.Is(err, errUnreadableBlock), ctx.Err() != nil:
+		return resolved, nil, errors.Join(err, ctx.Err())
+	case err != nil: // the block cannot be decoded with the codec in its CID
+		return resolved, nil, gateway.NewErrorStatusCode(err, http.StatusBadRequest)
+	case ctx.Value(headRequest{}) == true: // boxo would read the whole DAG and discard it
+		return resolved, http.NoBody, nil
+	}
+	if isEmptyRange(node, params.Range) {
+		params.Scope = gateway.DagScopeBlock
+	}
+	return b.BlocksBackend.GetCAR(ctx, p, params)
+}
+
+// isEmptyRange reports whether node is a UnixFS file of which r selects no bytes. Negative offsets count from its end.
+func isEmptyRange(node format.Node, r *gateway.DagByteRange) bool {
+	if r == nil {
+		return false
+	}
+	file, err := unixfs.ExtractFSNode(node)
+	if err != nil || file.Type() != unixfs.TFile {
+		return false
+	}
+	size := int64(file.FileSize())
+	first, last := r.From, size-1
+	if first < 0 {
+		first = max(size+first, 0)
+	}
+	if r.To != nil && *r.To < 0 {
+		last = size + *r.To
+	} else if r.To != nil {
+		last = min(last, *r.To)
+	}
+	return first > last
+}
