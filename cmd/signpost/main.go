@@ -58,6 +58,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if args[len(args)-1] == "--generate-bash-completion" {
 		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" }) // after which cli would run the command
 	} else {
+		if err := checkPublishArgs(app, args); err != nil {
+			return exitCode(err, stderr)
+		}
 		args = flagsFirst(app, args)
 	}
 	return exitCode(app.RunContext(ctx, args), stderr)
@@ -205,7 +208,7 @@ func checkArgs(c *cli.Context) error {
 
 // flagsFirst moves the flags behind the names of the commands, and in front of the arguments, so that
 // `publish DIR --wait` means what `publish --wait DIR` does: the flag parser stops at the first argument.
-// Everything after `--` stays as it is.
+// Everything after `--` is an argument.
 func flagsFirst(app *cli.App, args []string) []string {
 	if len(args) < 2 || app.Command(args[1]) == nil {
 		return args
@@ -233,6 +236,9 @@ func flagsFirst(app *cli.App, args []string) []string {
 			others = append(others, rest[0])
 		}
 		rest = rest[n:]
+	}
+	if len(rest) > 0 { // the parser would treat a "--" after the first argument as an argument
+		flags, rest = append(flags, "--"), rest[1:]
 	}
 	return slices.Concat(args[:1], names, flags, others, rest)
 }

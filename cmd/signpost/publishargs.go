@@ -1,0 +1,105 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/ingest/metadata"
+)
+
+// Every argument of signpost publish that no flag consumes is a PATH, and is published. Publishing cannot be undone
+// completely, so a command line is rejected if an argument was probably meant for the flag before it.
+
+// checkPublishArgs checks the command line of signpost publish, and ignores other commands. It needs args in their
+// original order, before flagsFirst.
+func checkPublishArgs(app *cli.App, args []string) error {
+	if len(args) < 2 || args[1] != "publish" {
+		return nil
+	}
+	flags := app.Command("publish").Flags
+	lookup := func(arg string) cli.Flag {
+		name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		n := slices.IndexFunc(flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) })
+		if n < 0 || !isFlag(arg) {
+			return nil
+		}
+		return flags[n]
+	}
+	given, paths := make(map[string]bool), 0
+	for rest := args[2:]; len(rest) > 0 && rest[0] != "--"; {
+		arg, flag := rest[0], lookup(rest[0])
+		rest = rest[1:]
+		if flag == nil && isFlag(arg) {
+			return nil // the parser reports an unknown flag, or prints the help
+		}
+		if flag == nil {
+			paths++
+			continue
+		}
+		name := flag.Names()[0]
+		_, isBool := flag.(*cli.BoolFlag)
+		_, value, hasValue := strings.Cut(arg, "=")
+		switch {
+		case isBool || hasValue:
+		case len(rest) == 0 && name == flagRemove && paths == 1: // PATH --remove
+		case len(rest) == 0 || rest[0] == "--" || lookup(rest[0]) != nil:
+			return misused("--%s needs a value directly after it", name)
+		default:
+			value, rest = rest[0], rest[1:]
+		}
+		if given[name] && (name == flagFind || name == flagMetadata || name == flagUpdateMetadata) {
+			fmt.Fprintf(app.ErrWriter, "note: only the last --%s takes effect; to give several values, put commas between them\n", name)
+		}
+		given[name] = true
+		if len(rest) > 0 && !isFlag(rest[0]) {
+			if err := checkArgAfterFlag(name, isBool, value, rest[0]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func isFlag(arg string) bool { return len(arg) > 1 && arg[0] == '-' }
+
+// checkArgAfterFlag returns an error if arg, which directly follows a flag and its value, may be meant for that flag.
+func checkArgAfterFlag(flag string, isBool bool, value, arg string) error {
+	if flag == flagRemove {
+		return misused("%q follows --remove, which takes one value; nothing was changed. To withdraw several paths, repeat --remove, "+
+			"put commas between them, or name their directory. To publish %[1]q, put it before --remove", arg)
+	}
+	if _, err := os.Lstat(arg); err == nil {
+		return nil
+	}
+	truth, notBool := strconv.ParseBool(arg)
+	_, notDuration := time.ParseDuration(arg)
+	switch {
+	case isBool && notBool == nil:
+		return misused("%q is not a file, and --%s takes no separate value: write --%[2]s=%t", arg, flag, truth)
+	case flag == flagWait && notDuration == nil:
+		return misused("%q is not a file, and --%s takes no value: write --%[2]s --%s %[1]s", arg, flag, flagWaitLimit)
+	case isListItem(flag, arg):
+		return misused("%q is not a file; to give it to --%s, write --%[2]s %s,%[1]s", arg, flag, strings.TrimSuffix(value, ","))
+	}
+	return nil
+}
+
+// isListItem reports whether flag takes a comma-separated list in which arg could be an item.
+func isListItem(flag, arg string) bool {
+	switch flag {
+	case flagMetadata, flagUpdateMetadata:
+		_, err := metadata.ParseNames(arg)
+		return err == nil
+	case flagAnnounce, flagFind, flagPublisherAddr, flagProviderAddr, flagGossipPeer:
+		// A bare host name cannot be told from the name of a missing file.
+		_, err := parseAddr(arg)
+		return err == nil && (strings.HasPrefix(arg, "/") || strings.Contains(arg, ":"))
+	}
+	return false
+}
