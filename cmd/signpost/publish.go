@@ -59,6 +59,8 @@ func publishCommand() *cli.Command {
 			"serves the chain, and the content as a trustless gateway, until you stop it. With --wait\n" +
 			"it ends once the pool has indexed everything. While one process serves a --data directory,\n" +
 			"other runs hand their changes over to it, and end.\n\n" +
+			"Each --remove takes one value: repeat it, put commas between names, or name a directory\n" +
+			"to withdraw all that was published from it. To publish in the same run, put PATH first.\n\n" +
 			"Keep a copy of the --data directory: it has your identity and the chain, which the\n" +
 			"next run continues. doc/manual/providers.md has more, also for Boost and Curio.",
 		Flags: append([]cli.Flag{
@@ -162,9 +164,16 @@ func runPublish(s *service) error {
 // startPatience is how long a process that has the directory may take until it serves.
 const startPatience = 20 * time.Second
 
-// configure reads the flags; everything a person can get wrong is found here.
+// configure reads and checks the flags and arguments.
 func (p *publishing) configure() (cfg publish.Config, err error) {
 	c := p.c
+	if slices.Contains(c.Args().Slice(), "") { // as from an unset shell variable
+		return cfg, misused("a PATH is empty; give . to publish the current directory")
+	}
+	onCommandLine := func(flag string) bool { return p.settings.Source(flag) == "flag" }
+	if c.Bool(flagList) && (c.Args().Present() || onCommandLine(flagRemove) || onCommandLine(flagUpdateMetadata)) {
+		return cfg, misused("--%s changes nothing: run it without PATH, --%s and --%s", flagList, flagRemove, flagUpdateMetadata)
+	}
 	exists := func(path string) bool { _, err = os.Stat(path); return err == nil }
 	if paths := c.Args().Slice(); len(paths) > 0 && !slices.ContainsFunc(paths, exists) {
 		return cfg, misused("PATH: %v", err)
@@ -320,8 +329,13 @@ func (p *publishing) work(ctx context.Context) error {
 		return err
 	}
 	for _, c := range p.pub.Contents() {
-		for _, problem := range c.Problems {
-			p.say.event("trouble", map[string]any{"error": problem}, "clients cannot fetch what is published from %s: %s; publish it again from where it is now, or --%s it", c.Paths[0], problem, flagRemove)
+		if len(c.Problems) < len(c.Paths) {
+			continue // another path serves the same content
+		}
+		for n, problem := range c.Problems {
+			p.say.event("trouble", map[string]any{"error": problem},
+				"clients cannot fetch what is published from %s: %s; publish it again from where it is now, or --%s it",
+				c.Paths[n], problem, flagRemove)
 		}
 	}
 	if p.own.Wait {

@@ -182,6 +182,7 @@ type indexWatch struct {
 	ads    *adstatus.Pool
 	say    *teller
 	text   string // what was learned last
+	heard  bool   // the index has answered at least once
 }
 
 // newIndexWatches returns one for each URL between the commas; none for "none".
@@ -280,13 +281,20 @@ func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, 
 	})
 }
 
-// look asks once. answers is false if the index gives no answer.
+// look asks the index once, and records its progress in w.text. answers is false if the index does not respond.
 func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
 	info, ads, err := w.ask(ctx, provider, head, []cid.Cid{head})
-	switch {
-	case info == nil && err != nil:
-		w.text = err.Error()
+	if errors.Is(err, errNoAdStatus) {
+		err = nil // the provider's record shows when the index has caught up
+	}
+	if info == nil && err != nil {
+		if !w.heard || ctx.Err() == nil { // a request that --wait-limit cuts off says nothing about the index
+			w.text = err.Error()
+		}
 		return false, false, err
+	}
+	w.heard = true
+	switch {
 	case info == nil:
 		return false, true, nil
 	case len(ads) == 0: // the index cannot tell of advertisements
@@ -296,7 +304,11 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 		w.text = "the indexer that has looked at it takes no new content, as its disk is nearly full: another one has to take it"
 		return false, true, errors.New(w.text)
 	}
-	if w.text = text.Count(info.Lag, "ad") + " left"; info.LastError != "" {
+	w.text = "the index has not caught up with the newest advertisement"
+	if info.Lag > 0 {
+		w.text = text.Count(info.Lag, "ad") + " left"
+	}
+	if info.LastError != "" {
 		w.text += fmt.Sprintf(", last error: %q", info.LastError)
 		if time.Since(info.LastErrorTime) < time.Minute {
 			err = errors.New(info.LastError)
@@ -305,8 +317,11 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	return false, true, err
 }
 
-// ask returns what the index knows of the provider, nil if nothing, and of each advertisement. An index
-// that has everything up to head is not asked about single advertisements.
+// errNoAdStatus is the error for an index that reports on providers but not on advertisements, as storetheindex does on its find port.
+var errNoAdStatus = errors.New("has not caught up with the newest advertisement, and did not report which older ones it has indexed")
+
+// ask returns the index's record of the provider, or nil if it has none, and the status of each advertisement. An index
+// that has everything up to head is not asked about individual advertisements.
 func (w *indexWatch) ask(ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
 	info, err = w.provider(ctx, provider)
 	if info == nil {
@@ -318,6 +333,9 @@ func (w *indexWatch) ask(ctx context.Context, provider peer.ID, head cid.Cid, ad
 	}
 	for some := range slices.Chunk(ads, adsAtOnce) {
 		told, err := w.ads.Ads(ctx, some)
+		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.client.String()) {
+			err = fmt.Errorf("%s %w", w.client, errNoAdStatus) // it is not unresponsive: it has just returned info
+		}
 		if err != nil {
 			return info, known, err
 		}

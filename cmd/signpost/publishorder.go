@@ -205,7 +205,8 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	return errors.Join(failed, err)
 }
 
-// change changes what is published. failed names contents that were left out; err stops the whole order.
+// change applies the changes of an order: addresses, removals, metadata and additions, each as one batch. failed names
+// the contents that were left out; err ends the whole order.
 func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, err error) {
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr
@@ -218,24 +219,10 @@ func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, 
 			say.event("addresses", map[string]any{"ad": ad.String()}, "addresses changed (ad %s)", ad)
 		}
 	}
-	var names []string
-	for _, list := range o.Remove {
-		found, err := userinput.Published(p.pub, o.Dir, list)
-		if err != nil {
-			return nil, fmt.Errorf("--%s: %w; nothing is removed", flagRemove, err)
-		}
-		names = append(names, found...)
-	}
-	for _, what := range names {
-		ad, err := p.pub.Remove(ctx, what)
-		if errors.Is(err, publish.ErrNotPublished) {
-			continue // an earlier name was of the same content
-		}
-		if err != nil {
+	if len(o.Remove) > 0 {
+		if err := p.remove(ctx, o, say); err != nil {
 			return nil, fmt.Errorf("--%s: %w", flagRemove, err)
 		}
-		what = strings.TrimPrefix(what, o.Dir+string(filepath.Separator))
-		say.event("removed", map[string]any{"what": what, "ad": ad.String()}, "removed %s (ad %s)", what, ad)
 	}
 	if o.Update != nil {
 		ads, err := p.pub.UpdateMetadata(ctx, o.Update)
@@ -244,47 +231,92 @@ func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, 
 		}
 		say.event("metadata", map[string]any{"ads": len(ads)}, "metadata updated (%s)", text.Count(len(ads), "ad"))
 	}
+	return p.add(ctx, o, say)
+}
+
+// remove withdraws the contents of an order, and says which ones stay published from other paths.
+func (p *publishing) remove(ctx context.Context, o order, say *teller) error {
+	names, err := userinput.Published(p.pub, o.Dir, o.Remove)
+	if err != nil {
+		return fmt.Errorf("%w; nothing is removed", err)
+	}
+	removals, err := p.pub.RemoveAll(ctx, names)
+	if err != nil {
+		return err
+	}
+	relative := func(path string) string { return strings.TrimPrefix(path, o.Dir+string(filepath.Separator)) }
+	for _, r := range removals {
+		what := relative(r.Name)
+		if r.Ad.Defined() {
+			say.event("removed", map[string]any{"what": what, "ad": r.Ad.String()}, "removed %s (ad %s)", what, r.Ad)
+			continue
+		}
+		var others []string
+		for _, path := range r.KeptBy {
+			others = append(others, relative(path))
+		}
+		const maxNamed = 3
+		say.event("removed", map[string]any{"what": what, "ad": "", "kept": r.KeptBy},
+			"%s is no longer listed, but the same content stays published from %s", what, text.Some(others, maxNamed, ", "))
+	}
+	return nil
+}
+
+// add publishes the paths of an order. Its results are those of change.
+func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err error) {
+	paths := make([]string, len(o.Add))
+	given := make(map[string]string) // the user's spelling, by absolute path
+	for n, path := range o.Add {
+		paths[n] = path
+		if !filepath.IsAbs(path) {
+			paths[n] = filepath.Join(o.Dir, path)
+		}
+		given[paths[n]] = path
+	}
+	progress := func(p publish.Progress) {
+		if p.Note != "" {
+			say.event("note", map[string]any{"path": given[p.Path], "note": p.Note}, "%s", p.Note)
+		}
+		if p.Stage != publish.StageDone {
+			say.progress(fmt.Sprintf("%s of %s: %s", bytesText(p.Bytes), bytesText(p.TotalBytes), given[p.Path]))
+		}
+	}
 	var bad []string
-	for _, path := range o.Add {
-		unreadable, err := p.add(ctx, o, path, say)
-		if err != nil && (len(o.Add) == 1 || ctx.Err() != nil) {
-			return nil, err
-		}
-		if err != nil {
+	var onlyErr error // of an order with one path
+	err = p.pub.AddAll(ctx, paths, o.Options, progress, func(r publish.AddResult) {
+		say.progress("")
+		path := given[r.Path]
+		switch {
+		case r.Err != nil && len(paths) == 1:
+			onlyErr = r.Err
+		case r.Err != nil:
 			bad = append(bad, path)
-			say.event("failed", map[string]any{"path": path, "error": err.Error()}, "%v", err)
-		} else if unreadable > 0 {
-			failed = errors.Join(failed, fmt.Errorf("%s of %s could not be read, and the rest is published", text.Count(unreadable, "file"), path))
+			say.event("failed", map[string]any{"path": path, "error": r.Err.Error()}, "%v", r.Err)
+		default:
+			say.added(path, r.Added, r.Elapsed)
 		}
+		if n := r.Added.Unreadable; n > 0 {
+			failed = errors.Join(failed, fmt.Errorf("%s of %s could not be read, and the rest is published", text.Count(n, "file"), path))
+		}
+	})
+	say.progress("")
+	if err = cmp.Or(err, onlyErr); err != nil {
+		return nil, err
 	}
 	if len(bad) > 0 {
 		failed = errors.Join(failed, fmt.Errorf("not published: %s", strings.Join(bad, ", ")))
 	}
-	if len(bad) > 0 && len(bad) == len(o.Add) {
+	if len(bad) > 0 && len(bad) == len(paths) {
 		return nil, failed
 	}
 	return failed, nil
 }
 
-func (p *publishing) add(ctx context.Context, o order, path string, say *teller) (unreadable int, err error) {
-	start, at := time.Now(), path
-	if !filepath.IsAbs(path) {
-		at = filepath.Join(o.Dir, path)
-	}
-	added, err := p.pub.AddWith(ctx, at, o.Options, func(p publish.Progress) {
-		if p.Note != "" {
-			say.event("note", map[string]any{"path": path, "note": p.Note}, "%s", p.Note)
-		}
-		say.progress(fmt.Sprintf("%s of %s: %s", bytesText(p.Bytes), bytesText(p.TotalBytes), path))
-	})
-	say.progress("")
-	if err != nil {
-		return 0, err
-	}
+func (t *teller) added(path string, added publish.Added, elapsed time.Duration) {
 	roots := text.All(added.Roots)
 	fields := map[string]any{
 		"path": path, "context": added.ContextID, "roots": roots, "multihashes": added.Multihashes,
-		"bytes": added.Bytes, "unchanged": added.Unchanged, "ad": added.Ad.String(), "seconds": time.Since(start).Seconds(),
+		"bytes": added.Bytes, "unchanged": added.Unchanged, "ad": added.Ad.String(), "seconds": elapsed.Seconds(),
 	}
 	verb, root := "published", ""
 	if added.Unchanged {
@@ -293,8 +325,7 @@ func (p *publishing) add(ctx context.Context, o order, path string, say *teller)
 	if len(roots) > 0 {
 		root = "root " + strings.Join(roots, " ") + ", "
 	}
-	say.event("added", fields, "%s %s: %s%s, %v", verb, path, root, text.Count(added.Multihashes, "multihash"), time.Since(start).Round(time.Millisecond))
-	return added.Unreadable, nil
+	t.event("added", fields, "%s %s: %s%s, %v", verb, path, root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
 }
 
 // list tells of each content, and which indexes have it.

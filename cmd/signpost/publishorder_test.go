@@ -244,3 +244,26 @@ func TestOrdersAtTheSocket(t *testing.T) {
 		r.Close()
 	}
 }
+
+func TestOneCommandIsOneChange(t *testing.T) {
+	t.Parallel()
+	data, dir := t.TempDir(), t.TempDir()
+	served(t, "--data", data, "--announce", "none", "--find", "none")
+	var paths []string
+	for n := range 20 {
+		path := filepath.Join(dir, fmt.Sprint(n))
+		if err := os.WriteFile(path, []byte(path), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		paths = append(paths, path)
+	}
+	for n, args := range [][]string{paths, {"--remove", dir}} {
+		if code, said := publishes(t, append(args, "--data", data)...); code != 0 {
+			t.Fatal(said)
+		}
+		manifest, err := os.ReadFile(filepath.Join(data, "manifest"))
+		if changes := strings.Count(string(manifest), "\n") - 1; err != nil || changes != n+1 {
+			t.Errorf("%d changes after %d commands, error %v; want one for each", changes, n+1, err)
+		}
+	}
+}

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
@@ -95,34 +94,11 @@ func (p *Publisher) Add(ctx context.Context, path string, progress func(Progress
 // Errors: ErrBadCAR, ErrEmpty, ErrNoAddress, ErrClosed, those of the file system
 // and the context's.
 func (p *Publisher) AddWith(ctx context.Context, path string, o Options, progress func(Progress)) (a Added, err error) {
-	m := &meter{to: progress, log: p.cfg.Logger, p: Progress{Path: path}}
-	err = p.work(ctx, path, func(ctx context.Context, work string) error {
-		abs, err := filepath.Abs(path)
-		if err != nil {
-			return err
-		}
-		if !utf8.ValidString(abs) {
-			return errors.New("its path is not in UTF-8: rename it, or give a symbolic link to it")
-		}
-		if c, src, _ := p.now.Load().find("", abs); src != nil && src.Path == abs && src.Index != "" && src.problem() == nil {
-			a = c.added(src, true)
-			return nil
-		}
-		b, err := p.read(ctx, sourceAt(abs), work, o, m)
-		if err != nil {
-			return err
-		}
-		return p.edit(func(d *draft) (err error) {
-			a, err = d.advertise(ctx, b, work, m)
-			a.Skipped, a.Unreadable = m.skipped, m.unreadable
-			return err
-		})
-	})
-	if err != nil {
+	var result AddResult
+	if err := p.AddAll(ctx, []string{path}, o, progress, func(r AddResult) { result = r }); err != nil {
 		return Added{}, err
 	}
-	m.stage(StageDone)
-	return a, nil
+	return result.Added, result.Err
 }
 
 // AddMultihashes advertises multihashes under a context ID of the caller's choice, for a program that
@@ -263,11 +239,11 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 	if err := w.finish(src, root.Cid()); err != nil {
 		return err
 	}
-	if err := f.Sync(); err != nil {
+	src.CAR = workCAR
+	if err := src.stamp(f); err != nil {
 		return err
 	}
-	src.CAR = workCAR
-	return src.stamp(f)
+	return f.Close()
 }
 
 // maxFetched is the largest block that clients take by default.
@@ -325,7 +301,7 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 	if err := writeIndex(x, 0, s, b); err != nil {
 		return err
 	}
-	return x.Sync()
+	return x.Close()
 }
 
 // stamp records size and modification time of the CAR.

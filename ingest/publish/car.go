@@ -24,6 +24,9 @@ const (
 	maxSection = 8 << 20
 	// maxCARHeader bounds the header in bytes: room for 25,000 roots.
 	maxCARHeader = 1 << 20
+	// writeBuffer is the buffer size for writing a CAR or an index. Each published path allocates such buffers, so
+	// larger ones would dominate the cost of small files.
+	writeBuffer = 64 << 10
 )
 
 // A car says where the blocks of a file are, as the manifest has it.
@@ -86,7 +89,8 @@ type carReader struct {
 
 func newCARReader(f *os.File, size int64) *carReader {
 	from := io.NewSectionReader(f, 0, size)
-	return &carReader{file: f, size: size, from: from, buf: bufio.NewReaderSize(from, 1<<20), end: size, after: size, absent: make(map[string]bool)}
+	buf := bufio.NewReaderSize(from, int(min(max(size, 4<<10), 1<<20)))
+	return &carReader{file: f, size: size, from: from, buf: buf, end: size, after: size, absent: make(map[string]bool)}
 }
 
 func (r *carReader) pos() int64 {
@@ -281,7 +285,7 @@ func newCARWriter(f *os.File, s *sorter, c *content) *carWriter {
 	return &carWriter{
 		f:       f,
 		content: c,
-		w:       bufio.NewWriterSize(io.NewOffsetWriter(f, payloadAt+carv1HeadLen), 1<<20),
+		w:       bufio.NewWriterSize(io.NewOffsetWriter(f, payloadAt+carv1HeadLen), writeBuffer),
 		sorter:  s,
 		seen:    make(map[[32]byte]struct{}),
 		pos:     carv1HeadLen,

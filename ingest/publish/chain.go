@@ -15,12 +15,11 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/durable"
 )
 
-// chain keeps the blocks of the advertisement chain, one file each:
-// dir/<last two characters of the CID>/<CID>. A file is written beside its place,
-// synced and renamed, so one that is there is whole.
+// chain stores the blocks of the advertisement chain, one file each: dir/<last two characters of the CID>/<CID>.
+// The blocks of a change are synced together when it commits. A power failure before that may leave an incomplete file.
+// Nothing refers to it, it is never served because it does not match its CID, and it is replaced when it is needed.
 type chain struct{ dir string }
 
 func (c chain) path(k cid.Cid) string {
@@ -60,22 +59,23 @@ func (c chain) block(k cid.Cid) ([]byte, error) {
 	return b, nil
 }
 
-// write writes a block, unless it is there already, and returns its CID. commit makes it durable.
+// write writes a block, unless an intact copy exists, and returns its CID. commit makes it durable.
 func (d *draft) write(block []byte) (cid.Cid, error) {
 	k := schema.LinkOf(d.p.cfg.Codec, block)
 	path := d.p.chain.path(k)
 	dir := filepath.Dir(path)
-	if !d.dirs[dir] {
+	if !d.unsynced[dir] {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return cid.Undef, err
 		}
-		d.dirs[dir] = true
+		d.unsynced[dir] = true
 	}
+	d.unsynced[path] = true // also if the file exists: an interrupted change may have left it unsynced
 	if _, err := d.p.chain.block(k); err == nil {
 		return k, nil
 	}
 	tmp := filepath.Join(d.p.tmp, "block")
-	if err := durable.Write(tmp, block, 0o644); err != nil {
+	if err := os.WriteFile(tmp, block, 0o644); err != nil {
 		return cid.Undef, fmt.Errorf("write block %s: %w", k, err)
 	}
 	d.p.step("block written")

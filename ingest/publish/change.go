@@ -4,35 +4,31 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multiaddr"
-	"github.com/multiformats/go-multihash"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // A draft is a change being prepared: the state it leads to, and the blocks and
 // files that have to be on disk before it may hold. Nothing of it is visible
 // until commit. The caller holds p.changing.
 type draft struct {
-	p      *Publisher
-	before *state
-	next   *state
-	dirty  bool            // next has to be on disk
-	dirs   map[string]bool // of the chain, with names not yet durable
+	p        *Publisher
+	before   *state
+	next     *state
+	catalog  *catalog        // of next; built by the first call of advertise
+	dirty    bool            // next differs from what is on disk
+	unsynced map[string]bool // paths of the files and directories that commit must sync
 }
 
 // edit makes one change: fn prepares it, and unless it fails it holds when edit
@@ -41,7 +37,7 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	p.changing.Lock()
 	defer p.changing.Unlock()
 	s := p.now.Load()
-	d := &draft{p: p, before: s, next: s.clone(), dirs: make(map[string]bool)}
+	d := &draft{p: p, before: s, next: s.clone(), unsynced: make(map[string]bool)}
 	if err := fn(d); err != nil {
 		return errors.Join(err, p.tidy(s))
 	}
@@ -95,26 +91,33 @@ func (d *draft) remove(c *content) (cid.Cid, error) {
 	return d.ad(schema.Advertisement{Entries: schema.NoEntries, ContextID: c.ContextID, IsRm: true})
 }
 
-// drop takes a file or directory from a content, and appends the removal of the context if
-// it was the last; the CID is Undef otherwise.
+// drop takes a file or directory from a content. If no source is left that could serve the content, it appends the
+// removal of the context and returns its CID; otherwise it returns cid.Undef.
 func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 	rest := c.without(src)
-	if len(rest.Sources) == 0 {
+	if !slices.ContainsFunc(rest.Sources, func(s *source) bool { return !s.vanished() }) {
 		return d.remove(c)
 	}
 	d.set(rest)
 	return cid.Undef, nil
 }
 
-// commit makes the draft hold: all its blocks and files first, then the line
-// that refers to them.
+// concurrentSyncs is how many files commit syncs concurrently. File systems combine concurrent syncs into one journal
+// commit and one flush of the disk's cache.
+const concurrentSyncs = 64
+
+// commit makes the draft take effect. It first syncs all blocks and files, and then appends the manifest line that
+// refers to them. After a crash before that, nothing refers to the files that may be incomplete.
 func (d *draft) commit() error {
 	p := d.p
-	d.dirs[p.chain.dir], d.dirs[p.cars] = true, true
-	for dir := range d.dirs {
-		if err := durable.SyncDir(dir); err != nil {
-			return err
-		}
+	d.unsynced[p.chain.dir], d.unsynced[p.cars] = true, true
+	var syncs errgroup.Group
+	syncs.SetLimit(concurrentSyncs)
+	for path := range d.unsynced {
+		syncs.Go(func() error { return p.sync(path) })
+	}
+	if err := syncs.Wait(); err != nil {
+		return err
 	}
 	if d.next.head != d.before.head {
 		if err := d.next.sign(p.cfg.Topic, p.cfg.Key); err != nil {
@@ -147,7 +150,8 @@ func (p *Publisher) tidy(s *state) error {
 	return err
 }
 
-// advertise makes content part of the chain, after its files were written to the directory work.
+// advertise adds content, whose files are in the directory work, to the draft. It removes what the same path held
+// before, and forgets CARs with the same content that no longer exist: this one is where they have moved to.
 func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter) (a Added, err error) {
 	read, known := b.Sources[0], d.next.contents[string(b.ContextID)]
 	if known != nil && read.CAR != "" {
@@ -161,8 +165,11 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 		return a, err
 	}
 	var removed cid.Cid
-	for _, old := range d.next.contents { // what the file or directory held before
-		if old != known && old.source(read) != nil {
+	if d.catalog == nil {
+		d.catalog = newCatalog(d.next)
+	}
+	for _, old := range d.catalog.holders(read) {
+		if old != known {
 			if removed, err = d.drop(old, read); err != nil {
 				return a, err
 			}
@@ -181,7 +188,9 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 		}
 	}
 	known = known.with(src)
+	known.Sources = slices.DeleteFunc(known.Sources, func(s *source) bool { return s != src && s.vanished() })
 	d.set(known)
+	d.catalog.add(known, src)
 	a = known.added(src, unchanged)
 	a.Removed = removed
 	return a, nil
@@ -235,174 +244,30 @@ func (d *draft) adopt(b *content, work string, known *content) (*source, error) 
 		return nil, err
 	}
 	*file = kept
+	d.unsynced[filepath.Join(d.p.cars, kept)] = true
 	d.p.step("file in place")
 	src.open(d.p.cars)
 	return src, src.broken
 }
 
-// Remove takes content back. Given a path that was published, which need not
-// exist any more, the content is removed unless another path holds it too; then
-// the path is forgotten, no advertisement is made and the CID is cid.Undef.
-// Given a context ID (as it is, or in base64 or hexadecimal) or a root CID, the content is
-// removed with all its paths. With "base64:" before it, a context ID need not be published:
-// its record may be lost. The CID is that of the removal advertisement.
+// Remove withdraws content and returns the CID of the removal advertisement.
+//
+// Given a published path, which need not exist any more, it removes the content unless another path has the same
+// content. In that case it only forgets the path, makes no advertisement and returns cid.Undef. A CAR that no longer
+// exists does not count as another path.
+//
+// Given a root CID or a context ID (verbatim, or in base64 or hexadecimal), it removes the content with all its paths.
+// A context ID with the prefix "base64:" need not be published, because its record may have been lost.
+//
 // Errors: ErrNotPublished, ErrAmbiguous, ErrClosed.
 func (p *Publisher) Remove(ctx context.Context, pathOrContext string) (ad cid.Cid, err error) {
-	err = p.change("remove "+pathOrContext, func(d *draft) error {
-		c, src, err := d.next.find("", pathOrContext)
-		if id, ok := lostContext(pathOrContext); c == nil && ok && strings.HasPrefix(pathOrContext, lostPrefix) {
-			c, err = &content{ContextID: id}, nil
-		}
-		switch {
-		case err != nil:
-			return err
-		case src != nil:
-			ad, err = d.drop(c, src)
-		default:
-			ad, err = d.remove(c)
-		}
-		return err
-	})
-	return ad, err
-}
-
-// Named returns the names in a list with commas between them, as Remove takes them. A name that is
-// published as a whole is not cut at its own commas. A directory stands for what is published from
-// below it, and a context ID need not be published. If another name is not, Named returns none.
-// Errors: ErrNotPublished, ErrAmbiguous.
-func (p *Publisher) Named(list string) (names []string, err error) { return p.namedIn("", list) }
-
-func init() {
-	userinput.Published = func(p any, dir, list string) ([]string, error) { return p.(*Publisher).namedIn(dir, list) }
-}
-
-// namedIn is Named for paths that begin at dir.
-func (p *Publisher) namedIn(dir, list string) (names []string, err error) {
-	s := p.now.Load()
-	most := 0 // commas in one path
-	for _, c := range s.contents {
-		for _, src := range c.Sources {
-			most = max(most, strings.Count(src.Path, ","))
-		}
-	}
-	for parts := strings.Split(list, ","); len(parts) > 0; {
-		var name string
-		var found []string
-		n := min(len(parts), most+1)
-		for ; n > 0; n-- {
-			name = strings.TrimSpace(strings.Join(parts[:n], ","))
-			if found, err = s.named(dir, name); err == nil {
-				break
-			}
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%q: %w", name, err)
-		}
-		names, parts = append(names, found...), parts[n:]
-	}
-	return names, nil
-}
-
-// named returns the names for Remove that one name in dir stands for.
-func (s *state) named(dir, name string) (names []string, err error) {
-	_, src, err := s.find(dir, name)
-	if src != nil {
-		return []string{src.Path}, nil
-	}
-	if !errors.Is(err, ErrNotPublished) || name == "" {
-		return []string{name}, err
-	}
-	below := sourceAt(absolute(dir, name)).place + "/"
-	for _, c := range s.contents {
-		for _, src := range c.Sources {
-			if strings.HasPrefix(src.place, below) {
-				names = append(names, src.Path)
-			}
-		}
-	}
-	if id, ok := lostContext(name); ok && len(names) == 0 {
-		names = []string{lostPrefix + ContextText(id)}
-	}
-	if len(names) == 0 {
-		return nil, err
-	}
-	slices.Sort(names)
-	return names, nil
-}
-
-// absolute returns where a path leads that begins at dir, or at the working directory.
-func absolute(dir, path string) string {
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(dir, path)
-	}
-	if abs, err := filepath.Abs(path); err == nil {
-		return abs
-	}
-	return path
-}
-
-const lostPrefix = "base64:"
-
-// lostContext reads a context ID of which there may be no record. Without the prefix, only what is
-// no path counts: padded base64, much hexadecimal, or a CID or multihash in base64.
-func lostContext(text string) (id []byte, ok bool) {
-	text, given := strings.CutPrefix(text, lostPrefix)
-	if id, err := hex.DecodeString(text); err == nil && len(id) >= 16 && !given {
-		return id, len(id) <= schema.MaxContextIDBytes
-	}
-	id, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(id) == 0 || len(id) > schema.MaxContextIDBytes {
-		return nil, false
-	}
-	_, noCID := cid.Cast(id)
-	_, noHash := multihash.Cast(id)
-	return id, given || strings.HasSuffix(text, "=") || noCID == nil || noHash == nil
-}
-
-// find finds a content by a path that begins at dir, context ID or root. src is nil if the name is no path.
-func (s *state) find(dir, name string) (c *content, src *source, err error) {
-	if name == "" { // for filepath.Abs the working directory
-		return nil, nil, ErrNotPublished
-	}
-	probe := sourceAt(absolute(dir, name))
-	for _, c := range s.contents {
-		if src := c.source(probe); src != nil {
-			return c, src, nil
-		}
-	}
-	c, err = s.byName(name)
-	return c, nil, err
-}
-
-// byName finds a content by context ID or root.
-func (s *state) byName(name string) (*content, error) {
-	asIs := func(name string) ([]byte, error) { return []byte(name), nil }
-	for _, decode := range []func(string) ([]byte, error){
-		asIs, hex.DecodeString, base64.StdEncoding.DecodeString, base64.RawStdEncoding.DecodeString,
-		base64.URLEncoding.DecodeString, base64.RawURLEncoding.DecodeString,
-	} {
-		if id, err := decode(strings.TrimPrefix(name, lostPrefix)); err == nil && s.contents[string(id)] != nil {
-			return s.contents[string(id)], nil
-		}
-	}
-	root, err := cid.Decode(name)
+	// A single removal is quick, so it completes even if ctx has ended.
+	removals, err := p.RemoveAll(context.WithoutCancel(ctx), []string{pathOrContext})
 	if err != nil {
-		return nil, ErrNotPublished
+		return cid.Undef, err
 	}
-	found := slices.DeleteFunc(s.keys(), func(k string) bool {
-		return !slices.ContainsFunc(s.contents[k].Sources, func(src *source) bool { return slices.Contains(src.Roots, root) })
-	})
-	switch len(found) {
-	case 0:
-		return nil, ErrNotPublished
-	case 1:
-		return s.contents[found[0]], nil
-	}
-	return nil, fmt.Errorf("%w has this root: contexts %s and %s", ErrAmbiguous, ContextText([]byte(found[0])), ContextText([]byte(found[1])))
+	return removals[0].Ad, nil
 }
-
-// ContextText is how a context ID is written for people, and for Remove: base64.
-func ContextText(contextID []byte) string { return base64.StdEncoding.EncodeToString(contextID) }
 
 // UpdateMetadata gives every context new metadata, and contexts to come as well.
 // Each gets one advertisement that repeats its newest Entries link, since

@@ -17,7 +17,8 @@
 //   - One process to a state directory ([ErrLocked]), and a process killed at any
 //     moment leaves the head, the chain and the contents of the last completed
 //     change: everything a change needs is on disk, synced, before the one line
-//     that makes it so.
+//     that makes it so. [Publisher.AddAll] and [Publisher.RemoveAll] make one change
+//     of many paths.
 //   - Bounded memory: multihashes are sorted outside memory, blocks go to disk as
 //     they are made. What grows with content is ten to twenty bits a multihash (to
 //     know which CAR has it), and names and links of one directory while it is

@@ -73,7 +73,7 @@ const (
 func writeIndex(f *os.File, pos int64, s *sorter, c *content) error {
 	var buckets []bucket
 	digest := sha256.New()
-	w := bufio.NewWriterSize(io.NewOffsetWriter(f, pos), 1<<20)
+	w := bufio.NewWriterSize(io.NewOffsetWriter(f, pos), writeBuffer)
 	at := pos + indexHead
 	w.Write(make([]byte, indexHead)) // heads are written when it is known what is in them
 	err := s.each(func(code uint64, hash []byte, offset uint64) error {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/crypto"
@@ -149,6 +150,9 @@ type Publisher struct {
 	gateway  http.Handler
 	step     func(name string) // tests: called between the writes of a change
 
+	sync        func(path string) error // syncs a file or directory; tests replace it
+	commitEvery time.Duration           // see defaultCommitEvery
+
 	life   sync.RWMutex // held for reading by every operation, by Close for writing
 	closed bool         // guarded by life
 
@@ -171,6 +175,7 @@ func Open(cfg Config) (*Publisher, error) {
 	}
 	cfg = cfg.withDefaults()
 	p := &Publisher{cfg: cfg, id: id, provider: cmp.Or(cfg.ProviderID, id), step: func(string) {}}
+	p.sync, p.commitEvery = durable.SyncDir, defaultCommitEvery // SyncDir also syncs a regular file
 	if p.gateway, err = newGateway(p); err != nil {
 		return nil, err
 	}

@@ -2,8 +2,10 @@ package publish
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -95,6 +97,15 @@ func (s *source) problem() error {
 		return fmt.Errorf("%s has changed since it was published", s.carPath)
 	}
 	return nil
+}
+
+// vanished reports whether the source is a CAR of the user's that has been moved or deleted.
+func (s *source) vanished() bool {
+	if s.Index == "" {
+		return false
+	}
+	_, err := os.Stat(s.Path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // block returns the bytes of k, compared with k. The error is a

@@ -1,5 +1,5 @@
 package userinput
 
-// Published returns the names in a list with commas between them as the method Named of publisher, a
-// *publish.Publisher, does. Paths in the list begin at dir. Package publish sets it.
-var Published func(publisher any, dir, list string) (names []string, err error)
+// Published resolves comma-separated lists of names as the method Named of publisher, a *publish.Publisher, does. Paths
+// in the lists are relative to dir. Package publish sets it.
+var Published func(publisher any, dir string, lists []string) (names []string, err error)

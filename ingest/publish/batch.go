@@ -1,0 +1,202 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/ipfs/go-cid"
+)
+
+// defaultCommitEvery is how long AddAll reads before it commits what it has read. It bounds the work that an
+// interruption loses when a batch takes hours.
+const defaultCommitEvery = time.Minute
+
+// An AddResult is the outcome of one path of [Publisher.AddAll].
+type AddResult struct {
+	// Path is the path as it was given.
+	Path string
+	// Added is valid if Err is nil.
+	Added Added
+	// Err is why the path could not be read.
+	Err error
+	// Elapsed is the time spent reading the path.
+	Elapsed time.Duration
+}
+
+// A pendingAdd is a path that has been read but not yet committed.
+type pendingAdd struct {
+	AddResult
+	meter   *meter
+	work    string   // temporary directory for the files of content
+	content *content // nil if there is nothing to commit
+}
+
+// AddAll publishes each path as [Publisher.AddWith] does, but appends them to the chain in one change, which is much
+// faster than adding them one by one. If reading takes longer than a minute, it commits the paths read so far about
+// once a minute. Each commit is atomic.
+//
+// AddAll calls done, which may be nil, for each path in order, once its change is durable. A path that cannot be read
+// is reported there and does not affect the others. An error from AddAll means that the paths for which done has not
+// been called are not published: it is ErrNoAddress, ErrClosed, the context's, or an error of the state directory.
+func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progress func(Progress), done func(AddResult)) error {
+	for len(paths) > 0 {
+		var batch []*pendingAdd
+		name := paths[0]
+		if len(paths) > 1 {
+			name = fmt.Sprintf("%d paths", len(paths))
+		}
+		err := p.operate("publish "+name, func() (err error) {
+			batch, err = p.addBatch(ctx, paths, o, progress)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, add := range batch {
+			if add.Err == nil {
+				add.meter.stage(StageDone)
+			}
+			if done != nil {
+				done(add.AddResult)
+			}
+		}
+		paths = paths[len(batch):]
+	}
+	return nil
+}
+
+// addBatch reads paths until none are left or p.commitEvery has passed, and commits those as one change. It locks the
+// chain only after it has read them.
+func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, progress func(Progress)) ([]*pendingAdd, error) {
+	work, err := os.MkdirTemp(p.tmp, "add-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(work)
+
+	var batch []*pendingAdd
+	published, start := newCatalog(p.now.Load()), time.Now()
+	for n, path := range paths {
+		add := &pendingAdd{
+			AddResult: AddResult{Path: path},
+			meter:     &meter{to: progress, log: p.cfg.Logger, p: Progress{Path: path}},
+			work:      filepath.Join(work, strconv.Itoa(n)),
+		}
+		readStart := time.Now()
+		if err := p.prepare(ctx, published, add, o); err != nil {
+			add.Err = fmt.Errorf("publish %s: %w", path, err)
+			_ = os.RemoveAll(add.work) // the other paths may need the space
+		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		add.Elapsed = time.Since(readStart)
+		batch = append(batch, add)
+		if time.Since(start) >= p.commitEvery {
+			break
+		}
+	}
+
+	return batch, p.edit(func(d *draft) (err error) {
+		for _, add := range batch {
+			if add.content == nil {
+				continue
+			}
+			if add.Added, err = d.advertise(ctx, add.content, add.work, add.meter); err != nil {
+				return err
+			}
+			add.Added.Skipped, add.Added.Unreadable = add.meter.skipped, add.meter.unreadable
+		}
+		return nil
+	})
+}
+
+// prepare reads a path and sets add.content. For a CAR that is published and unchanged it sets add.Added instead.
+func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendingAdd, o Options) error {
+	abs, err := filepath.Abs(add.Path)
+	if err != nil {
+		return err
+	}
+	if !utf8.ValidString(abs) {
+		return errors.New("its path is not in UTF-8: rename it, or give a symbolic link to it")
+	}
+	probe := sourceAt(abs)
+	for _, c := range published.holders(probe) {
+		src := c.source(probe)
+		if src.Path == abs && src.Index != "" && src.problem() == nil && !slices.ContainsFunc(c.Sources, (*source).vanished) {
+			add.Added = c.added(src, true)
+			return nil
+		}
+	}
+	if err := os.Mkdir(add.work, 0o755); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx) // stops the sorter
+	defer cancel()
+	add.content, err = p.read(ctx, probe, add.work, o, add.meter)
+	return err
+}
+
+// A Removal is the outcome of one name of [Publisher.RemoveAll].
+type Removal struct {
+	// Name is the name as it was given.
+	Name string
+	// Ad is the advertisement that removes the content. It is cid.Undef if the content stays published.
+	Ad cid.Cid
+	// KeptBy lists the other paths that have the same content and keep it published. The caller must not modify it.
+	KeptBy []string
+}
+
+// RemoveAll removes each name as [Publisher.Remove] does, in one change: all of them or, after an error, none. Several
+// names may refer to the same content. The results are in the order of the names, and describe the final state.
+func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, error) {
+	removals := make([]Removal, len(names))
+	err := p.change("remove", func(d *draft) error {
+		before := newCatalog(d.before)
+		contexts := make([]string, len(names))
+		ads := make(map[string]cid.Cid) // by context ID
+		for n, name := range names {
+			c, src, err := before.find("", name)
+			if id, ok := lostContext(name); c == nil && ok && strings.HasPrefix(name, lostPrefix) {
+				c, err = &content{ContextID: id}, nil
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+			id := string(c.ContextID)
+			contexts[n] = id
+			switch {
+			case ads[id].Defined(): // an earlier name has removed the content
+			case src != nil:
+				ads[id], err = d.drop(d.next.contents[id], src)
+			default:
+				ads[id], err = d.remove(c)
+			}
+			if err = errors.Join(err, ctx.Err()); err != nil {
+				return err
+			}
+		}
+		keptBy := make(map[string][]string) // by context ID
+		for id := range ads {
+			if c := d.next.contents[id]; c != nil {
+				keptBy[id] = c.describe().Paths
+			}
+		}
+		for n, id := range contexts {
+			removals[n] = Removal{Name: names[n], Ad: ads[id], KeptBy: keptBy[id]}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return removals, nil
+}
