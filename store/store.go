@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/inventory"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -50,6 +51,7 @@ func Open(cfg Config) (*Store, error) {
 
 func init() {
 	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
+	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }
 }
 
 // Begin starts writing an ad. It writes nothing yet, and does not keep the slices of

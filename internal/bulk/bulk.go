@@ -40,6 +40,7 @@ type Store interface {
 	PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
 	// LedgerOf appends to dst what became of the ads that want chooses by publisher and position, from a key on,
 	// until there are limit. The next call goes on at next, and dst may be empty until then; nil: these were the last.
+	// The entries of imported ads are always included, because their publishers are not known.
 	LedgerOf(dst []LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int) (_ []LedgerRow, next []byte, err error)
 	// PartTo returns the part that the store has of a publisher's chain up to the ad top; false: it has not
 	// got all of that ad and the ones before. left: only what the chain no longer has is asked for. mark is

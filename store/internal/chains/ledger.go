@@ -6,6 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -32,12 +33,34 @@ func Ledger(t *state.Tx, ad cid.Cid) (w rows.Ledger, by peer.ID, ok bool, err er
 	return LedgerAt(t, t.State.KeySecret.LedgerKey(ad))
 }
 
+// NoteImported records that the content of the advertisement with this ledger key was imported.
+//
+// storetheindex does not store which chain an advertisement belongs to, so the entry belongs to
+// rows.Imported. Only AdState returns such an entry. Changes ignore it, and replace it when the
+// advertisement is found in a chain. The entry of an imported mark keeps its publisher and position.
+func NoteImported(t *state.Tx, key []byte) error {
+	entry, _, known, err := LedgerAt(t, key)
+	if err != nil || known && entry.Verdict != rows.MarkedDone {
+		return err
+	}
+	if !known {
+		entry.Pos = 1
+		if entry.Publisher, err = t.MakeNumber(rows.Imported); err != nil {
+			return err
+		}
+	}
+	entry.Verdict = rows.Applied
+	entry.Reason = bulk.ImportedReason
+	entry.Time = time.Time{}
+	return t.Set(key, rows.Encode(&entry))
+}
+
 // LedgerAt is Ledger for the key of an entry.
 func LedgerAt(t *state.Tx, key []byte) (w rows.Ledger, by peer.ID, ok bool, err error) {
 	if w, ok, err = engine.GetRow(t.Batch, key, rows.Decode[rows.Ledger]); err != nil || !ok {
 		return rows.Ledger{}, "", false, err
 	}
-	if by, err = t.State.Peers.Name(t.Batch, w.Publisher); err != nil || w.Pos <= t.Progress(by).Epoch {
+	if by, err = t.State.Peers.Name(t.Batch, w.Publisher); err != nil || by == rows.Imported || w.Pos <= t.Progress(by).Epoch {
 		return rows.Ledger{}, "", false, err
 	}
 	return w, by, true, nil

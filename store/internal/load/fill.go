@@ -108,6 +108,13 @@ func (c Store) AddLedger(entries []bulk.LedgerRow) error {
 	}
 	return c.s.Change("copy ledger of", entries[0].Publisher, func(t *state.Tx) error {
 		for _, e := range entries {
+			key := append([]byte{rows.PrefixLedger}, e.Key...)
+			if e.Publisher == rows.Imported {
+				if err := addImported(t, key); err != nil {
+					return err
+				}
+				continue
+			}
 			top := t.Revisit(e.Publisher)
 			if !top.Fill || !top.Copied {
 				continue
@@ -116,7 +123,6 @@ func (c Store) AddLedger(entries []bulk.LedgerRow) error {
 			if err != nil {
 				return err
 			}
-			key := append([]byte{rows.PrefixLedger}, e.Key...)
 			w, by, known, err := chains.LedgerAt(t, key)
 			if err != nil {
 				return err
@@ -135,4 +141,13 @@ func (c Store) AddLedger(entries []bulk.LedgerRow) error {
 		}
 		return nil
 	})
+}
+
+// addImported copies the ledger entry of an imported advertisement, unless this store has its own.
+func addImported(t *state.Tx, key []byte) error {
+	_, _, known, err := chains.LedgerAt(t, key)
+	if err != nil || known {
+		return err
+	}
+	return chains.NoteImported(t, key)
 }

@@ -98,7 +98,8 @@ func (c Store) LedgerOf(dst []bulk.LedgerRow, want func(publisher peer.ID, pos u
 				return err
 			}
 			publisher, err := c.s.Peers.Name(r, w.Publisher)
-			if err == nil && want(publisher, uint64(w.Pos)) && w.Verdict != rows.Pending && w.Pos > c.s.Known(publisher).Progress.Epoch {
+			wanted := publisher == rows.Imported || want(publisher, uint64(w.Pos))
+			if err == nil && wanted && w.Verdict != rows.Pending && w.Pos > c.s.Known(publisher).Progress.Epoch {
 				dst = append(dst, bulk.LedgerRow{Publisher: publisher, Key: bytes.Clone(k[1:]), Verdict: uint8(w.Verdict), Reason: w.Reason, Time: w.Time})
 			}
 			return err

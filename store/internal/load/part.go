@@ -35,7 +35,9 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p bulk.C
 func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart, ok bool, err error) {
 	a, known := t.Publisher(pub).Assignment, t.Publisher(pub)
 	st, _, err := engine.Get[rows.PublisherState](t.Batch, pub)
-	if err != nil || len(a.Ranges) == 0 || a.Role == rows.RoleLeft || st.Phase == rows.PhaseRemoved || st.Phase == rows.PhaseReturning {
+	hasRole := a.Role == rows.RoleOwner || a.Role == rows.RoleHolder
+	removed := st.Phase == rows.PhaseRemoved || st.Phase == rows.PhaseReturning
+	if err != nil || !hasRole || removed || len(a.Ranges) == 0 && !left {
 		return p, false, err
 	}
 	p = bulk.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: uint64(known.Progress.Epoch) + st.Removals}

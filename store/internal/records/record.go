@@ -82,11 +82,7 @@ func ReadRecord(r engine.Reader, id uint64) (rows.Record, bool, error) {
 
 // newRecord gives a new record its ID, and writes the row that leads from the context to it.
 func newRecord(t *state.Tx, rec *rows.Record, provider peer.ID, ctx []byte) (id uint64, err error) {
-	rec.Provider, err = t.ProviderNumber(provider)
-	if err == nil && rec.Provider == 0 {
-		rec.Provider, err = t.MakeNumber(provider)
-	}
-	if err != nil {
+	if rec.Provider, err = makeProviderNumber(t, provider); err != nil {
 		return 0, err
 	}
 	if id, err = t.NewID(); err != nil {
@@ -94,6 +90,15 @@ func newRecord(t *state.Tx, rec *rows.Record, provider peer.ID, ctx []byte) (id 
 	}
 	rec.ContextID = ctx
 	return id, t.Set(t.State.KeySecret.RecordIDKey(rec.Provider, ctx), binary.AppendUvarint(nil, id))
+}
+
+// makeProviderNumber returns the number of a provider, and allocates one if it has none.
+func makeProviderNumber(t *state.Tx, provider peer.ID) (uint32, error) {
+	number, err := t.ProviderNumber(provider)
+	if err != nil || number != 0 {
+		return number, err
+	}
+	return t.MakeNumber(provider)
 }
 
 // writeRecord writes a record's row.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -114,4 +115,36 @@ func sweepRecord(t *state.Tx, id uint64) error {
 	}
 	setMetadata(t, &rec, Ad{})
 	return t.Delete(rows.IDKey(rows.PrefixRecord, id))
+}
+
+// DropPublishers deletes from a record the multihashes of the publishers for which drop is true. It
+// deletes the metadata as well if no other publisher has multihashes in the record.
+func DropPublishers(t *state.Tx, id uint64, drop func(publisher peer.ID) bool) error {
+	rec, ok, err := recordOf(t, id)
+	if err != nil || !ok {
+		return err
+	}
+	err = Generations(t.Batch, id, rec, func(gen rows.Generation) error {
+		publisher, err := t.State.Peers.Name(t.Batch, gen.Publisher)
+		if err != nil || !drop(publisher) {
+			return err
+		}
+		return endGeneration(t, id, &rec, gen)
+	})
+	if err != nil {
+		return err
+	}
+	if rec.Own.ID == 0 && rec.Others == 0 {
+		setMetadata(t, &rec, Ad{})
+	}
+	rec.SeenList = slices.DeleteFunc(rec.SeenList, func(seen rows.Seen) bool { return drop(seen.Publisher) })
+	if rec.Empty() {
+		return dropRecord(t, id, rec)
+	}
+	if rec.OnlyRemembers() {
+		if err := noteRemoval(t, id); err != nil {
+			return err
+		}
+	}
+	return writeRecord(t, id, rec)
 }

@@ -22,7 +22,11 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 		if known = t.Publisher(publisher).Assignment.Role != 0 || t.Progress(publisher).Chain(); !known {
 			return engine.ErrStop
 		}
-		return errors.Join(retire(t, publisher, providers, gone), beginAnew(t, publisher), t.Unassign(publisher))
+		err := errors.Join(retire(t, publisher, providers, gone), beginAnew(t, publisher), t.Unassign(publisher))
+		// If the publisher is assigned again, the store must not claim its former off-chain content.
+		p := t.ChangePublisher(publisher)
+		p.Runs = p.Runs.ForgetLeft(rows.MaxPosition)
+		return err
 	})
 	return known && err == nil, err
 }

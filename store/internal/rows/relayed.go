@@ -28,3 +28,6 @@ const MaxLoadName = 64
 
 // Load is the peer ID under which the cursors of a load are.
 func Load(name string) peer.ID { return peer.ID(loadPrefix + name) }
+
+// Imported is the publisher of the ledger entries of imported advertisements, whose chain is not known.
+const Imported = peer.ID(loadPrefix + "imported")

@@ -1,0 +1,83 @@
+package bulk
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"strconv"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+)
+
+// InventoryOf returns the Inventory of a *store.Store. Package store sets it.
+var InventoryOf func(store any) Inventory
+
+// Inventory reconciles the records in a store with the roles that the store has in a pool. The pool
+// plans by roles alone, so a record whose publisher has no role is never replicated and receives no
+// removals. An Inventory is safe for concurrent use.
+type Inventory interface {
+	// Adopt makes the store the owner of every publisher of which it has content and for which it has
+	// no role, and returns these publishers. It also works on a frozen store. The roles are durable
+	// when Adopt returns. Publishers that were unassigned or released are not adopted.
+	Adopt(ctx context.Context, a Adoption) ([]peer.ID, error)
+
+	// SweepReleased deletes the records of released publishers. Release itself only removes providers
+	// that no other publisher shares. SweepReleased reads all records if a publisher without a role
+	// may still have some, and returns immediately otherwise.
+	SweepReleased(ctx context.Context) error
+
+	// Unassigned reports the content that no role covers. It ignores peers for which allowed is false,
+	// because lookups do not return their content. It reads one record of each provider.
+	Unassigned(ctx context.Context, allowed func(peer.ID) bool) (Unassigned, error)
+
+	// EstimatedHeight returns a publisher's mark and its height. ok is false if there is no mark, or if
+	// the height is exact because it was counted from the first advertisement.
+	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)
+
+	// RaiseHeight sets the height of an owned publisher's mark to that which another indexer reports
+	// for the same advertisement, if that is greater. It does nothing if mark is not the current mark.
+	RaiseHeight(publisher peer.ID, mark cid.Cid, height uint64) error
+
+	// AddImportedAds records that another implementation applied these advertisements, and that
+	// their content was imported. It does not change the progress of any chain.
+	AddImportedAds(ads []cid.Cid) error
+}
+
+// Adoption holds the parameters of Inventory.Adopt.
+type Adoption struct {
+	Time time.Time
+	// Allowed reports whether the policy allows a peer. Other peers are not adopted.
+	Allowed func(peer.ID) bool
+	// Relayed converts relayed records to ordinary ones. It must be false while a storetheindex
+	// daemon uses the store, because the daemon cannot read converted records.
+	Relayed bool
+	// NamePart returns a new name for everything that the store has of a chain up to an advertisement.
+	NamePart func(end cid.Cid) [16]byte
+}
+
+// Unassigned is content that lookups return and that no role covers. Both lists are sorted.
+type Unassigned struct {
+	Publishers []peer.ID // publishers without a role
+	Relayed    []peer.ID // providers with relayed records
+}
+
+// ImportedReason is the reason in the ledger entries that Inventory.AddImportedAds writes.
+const ImportedReason = "imported from storetheindex"
+
+// IsPlaceholder reports whether a mark was made up by Inventory.Adopt for content without a known
+// position in its chain. No publisher serves such an advertisement.
+func IsPlaceholder(mark cid.Cid) bool {
+	return mark.Defined() && mark.Prefix().MhType == multihash.IDENTITY && bytes.Contains(mark.Hash(), []byte(placeholderText))
+}
+
+// NewPlaceholder returns a unique mark for which IsPlaceholder is true.
+func NewPlaceholder() cid.Cid {
+	// Encode never returns an error.
+	hash, _ := multihash.Encode([]byte(strconv.Quote(placeholderText+rand.Text())), multihash.IDENTITY)
+	return cid.NewCidV1(cid.DagJSON, hash)
+}
+
+const placeholderText = "unknown position "

@@ -1,0 +1,196 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// An adopted publisher gets one range, from the start of its chain. That is exact if the store has
+// applied the chain from its first advertisement. It is only an approximation for other content: an
+// imported index may lack the start of a chain, and may contain records that no chain provides any
+// more. Such content is therefore also recorded as an off-chain part with a unique name. The pool
+// already preserves off-chain parts: it releases one only after another indexer has copied it.
+
+const (
+	// batchSize is the number of publishers or records in one transaction.
+	batchSize = 256
+	// placeholderStride is the distance between the epoch and a placeholder mark. It equals the room
+	// that a handoff leaves for older advertisements.
+	placeholderStride = rows.Position(1) << 32
+)
+
+// Adopt implements bulk.Inventory.
+func (c Store) Adopt(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, err error) {
+	err = c.s.Administer("adopt publishers", func() error {
+		if a.Relayed {
+			if adopted, err = c.adoptRelayed(ctx, a); err != nil {
+				return err
+			}
+		}
+		candidates := c.publishers(isAdoptable)
+		candidates = slices.DeleteFunc(candidates, func(id peer.ID) bool { return !a.Allowed(id) })
+		for batch := range slices.Chunk(candidates, batchSize) {
+			if _, err := c.s.Update(func(t *state.Tx) error { return adoptAll(t, batch, a) }); err != nil {
+				return err
+			}
+			adopted = append(adopted, batch...)
+		}
+		if len(adopted) == 0 {
+			return engine.ErrStop
+		}
+		return nil
+	})
+	return adopted, err
+}
+
+// publishers returns the publishers that match, in ascending order.
+func (c Store) publishers(match func(*state.Publisher) bool) (ids []peer.ID) {
+	c.s.View.RLock()
+	defer c.s.View.RUnlock()
+	for id, p := range c.s.Publishers {
+		if match(p) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// isAdoptable reports whether the store knows a publisher that it has neither a role for nor released.
+func isAdoptable(p *state.Publisher) bool {
+	if p.Assignment.Role != 0 || isReleased(p) {
+		return false
+	}
+	return p.Progress.Chain() || p.Progress.Multihashes > 0 || len(p.Info.Addrs) > 0
+}
+
+// isReleased reports whether a publisher was released and has not been followed since.
+func isReleased(p *state.Publisher) bool {
+	return p.Assignment.Role == 0 && p.Progress.Epoch > 0 && !p.Progress.Chain()
+}
+
+func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
+	for _, id := range publishers {
+		p := t.Publisher(id)
+		hasNoPosition := !p.Progress.Chain() && p.Progress.Multihashes > 0
+		if hasEstimatedHeight(p) || hasNoPosition {
+			if err := markOffChain(t, id, a); err != nil {
+				return err
+			}
+		}
+		if err := own(t, id, a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// own makes the store the owner of a publisher that has no role.
+func own(t *state.Tx, id peer.ID, a bulk.Adoption) error {
+	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
+	if p := t.Publisher(id); t.State.Latched && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
+		// A freeze records content above the mark only for owners, so assume that there is some.
+		above, err := chains.ListRefs(t.Batch, rows.PrefixAbove, id, p.Progress.Mark.Pos, 1)
+		if err != nil {
+			return err
+		}
+		newest := append(above, p.Progress.Mark)[0]
+		assignment.Above = append(assignment.Above, newest.Ad)
+	}
+	return t.Assign(assignment)
+}
+
+// markOffChain records everything that the store has of a publisher as one off-chain part.
+//
+// Handoffs and copies identify content by the advertisement at which it ends. If nothing of the chain
+// is known, markOffChain sets a placeholder mark. When the publisher serves its chain, the store treats
+// that as a new branch and keeps the older content.
+func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
+	if progress := t.Progress(id); !progress.Chain() {
+		mark := rows.AdRef{Ad: bulk.NewPlaceholder(), Pos: progress.Epoch + placeholderStride}
+		if err := chains.PlaceMark(t, id, mark); err != nil {
+			return err
+		}
+		if t.State.Latched {
+			info := t.Publisher(id).Info
+			info.Frozen = t.Stand(id)
+			if err := t.SetInfo(id, info); err != nil {
+				return err
+			}
+		}
+	}
+	end := t.Stand(id).Ad
+	if t.State.Latched {
+		end = t.Publisher(id).Info.Frozen.Ad
+	}
+	p := t.ChangePublisher(id)
+	p.Runs = p.Runs.WithLeft([]rows.ChainID{a.NamePart(end)})
+	return nil
+}
+
+// adoptRelayed converts the relayed records of all allowed providers, and returns their publishers.
+func (c Store) adoptRelayed(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, err error) {
+	var providers []peer.ID
+	err = c.eachProvider(ctx, math.MaxInt, func(provider, _ peer.ID, relayed bool) {
+		if relayed && a.Allowed(provider) {
+			providers = append(providers, provider)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, provider := range providers {
+		publisher, err := c.convert(ctx, provider, a)
+		if err != nil {
+			return nil, err
+		}
+		if publisher != "" {
+			adopted = append(adopted, publisher)
+		}
+	}
+	return adopted, nil
+}
+
+// convert turns the relayed records of a provider into records of its publisher, and returns the
+// publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was unassigned.
+// The role is written first, so the conversion can be interrupted and repeated.
+func (c Store) convert(ctx context.Context, provider peer.ID, a bulk.Adoption) (publisher peer.ID, err error) {
+	_, err = c.s.Update(func(t *state.Tx) error {
+		if publisher, err = records.RegisterRelayed(t, provider); err != nil {
+			return err
+		}
+		role := t.Publisher(publisher).Assignment.Role
+		if role == rows.RoleLeft || !a.Allowed(publisher) {
+			return engine.ErrStop
+		}
+		if err := markOffChain(t, publisher, a); err != nil || role != 0 {
+			return err
+		}
+		return own(t, publisher, a)
+	})
+	if errors.Is(err, engine.ErrStop) {
+		return "", nil
+	}
+	var next []byte
+	for more := true; more && err == nil; more = next != nil {
+		if err = ctx.Err(); err != nil {
+			break
+		}
+		_, err = c.s.Update(func(t *state.Tx) (err error) {
+			next, err = records.ConvertRelayed(t, provider, publisher, next, batchSize)
+			return err
+		})
+	}
+	return publisher, err
+}

@@ -1,0 +1,24 @@
+// Package inventory implements [bulk.Inventory], which keeps the records of a store and its roles in
+// agreement.
+//
+// The invariant is that the publisher of every record has a role. Records and roles can diverge in
+// three ways:
+//
+//  1. Content arrives without a role, by an import, through a relay, or while the indexer runs
+//     standalone. Adopt creates the roles (adopt.go).
+//  2. A role ends while records remain, because the provider also has records of other publishers.
+//     SweepReleased deletes them (sweep.go).
+//  3. Content cannot be adopted, because a relay still writes it or an operator has unassigned its
+//     publisher. Unassigned reports it, so that the pool keeps the indexer (unassigned.go).
+package inventory
+
+import (
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Store implements bulk.Inventory.
+type Store struct{ s *state.State }
+
+// On returns the inventory of a store.
+func On(s *state.State) bulk.Inventory { return Store{s} }

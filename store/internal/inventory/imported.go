@@ -1,0 +1,53 @@
+package inventory
+
+import (
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// EstimatedHeight implements bulk.Inventory.
+func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool) {
+	p := c.s.Known(publisher)
+	return p.Progress.Mark.Ad, p.Progress.Height, hasEstimatedHeight(p)
+}
+
+// hasEstimatedHeight reports whether a publisher's mark was set, or has advanced from one that was set,
+// so that the store does not know its place in the chain.
+func hasEstimatedHeight(p *state.Publisher) bool {
+	return p.Progress.Mark.Ad.Defined() && p.Runs.At(p.Progress.Mark.Pos).Height == 0
+}
+
+// RaiseHeight implements bulk.Inventory.
+func (c Store) RaiseHeight(publisher peer.ID, mark cid.Cid, height uint64) error {
+	return c.s.Change("raise the height of", publisher, func(t *state.Tx) error {
+		owns := t.Publisher(publisher).Assignment.Role == rows.RoleOwner && t.Takes(publisher)
+		progress := t.Progress(publisher)
+		plausible := progress.Height < height && height <= uint64(rows.MaxPosition)/2
+		if owns && progress.Mark.Ad.Equals(mark) && plausible {
+			t.ChangeProgress(publisher).Height = height
+		}
+		return nil
+	})
+}
+
+// AddImportedAds implements bulk.Inventory.
+func (c Store) AddImportedAds(ads []cid.Cid) error {
+	return c.s.Write("import advertisements", nil, func() error {
+		_, err := c.s.Update(func(t *state.Tx) error {
+			for _, ad := range ads {
+				if rows.CheckCID("ad", ad) != nil {
+					continue
+				}
+				if err := chains.NoteImported(t, t.State.KeySecret.LedgerKey(ad)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		return err
+	})
+}

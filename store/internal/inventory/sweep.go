@@ -1,0 +1,129 @@
+package inventory
+
+import (
+	"context"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// scanRows is the number of record rows that a sweep reads from one snapshot.
+const scanRows = 1 << 14
+
+// hasRole reports whether the store owns or holds a publisher.
+func hasRole(p *state.Publisher) bool {
+	return p.Assignment.Role == rows.RoleOwner || p.Assignment.Role == rows.RoleHolder
+}
+
+// mayBeUnassigned reports whether a publisher has no role and may have records. A sweep resets the
+// count of multihashes when it finds that none are left, so the count tells which sweeps are still
+// necessary, also after a restart.
+func mayBeUnassigned(p *state.Publisher) bool { return !hasRole(p) && p.Progress.Multihashes > 0 }
+
+// sweep is one pass over all records.
+type sweep struct {
+	s *state.State
+	// suspects are the publishers without a role, as they were when the pass began. A publisher is
+	// deleted from the map when the pass finds a record that must stay.
+	suspects map[peer.ID]*state.Publisher
+}
+
+// SweepReleased implements bulk.Inventory.
+func (c Store) SweepReleased(ctx context.Context) error {
+	pass := sweep{s: c.s, suspects: make(map[peer.ID]*state.Publisher)}
+	for _, id := range c.publishers(mayBeUnassigned) {
+		pass.suspects[id] = c.s.Known(id)
+	}
+	for next, more := uint64(0), true; more && len(pass.suspects) > 0; more = next != 0 {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		var released []uint64
+		var err error
+		if released, next, err = pass.find(next); err != nil {
+			return err
+		}
+		for batch := range slices.Chunk(released, batchSize) {
+			if err := pass.drop(batch); err != nil {
+				return err
+			}
+		}
+	}
+	return pass.finish()
+}
+
+// find reads records from an ID on, and returns those that a released publisher has written to. next is
+// the ID at which to continue, or 0 after the last record.
+func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
+	err = w.s.Look("find records of released publishers", nil, func(r engine.Reader) error {
+		removed := *w.s.Peers.Removed.Load()
+		read := 0
+		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(key, value []byte) error {
+			id, err := rows.ParseIDKey(rows.PrefixRecord, key)
+			if err != nil {
+				return err
+			}
+			if read++; read > scanRows {
+				next = id
+				return engine.ErrStop
+			}
+			if rows.IsForward(value) {
+				return nil
+			}
+			rec, err := rows.DecodeRecord(id, value)
+			if err != nil || removed[rec.Provider] {
+				return err
+			}
+			return records.Generations(r, id, rec, func(gen rows.Generation) error {
+				publisher, err := w.s.Peers.Name(r, gen.Publisher)
+				if p := w.suspects[publisher]; p != nil && isReleased(p) {
+					released = append(released, id)
+				} else {
+					delete(w.suspects, publisher)
+				}
+				return err
+			})
+		})
+	})
+	return slices.Compact(released), next, err
+}
+
+// drop deletes from some records what released publishers have written. It checks each publisher again
+// within the transaction, because the publisher may have been assigned since the pass began.
+func (w sweep) drop(ids []uint64) error {
+	change := func(t *state.Tx) error {
+		released := func(publisher peer.ID) bool { return isReleased(t.Publisher(publisher)) }
+		for _, id := range ids {
+			if err := records.DropPublishers(t, id, released); err != nil {
+				return err
+			}
+		}
+		t.After(w.s.Reclaims.Soon)
+		return nil
+	}
+	return w.s.Write("delete records of released publishers", nil, func() error {
+		_, err := w.s.Update(change)
+		return err
+	})
+}
+
+// finish resets the counts of the publishers that have no records any more.
+func (w sweep) finish() error {
+	for id, before := range w.suspects {
+		err := w.s.Change("finish the sweep of", id, func(t *state.Tx) error {
+			if now := t.Publisher(id); !hasRole(now) && now.Progress == before.Progress {
+				t.ChangeProgress(id).Multihashes = 0
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,100 @@
+package inventory
+
+import (
+	"context"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// maxExamined is the number of providers of which Unassigned reads a record. The assigner waits for the
+// result whenever it reads the roles, so the time must not grow with the number of providers.
+const maxExamined = 20_000
+
+// Unassigned implements bulk.Inventory.
+//
+// It combines two independent sources. The counts of multihashes name every publisher that may have
+// records, apart from released ones, whose content other indexers have. The records themselves do not
+// depend on any bookkeeping, and one record of each provider proves that a store without roles is not empty.
+func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bulk.Unassigned, err error) {
+	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
+	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) })
+	err = c.eachProvider(ctx, maxExamined, func(provider, publisher peer.ID, relayed bool) {
+		switch {
+		case !allowed(provider):
+		case relayed:
+			u.Relayed = append(u.Relayed, provider)
+		case !hasRole(c.s.Known(publisher)):
+			u.Publishers = append(u.Publishers, publisher)
+		}
+	})
+	slices.Sort(u.Relayed)
+	slices.Sort(u.Publishers)
+	u.Publishers = slices.Compact(u.Publishers)
+	return u, err
+}
+
+// eachProvider calls fn for up to limit providers that lookups can find, with the publisher of one of
+// their records. A provider that has both ordinary and relayed records is reported twice.
+func (c Store) eachProvider(ctx context.Context, limit int, fn func(provider, publisher peer.ID, relayed bool)) error {
+	return c.s.Look("list providers with records", nil, func(r engine.Reader) error {
+		removed := *c.s.Peers.Removed.Load()
+		from := []byte{rows.PrefixContext}
+		for limit > 0 {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			rec, gen, err := firstFindable(r, from, removed)
+			if err != nil || rec.Provider == 0 {
+				return err
+			}
+			from = rows.KeyEnd(rows.NumberKey(rows.PrefixContext, rec.Provider))
+			if removed[rec.Provider] {
+				continue
+			}
+			name, err := c.s.Peers.Name(r, rec.Provider)
+			if err != nil {
+				return err
+			}
+			publisher, err := c.s.Peers.Name(r, gen.Publisher)
+			if err != nil {
+				return err
+			}
+			provider, relayed := rows.CutRelayed(name)
+			fn(provider, publisher, relayed)
+			limit--
+		}
+		return nil
+	})
+}
+
+// firstFindable returns the first record at or after a context key that has metadata and multihashes,
+// and one of its generations. It also stops at any record of a removed provider, so that the caller can
+// skip that provider. The record is zero if there is none.
+func firstFindable(r engine.Reader, from []byte, removed map[uint32]bool) (found rows.Record, gen rows.Generation, err error) {
+	err = engine.Scan(r, from, []byte{rows.PrefixContext + 1}, func(_, value []byte) error {
+		id, err := rows.DecodeID(value)
+		if err != nil {
+			return err
+		}
+		rec, _, err := records.ReadRecord(r, id)
+		if err == nil && rec.Held() {
+			err = records.Generations(r, id, rec, func(g rows.Generation) error {
+				gen = g
+				return nil
+			})
+		}
+		if err != nil || gen.ID == 0 && !removed[rec.Provider] {
+			return err
+		}
+		found = rec
+		return engine.ErrStop
+	})
+	return found, gen, err
+}

@@ -1,0 +1,84 @@
+package records
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// convertedPos is the position of converted records. It is below that of every advertisement, so all
+// updates and removals apply to them.
+const convertedPos = rows.Position(1)
+
+// RegisterRelayed returns the publisher to which the relayed records of a provider belong, and adds
+// the provider to the registry if necessary. A relay does not name publishers, so a provider counts as
+// its own publisher unless the registry has another.
+func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err error) {
+	entry, _, err := engine.Get[rows.Provider](t.Batch, provider)
+	if err != nil || entry.Last.Publisher != "" {
+		return entry.Last.Publisher, err
+	}
+	return provider, TakeOverProvider(t, Provider{ID: provider, Publisher: provider}, 0)
+}
+
+// ConvertRelayed turns up to limit relayed records of a provider into ordinary records of a publisher.
+// The records keep their IDs, so no posting is rewritten. The caller passes nil as from in the first
+// call, and then the returned key until that is nil.
+func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, from []byte, limit int) (next []byte, err error) {
+	number, err := t.ProviderNumber(rows.Relayed(provider))
+	if err != nil || number == 0 {
+		return nil, err
+	}
+	prefix := rows.NumberKey(rows.PrefixContext, number)
+	if from == nil {
+		from = prefix
+	}
+	converted := 0
+	err = engine.Scan(t.Batch, from, rows.KeyEnd(prefix), func(key, value []byte) error {
+		if converted == limit {
+			next = bytes.Clone(key)
+			return engine.ErrStop
+		}
+		converted++
+		id, err := rows.DecodeID(value)
+		if err != nil {
+			return err
+		}
+		return errors.Join(convertRecord(t, id, provider, publisher), t.Delete(key))
+	})
+	return next, err
+}
+
+// convertRecord converts one relayed record. If advertisements have already written or removed the same
+// context, they take precedence, and the relayed record is deleted. The caller deletes its context row.
+func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID) error {
+	rec, ok, err := recordOf(t, id)
+	if err != nil || !ok {
+		return err
+	}
+	existing, err := recordID(t, provider, rec.ContextID)
+	if err != nil {
+		return err
+	}
+	if existing != 0 || !rec.Held() {
+		return sweepRecord(t, id)
+	}
+	if rec.Provider, err = makeProviderNumber(t, provider); err != nil {
+		return err
+	}
+	if rec.Own.Publisher, err = t.MakeNumber(publisher); err != nil {
+		return err
+	}
+	rec.Own.First = convertedPos
+	rec.Own.Last = convertedPos
+	rec.Register = rows.Register{Publisher: publisher, Pos: convertedPos}
+	t.ChangeProgress(publisher).Multihashes += rec.Own.Postings
+	contextKey := t.State.KeySecret.RecordIDKey(rec.Provider, rec.ContextID)
+	return errors.Join(t.Set(contextKey, binary.AppendUvarint(nil, id)), writeRecord(t, id, rec))
+}
