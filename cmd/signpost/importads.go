@@ -1,0 +1,30 @@
+package main
+
+import (
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+)
+
+// importAdsBatch is the number of advertisements that one transaction records.
+const importAdsBatch = 1024
+
+// advertisements records which advertisements storetheindex has processed, so that the new indexer can
+// report their status. It must run after the marks are set.
+func (im *indexImport) advertisements(*imported) error {
+	inventory := bulk.InventoryOf(im.to)
+	var batch []cid.Cid
+	err := im.from.ProcessedAds(func(ad cid.Cid) error {
+		batch = append(batch, ad)
+		if len(batch) < importAdsBatch {
+			return nil
+		}
+		err := inventory.AddImportedAds(batch)
+		batch = batch[:0]
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return inventory.AddImportedAds(batch)
+}
