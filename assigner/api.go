@@ -108,7 +108,7 @@ const (
 	StateUnknown    = pool.StateUnknown    // never read: it is joining, or cannot be reached
 	StateLost       = pool.StateLost       // down, or crashing, for longer than the grace: its publishers go elsewhere
 	StateDraining   = pool.StateDraining   // everything moves off it
-	StateDrained    = pool.StateDrained    // everything has: it owns and holds nothing
+	StateDrained    = pool.StateDrained    // it has no roles, and its store has no content
 	StateStandalone = pool.StateStandalone // it was started without --assigned-only
 	StateRefusing   = pool.StateRefusing   // it answers 401 or 403
 	StatePending    = pool.StatePending    // an assignment that the indexer does not list yet

@@ -187,7 +187,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 			for _, r := range f.Roles {
 				p := admin.CoveredPublisher{
 					Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
-					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain,
+					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 				}
 				for _, id := range r.LeansOn {
 					p.Lacks = append(p.Lacks, admin.Lack{Indexer: id})

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/store"
@@ -73,6 +74,7 @@ func describe(a *adstatus.Ad, st store.AdState) {
 		a.State, a.Frozen = adstatus.Indexed, true
 	default:
 		a.State, a.Indexed, a.IndexedTime = adstatus.Indexed, true, at
+		a.Imported = st.Reason == bulk.ImportedReason
 	}
 }
 

@@ -80,7 +80,7 @@ func newCopier(ix *Indexer) *copier {
 		MayPublish: func(publisher, provider peer.ID) bool { return ix.policy.Load().mayPublish(publisher, provider) },
 		Save:       func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}
-	c.served = &copies.Handler{Store: ix.store, Self: ix.id, Token: token, Offers: c.offers, Log: ix.log}
+	c.served = &copies.Handler{Store: ix.store, Self: ix.id, Token: token, Offers: c.offers, CurrentFor: ix.restored.currentFor, Log: ix.log}
 	c.setMembers(ix.readPoolMap().Members)
 	ix.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Part that is done of the copy of content from another indexer, 0 to 1; 0 if there is none under way."}, func() float64 {
@@ -245,8 +245,8 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 	for n, from := range all {
 		slow := slower(from.Answer)
 		for _, p := range from.Parts {
-			if slow && !p.OnlyLeft && !c.away(p.Publisher) {
-				continue // the publisher serves it sooner
+			if slow && p.Left == 0 && !c.away(p.Publisher) {
+				continue // the publisher serves all of it, and sooner
 			}
 			if had[p.Publisher] = true; n == 0 {
 				cp.From, cp.Find, cp.Parts = from.id, c.members.Load().find[from.id], append(cp.Parts, p)

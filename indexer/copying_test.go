@@ -35,14 +35,15 @@ import (
 
 // author publishes contexts of ten multihashes each.
 type author struct {
-	t    *testing.T
-	key  crypto.PrivKey
-	mem  *ipnisync.Memory
-	info peer.AddrInfo
-	head cid.Cid
-	ads  []cid.Cid
-	away atomic.Bool // it does not answer
-	lost sync.Map    // CIDs that it answers with 404
+	t        *testing.T
+	key      crypto.PrivKey
+	mem      *ipnisync.Memory
+	info     peer.AddrInfo
+	provider peer.ID // for which it publishes; itself unless a test changes that
+	head     cid.Cid
+	ads      []cid.Cid
+	away     atomic.Bool // it does not answer
+	lost     sync.Map    // CIDs that it answers with 404
 }
 
 func newAuthor(t *testing.T) *author {
@@ -70,6 +71,7 @@ func newAuthor(t *testing.T) *author {
 		t.Fatal(err)
 	}
 	a.info = peer.AddrInfo{ID: a.mem.ID(), Addrs: []multiaddr.Multiaddr{addr}}
+	a.provider = a.info.ID
 	return a
 }
 
@@ -86,7 +88,7 @@ func mhsOf(context string) (mhs []multihash.Multihash) {
 // publish adds an ad: of new content, or of a removal if metadata is empty.
 func (a *author) publish(context, metadata string) {
 	a.t.Helper()
-	ad := schema.Advertisement{Provider: a.info.ID.String(), Addresses: []string{"/ip4/192.0.2.1/tcp/4001"}, PreviousID: a.head, ContextID: []byte(context), Entries: schema.NoEntries, IsRm: metadata == ""}
+	ad := schema.Advertisement{Provider: a.provider.String(), Addresses: []string{"/ip4/192.0.2.1/tcp/4001"}, PreviousID: a.head, ContextID: []byte(context), Entries: schema.NoEntries, IsRm: metadata == ""}
 	if metadata != "" {
 		chunk, err := (&schema.EntryChunk{Entries: mhsOf(context)}).Encode(schema.DagJSON)
 		if err != nil {

@@ -47,7 +47,11 @@ func (r local) coverage() (admin.Coverage, error) {
 		if r.ix.book.isGone(st.Publisher) {
 			continue // what it published was removed, and is not here again yet
 		}
-		p := admin.CoveredPublisher{Publisher: st.Publisher, Role: roleOf(st.Role), Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure, OffChain: st.OffChain}
+		p := admin.CoveredPublisher{
+			Publisher: st.Publisher, Role: roleOf(st.Role), Ranges: rangesOf(st.Ranges),
+			Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
+			OffChain: st.OffChain, OffChainParts: st.OffChainParts,
+		}
 		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 			p.Mark = p.Ranges[n-1].To // what came since was left out
 		}

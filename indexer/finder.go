@@ -9,12 +9,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/store"
 )
@@ -287,6 +289,12 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 		}
 		if len(addrs) > 0 {
 			info.Publisher.Addrs = httpath.Parse(addrs[:1])
+		}
+	}
+	// Other implementations would try to fetch a placeholder from the publisher.
+	for _, ad := range []*cid.Cid{&info.LastAdvertisement, &info.FrozenAt} {
+		if bulk.IsPlaceholder(*ad) {
+			*ad = cid.Undef
 		}
 	}
 	info.ExtendedProviders = ix.extendedInfo(p)

@@ -77,7 +77,8 @@ type Config struct {
 	// RelayToken returns what clients of Relay have to send as password. Nil: only clients
 	// of this machine are served.
 	RelayToken func() string
-	// AssignedOnly takes announces only for publishers an assigner assigned.
+	// AssignedOnly makes the indexer a member of a pool: it accepts announces only for publishers that
+	// an assigner has assigned to it, and for those whose content it already stores.
 	AssignedOnly bool
 	// AllowPrivate lets publishers be dialled at private and loopback addresses.
 	AllowPrivate bool
@@ -182,6 +183,7 @@ type Indexer struct {
 	since     time.Time  // of this run
 	mapping   sync.Mutex // the pool map's file
 	copier    *copier
+	inventory *inventory
 	covered   memo.Last[struct{}, covered]
 	// seenProviders are those that lookups met lately.
 	seenProviders *lru.Cache[peer.ID, seenProvider]
@@ -269,6 +271,7 @@ func (ix *Indexer) open() error {
 	if err := ix.loadPolicy(); err != nil {
 		return err
 	}
+	ix.inventory = openInventory(st, ix.cfg, func(id peer.ID) bool { return ix.policy.Load().allowed(id) }, ix.log)
 	if ix.book, err = openBook(st, ix.allow, ix.cfg.Polling, ix.log, ix.registry, time.Now); err != nil {
 		return err
 	}
@@ -351,6 +354,11 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.ingester.Run(ctx) })
 	g.Go(func() error { return ix.copier.run(ctx) })
 	g.Go(func() error { return ix.disk.run(ctx) })
+	if ix.cfg.AssignedOnly {
+		g.Go(func() error { return ix.inventory.run(ctx) })
+		g.Go(func() error { return every(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
+		g.Go(func() error { return every(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
+	}
 	g.Go(func() error { return every(ctx, lookMin, ix.thaw) })
 	if ix.cfg.AwayFor > 0 {
 		g.Go(func() error { ix.leave(ctx); return nil })

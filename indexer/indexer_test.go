@@ -428,7 +428,7 @@ func (n *node) providers() int {
 	return len(list)
 }
 
-func TestExistingPublishersArePreferredAfterRestart(t *testing.T) {
+func TestExistingPublishersAreAssignedAfterRestart(t *testing.T) {
 	var dir string
 	n := startNode(t, func(c *Config) { dir = c.DataDir })
 	info := vectorPublisher(t)
@@ -438,11 +438,11 @@ func TestExistingPublishersArePreferredAfterRestart(t *testing.T) {
 	n.waitIndexed(vectorHead)
 	n.stop()
 	again := startNode(t, func(c *Config) { c.DataDir, c.AssignedOnly = dir, true })
-	got, err := again.ix.Admin().Preferred(context.Background())
+	got, err := again.ix.Admin().Assigned(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]peer.ID{info.ID}, got); diff != "" {
+	if diff := cmp.Diff([]admin.Assignment{{Publisher: info.ID}}, got); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -70,6 +70,7 @@ func (ix *Indexer) changePolicy(change func(admin.Policy) admin.Policy) error {
 		return err
 	}
 	ix.policy.Store(p)
+	ix.inventory.adoptSoon()
 	// The exceptions may name a stranger that is in its first sync.
 	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(ix.book.snapshot())), maps.Keys(p.allowExcept)) {
 		if before.allowed(id) && !p.allowed(id) {

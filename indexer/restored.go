@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -31,7 +33,10 @@ type restored struct {
 	path    string
 	all     []peer.ID                 // in the store when it was opened
 	heads   map[peer.ID]cid.Cid       // the first that was fetched of each; of look only
-	waiting atomic.Pointer[[]peer.ID] // for these; not to be changed; nil: for none
+	waiting atomic.Pointer[[]peer.ID] // for these, in ascending order; not to be changed; nil: for none
+
+	since      time.Time // when the directory was restored
+	replicated sync.Map  // its keys are the publishers of which another member has a current replica
 }
 
 // openRestored looks whether the data directory was restored.
@@ -40,6 +45,9 @@ func openRestored(ix *Indexer) *restored {
 	file, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r
+	}
+	if err == nil {
+		r.since = file.ModTime()
 	}
 	for _, a := range ix.store.Assignments() { // also those never fetched
 		r.all = append(r.all, a.Publisher)
@@ -75,6 +83,9 @@ func (r *restored) look() {
 // settled tells whether a publisher's chain has nothing that the indexer lacks, or is no concern
 // of the indexer any more.
 func (r *restored) settled(id peer.ID, phase store.Phase) bool {
+	if _, ok := r.replicated.Load(id); ok {
+		return true
+	}
 	st := r.ix.store
 	a, _ := st.Assignment(id)
 	if r.ix.allow(id) != nil || a.Role == store.RoleHolder || phase == store.PhaseInactive || phase == store.PhaseRemoved {

@@ -24,7 +24,7 @@ import (
 func restoredNode(t *testing.T, g *growing, n int) func(*Config) {
 	t.Helper()
 	key, secret := newKey(t), bytes.Repeat([]byte{7}, 32)
-	same := func(c *Config) { pooled(c); c.Key, c.IndexSecret = key, secret }
+	same := func(c *Config) { pooled(c); c.Key, c.IndexSecret, c.Relay = key, secret, listenAny(t) }
 	lost := startNode(t, same)
 	out, err := lost.roleClient().Open(t.Context(), []peer.ID{g.info.ID})
 	wantDone(t, out, err)

@@ -19,7 +19,7 @@ import (
 // The store knows which role the indexer has for which publisher. Here is what the network and the
 // policy have to say.
 
-func (r local) Roles(_ context.Context, version string) (*admin.Roles, error) {
+func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) {
 	if err := r.assignerMode(); err != nil {
 		return nil, err
 	}
@@ -28,6 +28,7 @@ func (r local) Roles(_ context.Context, version string) (*admin.Roles, error) {
 		return nil, err
 	}
 	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
+	out.Unassigned = r.ix.inventory.unassigned(ctx, now)
 	for _, st := range states {
 		role := r.ix.publisherRole(st)
 		role.MultihashesPerSecond, role.RateWeight = r.ix.rates.rate(st.Publisher)
@@ -151,6 +152,15 @@ func (r local) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outco
 	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
+	errs, err := r.releaseAll(ctx, publishers)
+	if err != nil {
+		return nil, err
+	}
+	return r.outcomes(publishers, errs), nil
+}
+
+// releaseAll ends the roles for some publishers and deletes their content. It returns the errors by publisher.
+func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
 	byPublisher, err := r.ix.store.ProvidersByPublisher()
 	if err != nil {
 		return nil, err
@@ -159,10 +169,11 @@ func (r local) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outco
 	for _, id := range publishers {
 		errs[id] = r.release(ctx, id, byPublisher[id])
 	}
+	r.ix.inventory.sweepSoon()
 	if err := r.ix.book.revisitLeaning(); err != nil {
 		r.ix.log.Warn("publishers that leant on released ones are looked at later", "err", err)
 	}
-	return r.outcomes(publishers, errs), nil
+	return errs, nil
 }
 
 // release ends the publisher's sync before it looks at the providers, so that the

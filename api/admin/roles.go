@@ -68,9 +68,9 @@ type PublisherRole struct {
 	LeftOut      int    `json:",omitzero"`
 	Passed       string `json:",omitempty"`
 	PassedHeight uint64 `json:",omitzero"`
-	// OffChain is true if the indexer has content of ads that the publisher's chain no longer
-	// has, as the publisher restored a backup or began its chain anew. No other indexer can
-	// fetch that.
+	// OffChain is true if the indexer has content that other indexers may be unable to fetch from
+	// the publisher: the publisher restored a backup or restarted its chain, or the content
+	// was imported.
 	OffChain bool `json:",omitzero"`
 	// OffChainParts names that content. Indexers that name the same part have the same of it. An empty
 	// name stands for a part that is not known, and no names for nothing but that.
@@ -108,6 +108,22 @@ type Roles struct {
 	// Version changes whenever a role or a range does, not with progress.
 	Version    string
 	Publishers []PublisherRole // by publisher
+	// Unassigned is content in the store that none of the roles covers. It is absent if there is none.
+	Unassigned *Unassigned `json:",omitempty"`
+}
+
+// MaxUnassigned is the maximum length of each list in Unassigned.
+const MaxUnassigned = 100
+
+// Unassigned describes content that lookups find at an indexer and that the pool cannot move to
+// another indexer. An indexer that reports any is never drained, and cannot be removed while it runs.
+type Unassigned struct {
+	// Publishers have records in the store, and the indexer neither owns nor holds them.
+	Publishers []peer.ID `json:",omitempty"`
+	// Relayed are providers whose records a storetheindex daemon keeps at the indexer.
+	Relayed []peer.ID `json:",omitempty"`
+	// Unreadable is true if the store could not be read, so that its content is unknown.
+	Unreadable bool `json:",omitzero"`
 }
 
 // Offer tells the next owner of a publisher where to go on.
@@ -217,8 +233,9 @@ type CoveredPublisher struct {
 	More bool     `json:",omitzero"`
 	// Passed is the newest ad that the indexer has followed without its content, if that is above Mark.
 	Passed string `json:",omitempty"`
-	// OffChain is that of PublisherRole.
-	OffChain bool `json:",omitzero"`
+	// OffChain and OffChainParts are those of PublisherRole.
+	OffChain      bool     `json:",omitzero"`
+	OffChainParts []string `json:",omitempty"`
 	// Lacks are ads within Ranges whose content only another indexer has. Only
 	// indexers with data of an older release report any, until they have fetched it.
 	// Also names ads after Ranges, if there is content of some here.

@@ -55,6 +55,9 @@ type Ad struct {
 	Stages *Stages `json:",omitempty"`
 	// Complete: an indexer is done with it and with all advertisements before it.
 	Complete bool `json:",omitempty"`
+	// Imported is true if storetheindex processed it and its index was imported. The time and the
+	// outcome are not known.
+	Imported bool `json:",omitempty"`
 }
 
 // Stages are the times of an announced advertisement's steps.

@@ -124,6 +124,9 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	}
 	a := states[0]
 	switch {
+	case a.Imported:
+		r.is(isIndexed, "It was processed by storetheindex, whose index this pool imported. "+
+			"Clients find the content that storetheindex had.")
 	case a.Indexed:
 		line := "It is indexed"
 		if !a.IndexedTime.IsZero() {
@@ -149,7 +152,8 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	case r.Partial != "":
 		r.is(isOpen, "Try again in a few seconds.")
 	default:
-		r.is(isUnknown, "No indexer has seen it. If it is new, announce it. If it is older than the chain that the publisher serves, it never will be.")
+		r.is(isUnknown, "No indexer has a record of it. If it is new, announce it. "+
+			"If the publisher's chain no longer contains it, it will not be indexed.")
 	}
 }
 

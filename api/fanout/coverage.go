@@ -120,15 +120,19 @@ func coveredWithout(all []holding, silent []string) bool {
 			continue
 		}
 		var left []holdings.Part
+		var offChain []string
 		for _, h := range all {
 			if h.part.Empty = h.part.Empty || !h.known.Has(h.end, g.end); !slices.Contains(silent, h.backend) {
 				left = append(left, h.part)
+				offChain = append(offChain, h.OffChainParts...)
 			}
 		}
 		has := func(stretch admin.Range, height uint64) bool { return holdings.Copies(left, stretch, height, 1) > 0 }
-		// What an owner has above its mark cannot be compared, nor can content that the chain no
-		// longer has: another backend may have some, and not all of it.
-		if g.Role == admin.RoleOwner && (g.More || len(g.Gaps) > 0) || g.OffChain {
+		// What an owner has above its mark cannot be compared: another backend may have only some of it.
+		if g.Role == admin.RoleOwner && (g.More || len(g.Gaps) > 0) {
+			return false
+		}
+		if g.OffChain && !holdings.OffChainCovered(g.OffChainParts, offChain) {
 			return false
 		}
 		if g.Role == admin.RoleOwner && g.part.Empty || has(admin.Range{}, max(g.Height, g.Top)) {

@@ -317,7 +317,7 @@ func relayToken(c *cli.Context, log *slog.Logger) (func() string, error) {
 		return nil, err
 	}
 	if c.Bool(flagAssignedOnly) {
-		return nil, misused("--%s: an assigner cannot tell what the relay has, and would count this indexer as dispensable; "+
+		return nil, misused("--%s: a pool cannot move or replicate content while storetheindex writes it; "+
 			"run the relay on an indexer without --%s", flagListenRelay, flagAssignedOnly)
 	}
 	if file == "" {

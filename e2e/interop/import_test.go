@@ -130,7 +130,7 @@ func TestAStoretheindexMoves(t *testing.T) {
 	}
 	of := func(name string, n int) content { return content{name, multihashes("import "+name, n), overBitswap} }
 	kept, removed, updated, again, gone, other, foreign := of("kept", 1500), of("removed", 600), of("updated", 700), of("again", 300), of("gone", 200), of("other", 1200), of("foreign", 400)
-	one.put(kept.contextID, kept.mhs, kept.md)
+	firstAd := one.put(kept.contextID, kept.mhs, kept.md)
 	one.put(removed.contextID, removed.mhs, removed.md)
 	one.put(updated.contextID, updated.mhs, updated.md)
 	one.put(again.contextID, again.mhs, again.md)
@@ -214,6 +214,10 @@ func TestAStoretheindexMoves(t *testing.T) {
 		}
 	}
 	equal(to)
+	status, err := exec.Command(binary, "status", "--find", to.Find, firstAd.String()).CombinedOutput()
+	if err != nil || !strings.Contains(string(status), "processed by storetheindex") {
+		t.Errorf("status of an imported advertisement: %v, %s", err, status)
+	}
 	from.start() // the way back
 	equal(from.ready)
 

@@ -63,6 +63,8 @@ func (k Known) Has(own, other End) bool {
 type Question struct {
 	Own, Other End
 	Unasked    bool
+	// Parts are the names of the off-chain parts that the indexer has.
+	Parts []string
 }
 
 // Witness is an indexer that can be asked.
@@ -89,7 +91,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 	for _, q := range questions {
 		switch {
 		case q.Other.Ad == "":
-		case k[q.Other.key()] || known.Has(q.Own, q.Other):
+		case k[q.Other.key()] || known.Has(q.Own, q.Other) || q.Other.copiedIn(q.Parts):
 			known[q.Other.key()] = true
 		case !q.Unasked && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText:
 			open = append(open, q.Other)
@@ -122,12 +124,13 @@ type Client struct{ Server *fetch.Server }
 // Done implements Witness.
 func (c Client) Done(ctx context.Context, ads []string) (done []bool, err error) {
 	var answer struct {
-		Statuses []struct{ Indexed, Complete bool }
+		Statuses []struct{ Indexed, Complete, Imported bool }
 	} // of adstatus.Ad
 	_, err = c.Server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
 		Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
 	for _, s := range answer.Statuses {
-		done = append(done, s.Indexed || s.Complete)
+		// An indexer lists imported advertisements even if another indexer has their content.
+		done = append(done, s.Indexed && !s.Imported || s.Complete)
 	}
 	return done, err
 }

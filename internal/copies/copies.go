@@ -55,6 +55,9 @@ type Part struct {
 	Opened    time.Time    // when the asking indexer became the publisher's owner
 	OnlyLeft  bool         // only content of ads that the chain no longer has is wanted
 	Offer     *admin.Offer // how to go on with the publisher, if Top was undefined
+	// CurrentFor is how long the other indexer has owned the publisher, if it ingests its chain and has
+	// applied every advertisement that it knows. Otherwise it is 0. It is set together with Offer.
+	CurrentFor time.Duration
 
 	bulk.ChainPart
 	Multihashes uint64

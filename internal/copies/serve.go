@@ -35,7 +35,9 @@ type Handler struct {
 	// Offers reads the registry, and returns what tells how another indexer goes on with a publisher; nil:
 	// this one has nothing of it.
 	Offers func() func(peer.ID) *admin.Offer
-	Log    *slog.Logger
+	// CurrentFor returns Part.CurrentFor of a publisher. It may be nil.
+	CurrentFor func(peer.ID) time.Duration
+	Log        *slog.Logger
 	// Ended is closed when the indexer stops.
 	Ended <-chan struct{}
 
@@ -181,6 +183,9 @@ func (h *Handler) has(wanted []Part) (a Answer, err error) {
 				continue
 			}
 			p.Top, _ = cid.Decode(p.Offer.Mark)
+			if h.CurrentFor != nil {
+				p.CurrentFor = h.CurrentFor(p.Publisher)
+			}
 		}
 		ok := false
 		if p.ChainPart, ok, err = bulk.Of(h.Store).PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {

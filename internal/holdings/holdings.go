@@ -4,6 +4,7 @@
 package holdings
 
 import (
+	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -73,4 +74,12 @@ func augment(edges []edge, want edge, seen map[point]bool) bool {
 		}
 	}
 	return false
+}
+
+// OffChainCovered reports whether all off-chain content with these names (see
+// admin.PublisherRole.OffChainParts) is among the names that other indexers report. Content without a
+// name cannot be compared, and is never covered.
+func OffChainCovered(names, elsewhere []string) bool {
+	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
+	return len(names) > 0 && !slices.ContainsFunc(names, missing)
 }

@@ -182,14 +182,14 @@ func Publisher(readings []Reading, unread int) Judgement {
 // onlySilentOffChain returns indexers that do not answer and have content which the publisher no longer
 // serves, and which no indexer that answers is known to have.
 func onlySilentOffChain(readings []Reading) []peer.ID {
-	found := make(map[string]bool)
+	var found []string
 	for i := range readings {
-		for _, part := range readings[i].OffChainParts {
-			found[part] = found[part] || part != "" && !readings[i].Silent
+		if !readings[i].Silent {
+			found = append(found, readings[i].OffChainParts...)
 		}
 	}
 	return among(readings, func(r *Reading) bool {
-		return r.Silent && r.OffChain && (len(r.OffChainParts) == 0 || slices.ContainsFunc(r.OffChainParts, func(part string) bool { return !found[part] }))
+		return r.Silent && r.OffChain && !holdings.OffChainCovered(r.OffChainParts, found)
 	})
 }
 

@@ -294,8 +294,13 @@ func homeless(id peer.ID, members []pool.Seen, pinned []peer.ID) string {
 	return fmt.Sprintf("none takes %s, as %s", id, text.Some(all, silentNamed, ", "))
 }
 
-// stuck says in words which drains cannot end.
-func (o *Operators) stuck(time.Time) string {
+// stuck describes the drains that cannot finish.
+func (o *Operators) stuck(now time.Time) string {
+	for _, m := range o.Pool.Members(now) {
+		if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
+			return fmt.Sprintf("indexer %s: %s", m.Name(), content)
+		}
+	}
 	publishers, some, drains := 0, "", o.Pool.Outcome().Stuck
 	for id, n := range drains {
 		publishers += n

@@ -163,14 +163,22 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 	})
 }
 
-// Removable says why a member must not be removed: publishers would have fewer
-// whole copies than wished.
+// Removable returns an error if removing a member would leave a publisher with too few complete
+// replicas, or would take content out of lookups that no role accounts for.
 func (o *Operators) Removable(m pool.Seen) error {
+	if m.State == pool.StateStandalone {
+		if err := standaloneRemovable(m); err != nil {
+			return err
+		}
+	}
 	if m.ID() == "" {
 		return nil
 	}
 	needing := plan.Needing(o.Pool.Peek(time.Now()), m.ID())
 	if len(needing) == 0 {
+		if content := m.UnassignedContent(); content != "" {
+			return fmt.Errorf("%w: content would disappear from lookups without indexer %s: %s", admin.ErrRefused, m.Name(), content)
+		}
 		return nil
 	}
 	first := "drain it first (signpost pool drain), and remove it when it holds none"
@@ -179,6 +187,23 @@ func (o *Operators) Removable(m pool.Seen) error {
 	}
 	return fmt.Errorf("%w: without indexer %s there are fewer copies than wished of %s (%s): %s",
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxNamed, ", "), first)
+}
+
+// standaloneRemovable returns an error if an indexer that runs without --assigned-only has content.
+// Frontends query such a member, but it reports no roles.
+func standaloneRemovable(m pool.Seen) error {
+	operator, ok := m.Client.(admin.Operator)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), memberTimeout)
+	defer cancel()
+	stored, err := operator.Store(ctx)
+	if err != nil || stored.Records == 0 {
+		return nil // an indexer that has stopped since, or is not Signpost, cannot be checked
+	}
+	return fmt.Errorf("%w: indexer %s runs standalone and has content that would disappear from lookups: "+
+		"restart it with --assigned-only and drain it, or stop it to give that content up", admin.ErrRefused, m.Name())
 }
 
 // callMember is the action that makes one call to an indexer. done says what then holds of the indexer.

@@ -41,11 +41,26 @@ func (t *tally) drains(p peer.ID) bool {
 	return slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
-// fillLeft has an owner copy what the publisher's chain no longer has, if a draining indexer has that
-// content. The draining indexer reports OffChain until the copy is made.
+// hasUniqueOffChain reports whether c has off-chain content that no other remaining, reachable indexer
+// is known to have. Indexers in leaving do not count.
+func (t *tally) hasUniqueOffChain(c placement, leaving map[*entry]bool) bool {
+	if !c.OffChain {
+		return false
+	}
+	var elsewhere []string
+	for _, d := range t.copies[c.Publisher] {
+		if d.on != c.on && d.was != nil && d.counts() && d.on.Reachable && !leaving[d.on] {
+			elsewhere = append(elsewhere, d.was.OffChainParts...)
+		}
+	}
+	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
+}
+
+// fillLeft makes an owner copy the off-chain content that only a draining indexer has.
 func (t *tally) fillLeft(s *shortage, steps []Step) []Step {
 	cs := t.copies[s.publisher]
-	if s.stale || !slices.ContainsFunc(cs, func(c placement) bool { return c.on.Draining && !c.on.Lost && c.OffChain }) || isFilling(cs) {
+	needsCopy := func(c placement) bool { return c.on.Draining && !c.on.Lost && t.hasUniqueOffChain(c, nil) }
+	if s.stale || !slices.ContainsFunc(cs, needsCopy) || isFilling(cs) {
 		return steps
 	}
 	at := slices.IndexFunc(cs, func(c placement) bool {
@@ -108,7 +123,7 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 		case !c.on.Draining || s.stepped:
 		case t.without(p, c, s.wish) >= s.wish, c.empty(c.on.Plain) && s.owned >= s.wish:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
-		case s.owned < s.wish || t.beginningLost(p) || c.OffChain && !isFilling(t.copies[p]):
+		case s.owned < s.wish || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.copies[p]):
 			stuck[c.on.ID]++
 		}
 	}
@@ -124,8 +139,11 @@ func (t *tally) beginningLost(p peer.ID) bool {
 // without counts the whole copies that lookups find on indexers other than c's: owners that
 // answer and have caught up with c, and holders.
 func (t *tally) without(p peer.ID, c placement, want int) int {
+	if t.hasUniqueOffChain(c, nil) {
+		return 0
+	}
 	return t.copiesOn(p, func(d placement) bool {
-		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c) && !c.OffChain
+		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c)
 	}, max(c.Height, c.Top), want)
 }
 

@@ -122,10 +122,11 @@ type Held struct {
 	// Pending ads are known and not applied.
 	Loose   bool
 	Pending int
-	// OffChain is true if it has content that the publisher no longer serves, so that no
-	// other indexer can fetch it.
-	OffChain bool
-	Filling  bool // a backfill is under way
+	// OffChain is true if it has content that other indexers cannot fetch from the publisher, and
+	// must copy. OffChainParts names that content.
+	OffChain      bool
+	OffChainParts []string
+	Filling       bool // a backfill is under way
 	// Load is the mean of multihashes a second. Weight, 0 to 1, is how much of the
 	// last twelve hours it covers.
 	Load, Weight float64

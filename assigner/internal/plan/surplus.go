@@ -69,7 +69,7 @@ func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	for _, c := range holders {
 		gone[c.on] = true
 		left := t.copiesOn(p, func(d placement) bool { return !gone[d.on] }, c.Height, wish)
-		if left < wish {
+		if left < wish || t.hasUniqueOffChain(c, gone) {
 			delete(gone, c.on)
 			continue
 		}

@@ -17,7 +17,12 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 	for _, other := range p.doubted(time.Now()) {
 		for i := 0; i < len(other.Roles) && other.ID != f.ID; i++ {
 			if r := f.Role(other.Roles[i].Publisher); r != nil {
-				questions = append(questions, branch.Question{Own: f.end(r), Other: other.end(&other.Roles[i]), Unasked: r.Role != admin.RoleOwner})
+				questions = append(questions, branch.Question{
+					Own:     f.end(r),
+					Other:   other.end(&other.Roles[i]),
+					Unasked: r.Role != admin.RoleOwner,
+					Parts:   r.OffChainParts,
+				})
 			}
 		}
 	}

@@ -34,20 +34,21 @@ const (
 // Facts are what one look at an indexer brought, or a pool map that other indexers kept. They
 // are replaced, never changed.
 type Facts struct {
-	ID        peer.ID
-	Plain     bool          // it has no roles API
-	marked    time.Time     // of a plain one: when it was asked for its marks last,
-	marksTook time.Duration // and how long that took
-	Frozen    bool
-	HeldUntil time.Time // it stays frozen until then at least; the zero time: it is not held
-	Usage     float64   // percent of its file system in use, -1 unknown
-	Node      admin.NodeStatus
-	version   string                // of its roles
-	Roles     []admin.PublisherRole // by publisher
-	index     map[peer.ID]int       // place in roles
-	Preferred []peer.ID             // ascending
-	read      time.Time             // when roles and preferred were
-	known     branch.Known          // the ends of members that are away or leave, as far as it has them
+	ID         peer.ID
+	Plain      bool          // it has no roles API
+	marked     time.Time     // of a plain one: when it was asked for its marks last,
+	marksTook  time.Duration // and how long that took
+	Frozen     bool
+	HeldUntil  time.Time // it stays frozen until then at least; the zero time: it is not held
+	Usage      float64   // percent of its file system in use, -1 unknown
+	Node       admin.NodeStatus
+	version    string                // of its roles
+	Roles      []admin.PublisherRole // by publisher
+	index      map[peer.ID]int       // place in roles
+	Preferred  []peer.ID             // ascending
+	Unassigned *admin.Unassigned     // content that no role covers; nil if there is none
+	read       time.Time             // when roles and preferred were
+	known      branch.Known          // the ends of members that are away or leave, as far as it has them
 }
 
 // Resting tells whether the indexer is frozen for maintenance, which is short. It keeps its
@@ -100,6 +101,9 @@ func (f *Facts) end(r *admin.PublisherRole) branch.End {
 
 // Same reports whether f and g make the same plan, but for loads.
 func (f *Facts) Same(g *Facts) bool {
+	if (f.Unassigned == nil) != (g.Unassigned == nil) {
+		return false
+	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b admin.PublisherRole) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
@@ -116,7 +120,7 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 			Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
 			Height: r.Height, Top: r.Top, Unsure: r.Unsure || f.Plain && r.Mark != "", Mark: r.Mark,
 			Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
-			Loose:   loose, Pending: r.Pending, OffChain: r.OffChain,
+			Loose:   loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 			Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 			Stale: !f.Plain && r.Role == admin.RoleOwner && r.Mark == "" && r.Pending == 0 && !loose &&
 				!r.Since.IsZero() && now.Sub(r.Since) > staleAfter,

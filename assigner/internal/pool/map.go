@@ -157,6 +157,7 @@ func (p *Pool) LeaveMap(ctx context.Context) bool {
 	if active, _ := p.cfg.Active(); !active {
 		return false
 	}
+	members := p.Members(time.Now())
 	m, to := p.newMap(time.Now())
 	if len(to) == 0 {
 		return false
@@ -172,7 +173,32 @@ func (p *Pool) LeaveMap(ctx context.Context) bool {
 		})
 	}
 	wg.Wait()
+	p.noteMapped(members)
 	return true
+}
+
+// noteMapped records that a pool map with these members was distributed.
+func (p *Pool) noteMapped(members []Seen) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range members {
+		if n := p.byID(m.ID()); n != nil && m.Up {
+			n.mapped = m.Facts.Node.Started
+		}
+	}
+}
+
+// hasUnmappedOffChain reports whether the pool has off-chain content, such as an import, and a member
+// has started since the last pool map. A new owner learns from the map that it can copy a publisher
+// from another indexer. Without the map it would fetch the chain, and lack the off-chain content.
+func (p *Pool) hasUnmappedOffChain() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	unmapped := func(n *Member) bool { return n.up() && !n.mapped.Equal(n.facts.Node.Started) }
+	hasOffChain := func(n *Member) bool {
+		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r admin.PublisherRole) bool { return r.OffChain })
+	}
+	return slices.ContainsFunc(p.members, unmapped) && slices.ContainsFunc(p.members, hasOffChain)
 }
 
 // newMap returns a map, and the indexers at which to leave it.

@@ -54,6 +54,7 @@ type Member struct {
 	facts    *Facts    // last known; nil until read
 	hinted   bool      // facts are from a pool map, not from a look
 	earlier  bool      // it may keep a pool map of before the start that was not read
+	mapped   time.Time // the start time of its process, if a pool map with that process's roles was distributed
 	moved    peer.ID   // its indexer, if that was read at another member's address, and none here since
 	err      error     // of the last look
 	failures int       // looks failed since the last that succeeded

@@ -202,7 +202,7 @@ func (p *Pool) state(n *Member, now time.Time) State {
 	switch {
 	case s != StateActive && s != StateFrozen && s != StateStandby, !p.requests().Drained(n.facts.ID):
 		return s
-	case len(n.facts.Roles) == 0:
+	case len(n.facts.Roles) == 0 && n.facts.Unassigned == nil:
 		return StateDrained
 	}
 	return StateDraining

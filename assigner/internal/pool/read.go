@@ -66,10 +66,12 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, errors.New("read roles: the indexer says they have not changed, but was not asked that")
 	case roles == nil:
 		f.version, f.Roles, f.index, f.Preferred, f.read = old.version, old.Roles, old.index, old.Preferred, old.read
+		f.Unassigned = old.Unassigned
 		return f, nil
 	}
 	f.version, f.read = roles.Version, time.Now()
 	f.SetRoles(roles.Publishers)
+	f.Unassigned = roles.Unassigned
 	p.readPreferred(ctx, ix, f)
 	return f, nil
 }

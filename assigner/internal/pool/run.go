@@ -149,6 +149,9 @@ func (p *Pool) carryOut(ctx context.Context, n *Member) {
 				continue
 			}
 			t.Steps = steps
+			if t.Kind == plan.Assign && p.hasUnmappedOffChain() {
+				p.LeaveMap(ctx)
+			}
 			call, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 			outcomes, err := t.Do(call, ix)
 			cancel()

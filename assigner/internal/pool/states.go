@@ -22,7 +22,7 @@ const (
 	StateUnknown  State = "unknown"  // never read: it is joining, or cannot be reached
 	StateLost     State = "lost"     // down, or crashing, for longer than the grace: its publishers go elsewhere
 	StateDraining State = "draining" // everything moves off it
-	StateDrained  State = "drained"  // everything has: it owns and holds nothing
+	StateDrained  State = "drained"  // it has no roles, and its store has no content
 	// StateStandalone: the indexer was started without --assigned-only, so it takes no
 	// publishers from an assigner. StateRefusing: it answers 401 or 403. In both
 	// states its publishers go to others after the grace, as if it were down.

@@ -1,0 +1,34 @@
+package pool
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// unassignedNamed is the number of peers that a description of unassigned content names.
+const unassignedNamed = 3
+
+// UnassignedContent describes the content of a running member that the pool cannot move, and what the
+// operator can do about it. It returns "" if there is none.
+func (s Seen) UnassignedContent() string {
+	if !s.Up || s.Facts.Unassigned == nil {
+		return ""
+	}
+	if s.Facts.Unassigned.Unreadable {
+		return "its store cannot be read; run signpost store check at the indexer, or stop it to give its content up"
+	}
+	var causes []string
+	if ids := s.Facts.Unassigned.Publishers; len(ids) > 0 {
+		causes = append(causes, fmt.Sprintf("it stores content of publishers that are not assigned to it (%s); "+
+			"if they were just released, wait until it has deleted that content; "+
+			"otherwise undrain it and assign them to it with signpost pool assign", text.Some(ids, unassignedNamed, ", ")))
+	}
+	if ids := s.Facts.Unassigned.Relayed; len(ids) > 0 {
+		causes = append(causes, fmt.Sprintf("it stores the index of a storetheindex daemon (providers %s); "+
+			"retire that daemon, then restart the indexer without the relay", text.Some(ids, unassignedNamed, ", ")))
+	}
+	causes = append(causes, "to give that content up, run signpost store remove-provider at the indexer")
+	return strings.Join(causes, "; ")
+}

@@ -1,0 +1,122 @@
+package indexer
+
+import (
+	"context"
+	"encoding/hex"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/copies"
+	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/store"
+)
+
+// A restored indexer normally catches up from its publishers. If a publisher is unreachable, another
+// member of the pool can stand in for it, provided that the member's replica contains everything that
+// the restored indexer may have forgotten:
+//
+//  1. The member ingests the chain, has applied all that it knows, and is not waiting after a restore
+//     of its own.
+//  2. It became an owner before the restore. A later owner may have copied the snapshot's state.
+//  3. It is at the snapshot's mark, or it has the complete chain through that mark.
+//
+// If the member is ahead, the restored indexer discards its outdated replica and copies the member's. A
+// copy only adds records, so the outdated replica would keep the content that was withdrawn after the
+// snapshot. Meanwhile the member answers the lookups, as it does during any backfill.
+
+// catchUpEvery is the interval at which a restored indexer asks other members about unreachable publishers.
+const catchUpEvery = 2 * time.Second
+
+// currentFor returns how long this indexer has owned a publisher, if its replica is current by rule 1
+// above. Otherwise it returns 0.
+func (r *restored) currentFor(id peer.ID) time.Duration {
+	if waiting := r.waiting.Load(); waiting != nil {
+		if _, found := slices.BinarySearch(*waiting, id); found {
+			return 0
+		}
+	}
+	role, ok, err := r.ix.store.RoleState(id)
+	if err != nil || !ok || role.Role != store.RoleOwner || role.Pending > 0 || role.Walks > 0 || role.Behind {
+		return 0
+	}
+	if !r.ix.store.Takes(id) || r.ix.allow(id) != nil {
+		return 0
+	}
+	return max(time.Since(role.Time), 0)
+}
+
+// catchUp ends the wait for the unreachable publishers of which another member has a current replica.
+func (r *restored) catchUp(ctx context.Context) {
+	waiting := r.waiting.Load()
+	if waiting == nil {
+		return
+	}
+	ix := r.ix
+	var wanted []copies.Part
+	for _, id := range *waiting {
+		if _, done := r.replicated.Load(id); !done && ix.copier.away(id) {
+			wanted = append(wanted, copies.Part{Publisher: id, Since: ix.store.Progress(id).Mark})
+		}
+	}
+	if len(wanted) == 0 {
+		return
+	}
+	restoredFor := time.Since(r.since)
+	sources, _ := ix.copier.ask(ctx, askWithin, wanted)
+	var outdated []peer.ID
+	for _, source := range sources {
+		for _, part := range source.Parts {
+			own, ok, err := ix.store.RoleState(part.Publisher)
+			if err != nil || !ok || part.CurrentFor <= restoredFor || !coversSnapshot(part, own) {
+				continue
+			}
+			if _, done := r.replicated.LoadOrStore(part.Publisher, true); done {
+				continue
+			}
+			ix.log.Info("another indexer has a current replica of an unreachable publisher", "publisher", part.Publisher, "at", source.id)
+			if !part.Top.Equals(own.Ad) && hasOffChainOf(part, own) {
+				outdated = append(outdated, part.Publisher)
+			}
+		}
+	}
+	if len(outdated) > 0 && !ix.store.Frozen() {
+		r.replace(ctx, outdated)
+	}
+}
+
+// coversSnapshot reports whether another member's part of a chain satisfies rule 3 above.
+func coversSnapshot(part copies.Part, own store.RoleState) bool {
+	if part.Top.Equals(own.Ad) {
+		return true
+	}
+	includesMark := !part.Behind || !own.Ad.Defined()
+	return includesMark && !part.From.Defined()
+}
+
+// hasOffChainOf reports whether another member's part includes all off-chain content of this indexer.
+func hasOffChainOf(part copies.Part, own store.RoleState) bool {
+	var names []string
+	for _, name := range part.LeftNames {
+		names = append(names, hex.EncodeToString(name[:]))
+	}
+	return !own.OffChain || holdings.OffChainCovered(own.OffChainParts, names)
+}
+
+// replace discards the replicas of some publishers and copies them from other members. If it is
+// interrupted, the assigner finds that the publishers lack a replica and assigns them again.
+func (r *restored) replace(ctx context.Context, publishers []peer.ID) {
+	self := local{r.ix}
+	errs, err := self.releaseAll(ctx, publishers)
+	if err == nil {
+		err = r.ix.inventory.store.SweepReleased(ctx)
+	}
+	if err != nil {
+		r.ix.log.Error("outdated replicas were not replaced", "publishers", len(publishers), "err", err)
+		return
+	}
+	publishers = slices.DeleteFunc(publishers, func(id peer.ID) bool { return errs[id] != nil })
+	adopted := r.ix.copier.adopt(ctx, askWithin, publishers)
+	r.ix.log.Info("outdated replicas are being copied from other indexers", "publishers", len(adopted))
+}

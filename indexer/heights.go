@@ -1,0 +1,77 @@
+package indexer
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/store"
+)
+
+// alignEvery is the interval at which an indexer compares its estimated heights with other members.
+const alignEvery = 10 * time.Second
+
+// alignHeights corrects the heights of imported chains.
+//
+// The pool compares replicas by the height of their marks. An import does not know the length of a
+// chain, so it counts from the imported mark. Such a replica would look less advanced than one that was
+// fetched from the first advertisement, and would never count as complete. Whenever another owner is at
+// the same mark, this indexer therefore takes over that owner's height if it is greater.
+func (c *copier) alignHeights(ctx context.Context) {
+	members := c.members.Load()
+	estimated := c.estimatedMarks(members)
+	if len(estimated) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	urls := slices.Collect(maps.Values(members.find))
+	// A member that does not answer contributes nothing, and is asked again in the next round.
+	coverages, _ := fetch.All(urls, len(urls), func(url string) (admin.Coverage, error) {
+		client, err := admin.NewClient(url, c.client.HTTP, "")
+		if err != nil {
+			return admin.Coverage{}, err
+		}
+		return client.Coverage(ctx)
+	})
+	for _, coverage := range coverages {
+		for _, other := range coverage.Publishers {
+			own, ok := estimated[other.Publisher]
+			if !ok || other.Role != admin.RoleOwner || other.Mark != cidText(own.Ad) || other.Height <= own.Height {
+				continue
+			}
+			if err := bulk.InventoryOf(c.ix.store).RaiseHeight(other.Publisher, own.Ad, other.Height); err != nil {
+				c.ix.log.Warn("the height of an imported chain was not corrected; retrying later", "err", err)
+				return
+			}
+		}
+	}
+}
+
+type estimatedMark struct {
+	Ad     cid.Cid
+	Height uint64
+}
+
+// estimatedMarks returns the progress of the owned publishers that other members have too, and whose
+// height was not counted from the first advertisement.
+func (c *copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark {
+	st := c.ix.store
+	marks := make(map[peer.ID]estimatedMark)
+	for _, a := range st.Assignments() {
+		if a.Role != store.RoleOwner || !members.publishers[a.Publisher] {
+			continue
+		}
+		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(a.Publisher); ok {
+			marks[a.Publisher] = estimatedMark{Ad: ad, Height: height}
+		}
+	}
+	return marks
+}

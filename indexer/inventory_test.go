@@ -1,0 +1,235 @@
+package indexer
+
+import (
+	"errors"
+	"net/http"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/store/snapshot"
+)
+
+// roles returns what the assigner would read of a node.
+func (n *node) roles() *admin.Roles {
+	n.t.Helper()
+	roles, err := n.roleClient().Roles(n.t.Context(), "")
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return roles
+}
+
+// own assigns an author's chain to nodes.
+func (a *author) own(nodes ...*node) {
+	a.t.Helper()
+	for _, n := range nodes {
+		out, err := n.roleClient().Open(a.t.Context(), []peer.ID{a.info.ID})
+		wantAll(a.t, out, err)
+	}
+}
+
+// lookUpContext looks up one multihash of a context. undecided is true if the node cannot tell.
+func (n *node) lookUpContext(context string) (found, undecided bool) {
+	for _, err := range n.ix.Finder().Find(n.t.Context(), mhsOf(context)[0]) {
+		found = err == nil
+		undecided = errors.As(err, new(*find.PartialError))
+	}
+	return found, undecided
+}
+
+func TestBlockedPublishersAreAdoptedOnceAllowed(t *testing.T) {
+	t.Parallel()
+	dir, a := t.TempDir(), newAuthor(t)
+	n := startNode(t, func(c *Config) { c.DataDir = dir })
+	a.publish("blocked", "metadata")
+	a.index(n)
+	if err := n.roleClient().Block(t.Context(), a.info.ID); err != nil {
+		t.Fatal(err)
+	}
+	n.stop()
+
+	// A role would make the pool copy the content to an indexer that may not block it.
+	n = startNode(t, func(c *Config) { c.DataDir, c.AssignedOnly = dir, true })
+	if roles := n.roles(); len(roles.Publishers) > 0 || roles.Unassigned != nil {
+		t.Errorf("roles with only hidden content: %+v, want none and nothing unassigned", roles)
+	}
+	if err := n.roleClient().Allow(t.Context(), a.info.ID); err != nil {
+		t.Fatal(err)
+	}
+	n.eventually("the publisher is adopted", func() bool { return len(n.roles().Publishers) == 1 })
+	if role := n.roles().Publishers[0]; role.OffChain || role.Mark != a.head.String() {
+		t.Errorf("role %+v, want the complete chain and nothing off-chain", role)
+	}
+}
+
+// TestReleaseDeletesTheRecordsOfASharedProvider releases one of two publishers of a provider. Its
+// records would otherwise stay findable, and no removal would reach them.
+func TestReleaseDeletesTheRecordsOfASharedProvider(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	member := func(c *Config) { pooled(c); c.DataDir = dir }
+	n := startNode(t, member)
+	released, kept := newAuthor(t), newAuthor(t)
+	released.provider = kept.info.ID
+	released.own(n)
+	kept.own(n)
+	released.publish("released", "metadata")
+	released.publish("of both", "metadata")
+	released.index(n)
+	kept.publish("kept", "metadata")
+	kept.publish("of both", "metadata")
+	kept.index(n)
+
+	out, err := n.roleClient().Release(t.Context(), []peer.ID{released.info.ID})
+	wantAll(t, out, err)
+	n.eventually("the released records are gone", func() bool {
+		found, _ := n.lookUpContext("released")
+		return !found
+	})
+	n.wantFound(map[string]string{"kept": "metadata", "of both": "metadata"}, "released", "kept", "of both")
+	n.runJob(n.roleClient(), admin.JobCheck)
+
+	out, err = n.roleClient().Release(t.Context(), []peer.ID{kept.info.ID})
+	wantAll(t, out, err)
+	n.stop()
+	n = startNode(t, member)
+	n.eventually("nothing is unassigned", func() bool { return n.roles().Unassigned == nil })
+	if roles := n.roles(); len(roles.Publishers) > 0 {
+		t.Errorf("roles after a restart: %+v, want released publishers to stay released", roles.Publishers)
+	}
+	n.wantFound(map[string]string{}, "released", "kept", "of both")
+}
+
+// TestImportedHeightsFollowAnotherOwner checks that an imported replica can count as complete beside
+// one that was fetched from the first advertisement.
+func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
+	t.Parallel()
+	nodes, a := inOnePool(t, 2), newAuthor(t)
+	for _, context := range []string{"1", "2", "3"} {
+		a.publish(context, "metadata")
+	}
+	if err := nodes[0].ix.store.SetMark(a.info.ID, store.AdRef{Ad: a.head, Pos: handoffPosition}); err != nil {
+		t.Fatal(err)
+	}
+	a.own(nodes...)
+	a.index(nodes[1])
+	meet(t, 2, nodes...)
+	nodes[0].eventually("the heights are equal", func() bool {
+		nodes[0].ix.copier.alignHeights(t.Context())
+		return nodes[0].roles().Publishers[0].Height == 3
+	})
+}
+
+// takeSnapshot returns a function that starts a node from a snapshot of n as it is now.
+func (n *node) takeSnapshot() (restore func() *node) {
+	t := n.t
+	t.Helper()
+	point, err := n.ix.Snapshots().BeginSnapshot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	place := filepath.Join(t.TempDir(), "place")
+	head := snapshot.Manifest{Time: point.Time, Node: point.Node, Format: point.Format, Secret: point.Secret}
+	if _, err := snapshot.Take(t.Context(), snapshot.TakeConfig{URL: place, Checkpoint: point.Dir, Head: head}); err != nil {
+		t.Fatal(err)
+	}
+	return func() *node {
+		dir := filepath.Join(t.TempDir(), "data")
+		if _, err := snapshot.Restore(t.Context(), snapshot.RestoreConfig{URL: place, Dir: dir, Secret: n.ix.cfg.IndexSecret}); err != nil {
+			t.Fatal(err)
+		}
+		return startNode(t, func(c *Config) {
+			pooled(c)
+			c.DataDir, c.Key, c.IndexSecret = dir, n.ix.cfg.Key, n.ix.cfg.IndexSecret
+		})
+	}
+}
+
+// TestARestoredIndexerCatchesUpFromAReplica restores an indexer whose publishers are gone. One of them
+// had published and withdrawn content after the snapshot.
+func TestARestoredIndexerCatchesUpFromAReplica(t *testing.T) {
+	t.Parallel()
+	nodes := inOnePool(t, 2)
+	idle, active := newAuthor(t), newAuthor(t)
+	idle.publish("idle", "metadata")
+	active.publish("kept", "metadata")
+	active.publish("withdrawn", "metadata")
+	for _, a := range []*author{idle, active} {
+		a.own(nodes...)
+		a.index(nodes...)
+	}
+	restore := nodes[0].takeSnapshot()
+	active.publish("withdrawn", "")
+	active.publish("new", "metadata")
+	active.index(nodes...)
+	idle.away.Store(true)
+	active.away.Store(true)
+	nodes[0].stop()
+
+	restored := restore()
+	if _, undecided := restored.lookUpContext("new"); !undecided {
+		t.Fatal("a lookup is decided before the indexer knows of another replica")
+	}
+	meet(t, 2, restored, nodes[1])
+	restored.eventually("it has caught up", func() bool {
+		found, _ := restored.lookUpContext("new")
+		return found && restored.damaged() == ""
+	})
+	restored.whole(idle.info.ID, active.info.ID)
+	restored.wantFound(map[string]string{"idle": "metadata", "kept": "metadata", "new": "metadata"}, "idle", "kept", "withdrawn", "new")
+}
+
+// TestARestoredIndexerDistrustsOutdatedReplicas offers it replicas that may lack what it has forgotten.
+func TestARestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
+	t.Parallel()
+	nodes, a := inOnePool(t, 5), newAuthor(t)
+	lost, alsoLost, behind, frozen, late := nodes[0], nodes[1], nodes[2], nodes[3], nodes[4]
+	a.publish("first", "metadata")
+	a.own(lost, alsoLost, behind, frozen)
+	a.index(behind)
+	a.publish("second", "metadata")
+	a.index(lost, alsoLost, frozen)
+	if err := frozen.roleClient().Freeze(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	restores := []func() *node{lost.takeSnapshot(), alsoLost.takeSnapshot()}
+	a.publish("forgotten", "metadata")
+	a.index(lost, alsoLost)
+	a.away.Store(true)
+	lost.stop()
+	alsoLost.stop()
+
+	restored := restores[0]()
+	meet(t, 2, restored, restores[1](), behind, frozen, late)
+	a.own(late) // copies the state of the snapshot
+	late.whole(a.info.ID)
+	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.away(a.info.ID) })
+	restored.ix.restored.catchUp(t.Context())
+	if _, ok := restored.ix.restored.replicated.Load(a.info.ID); ok || !slices.Contains(*restored.ix.restored.waiting.Load(), a.info.ID) {
+		t.Error("the indexer no longer waits for the publisher, although no replica has its last advertisement")
+	}
+}
+
+// TestRelayedContentIsReportedWhileTheRelayRuns uses a combination that only Go programs can configure.
+func TestRelayedContentIsReportedWhileTheRelayRuns(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	member := func(c *Config) { pooled(c); c.DataDir = dir }
+	r := startRelay(t, member)
+	provider, path, body := relayedTo(t, mhsOf("relayed")[0])
+	r.want(http.StatusAccepted, http.MethodPut, path, body)
+	r.stop()
+
+	r = startRelay(t, member)
+	want := &admin.Unassigned{Relayed: []peer.ID{provider}}
+	if roles := r.roles(); len(roles.Publishers) > 0 || !reflect.DeepEqual(roles.Unassigned, want) {
+		t.Errorf("roles %+v with unassigned %+v, want no roles and %+v", roles.Publishers, roles.Unassigned, want)
+	}
+}
