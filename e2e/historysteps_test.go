@@ -61,6 +61,11 @@ func init() {
 		{"unshare", 1, none, func(w *world, _ []string) string { return w.unshare() }},
 
 		{"add", 2, (*sketch).newMember, func(w *world, args []string) string { return w.join(args[0]) }},
+		{"join-with-content", 3, func(s *sketch) string {
+			return fmt.Sprint(s.newMember(), " ", s.publisher(), " ", joinOrigins[s.IntN(len(joinOrigins))])
+		}, func(w *world, args []string) string {
+			return w.joinWithContent(args[0], w.publishers[args[1]], args[2])
+		}},
 		{"add-reference", 1, (*sketch).newMember, func(w *world, args []string) string { return w.joinReference(args[0]) }},
 		{"drain", 3, (*sketch).leaves, asks("drain", func(ix *worldIndexer) { ix.draining = true })},
 		{"undrain", 1, (*sketch).member, asks("undrain", func(ix *worldIndexer) { ix.draining = false })},

@@ -103,7 +103,17 @@ func newWorld(r *trial, dir string) *world {
 }
 
 func (w *world) startMember(name string) *worldIndexer {
-	ix := &worldIndexer{indexer: startIndexer(w.trial, w.dir, name, "--assigned-only", "--any-publisher", "--index-secret", w.secret, "--away-for", historyAway.String(), "--store-memory", "64MiB", "--ingest-memory", "32MiB")}
+	return w.addMember(name, w.startIndexer(name, "--assigned-only"))
+}
+
+func (w *world) startIndexer(name string, flags ...string) *indexer {
+	flags = append(flags, "--any-publisher", "--index-secret", w.secret, "--away-for", historyAway.String(),
+		"--store-memory", "64MiB", "--ingest-memory", "32MiB")
+	return startIndexer(w.trial, w.dir, name, flags...)
+}
+
+func (w *world) addMember(name string, started *indexer) *worldIndexer {
+	ix := &worldIndexer{indexer: started}
 	w.members[name], w.indexers = ix, append(w.indexers, ix.indexer)
 	return ix
 }
