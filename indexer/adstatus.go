@@ -13,11 +13,9 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -83,14 +81,7 @@ func (s localStatus) Publisher(_ context.Context, id peer.ID) (json.RawMessage, 
 	if !ok {
 		return nil, nil
 	}
-	role, known, err := s.ix.store.RoleState(id)
-	if err != nil || !known { // or no assigner drives this node
-		return json.Marshal(st)
-	}
-	return json.Marshal(struct {
-		ingest.SyncStatus
-		Readings []judge.Reading
-	}{st, []judge.Reading{{Indexer: s.ix.id, Frozen: s.ix.store.Frozen(), PublisherRole: s.ix.publisherRole(role)}}})
+	return json.Marshal(s.ix.publisherStatus(id, st))
 }
 
 // The indexer tries a publisher for a page once in triedFor, and takes probeWithin at

@@ -78,7 +78,7 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 		return pollWait, nil, false
 	}
 	endless = e.failures >= failuresOfSilent && b.cfg.Interval > 0 && l.now.Sub(e.st.Contact) >= b.cfg.Interval &&
-		e.st.Phase != store.PhaseReturning && !l.running[id]
+		e.st.Phase != store.PhaseReturning && !l.running[id] && l.now.Sub(e.announcedAt) >= retryAnnounceFor
 	if endless {
 		e.failures = 0
 	}
@@ -116,7 +116,7 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 	case pollBury:
 		e.st.Addrs, b.changed[id] = nil, true
 	}
-	return action, e.st.Addrs, endless
+	return action, slices.Concat(e.st.Addrs, e.announcedAddrs), endless
 }
 
 // ask polls one publisher. If ingest does not take the poll, as no address is known, that is no silence.

@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -28,6 +29,7 @@ import (
 // fakeSyncs notes what is asked of it.
 type fakeSyncs struct {
 	asked     []peer.ID
+	askedAt   []string // the addresses of the last poll
 	forgotten []peer.ID
 	onForget  func(peer.ID)
 	begun     map[peer.ID]int
@@ -36,6 +38,7 @@ type fakeSyncs struct {
 
 func (f *fakeSyncs) Notify(info peer.AddrInfo, _ cid.Cid) error {
 	f.asked = append(f.asked, info.ID)
+	f.askedAt = text.All(info.Addrs)
 	return nil
 }
 func (f *fakeSyncs) Sync(id peer.ID, _ ingest.SyncOptions) error {
@@ -419,6 +422,25 @@ func TestPollingOfOnePublisherIsKept(t *testing.T) {
 	again := openWorld(t, dir, w.clock)
 	if st := again.state(a); st.PollInterval != -1 || st.PollRetry != time.Minute {
 		t.Errorf("after a restart: %+v", st)
+	}
+}
+
+// A new address may not work yet when it is announced, and the publisher may never announce again.
+func TestPollsTryTheLastAnnouncedAddressAlsoAfterARestart(t *testing.T) {
+	const moved = "/dns/moved.example/tcp/80/http"
+	dir, start := t.TempDir(), time.Now()
+	w := openWorld(t, dir, start)
+	id := w.publish(1)
+	w.dead[id] = true
+	w.pass(2 * time.Hour)
+	_, err := w.store.SetAnnounced(store.Announced{Publisher: id, Head: testCID(t, "head"), Addrs: []string{moved}, Time: w.clock})
+	w.book.save()
+	if err := errors.Join(err, w.book.load()); err != nil {
+		t.Fatal(err)
+	}
+	w.pass(2 * time.Hour)
+	if !slices.Contains(w.syncs.askedAt, moved) {
+		t.Errorf("polled at %v, want %s", w.syncs.askedAt, moved)
 	}
 }
 

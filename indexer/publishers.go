@@ -27,6 +27,8 @@ const (
 	// After failuresOfSilent failures in a row the indexer ends the sync of a silent publisher.
 	// Ingest would try again every few minutes, polling does so every PollConfig.Retry.
 	failuresOfSilent = 4
+	// retryAnnounceFor is how long after an announce ingest keeps retrying a silent publisher nevertheless.
+	retryAnnounceFor = time.Hour
 	// lookMin and lookMax bound the time between two looks at all publishers.
 	lookMin, lookMax = time.Second, time.Minute
 	// removalsAtOnce bounds the removals of one look.
@@ -72,6 +74,10 @@ type publisherEntry struct {
 	asked     time.Time // when a poll without an outcome began
 	notBefore time.Time // nothing is begun
 	reindexed bool      // a reindex was asked for
+
+	// announcedAddrs and announcedAt describe the last announce since the publisher was last reached.
+	announcedAddrs []string
+	announcedAt    time.Time
 }
 
 // openBook reads what is on disk. The caller sets syncs. now is time.Now, but for tests.
@@ -83,9 +89,13 @@ func openBook(st *store.Store, allow func(peer.ID) error, cfg PollConfig, log *s
 	return b, b.load()
 }
 
-// load begins with what is on disk.
+// load replaces the entries with the publisher states and pending announces on disk.
 func (b *publisherBook) load() error {
 	states, err := b.store.PublisherStates()
+	if err != nil {
+		return err
+	}
+	announces, err := b.store.Announced()
 	if err != nil {
 		return err
 	}
@@ -94,6 +104,12 @@ func (b *publisherBook) load() error {
 	b.entries = make(map[peer.ID]*publisherEntry, len(states))
 	for id, st := range states {
 		b.entries[id] = &publisherEntry{st: st}
+	}
+	for _, a := range announces {
+		if e := b.entries[a.Publisher]; e != nil {
+			e.announcedAddrs = a.Addrs
+			e.announcedAt = a.Time
+		}
 	}
 	b.showPhases()
 	return nil
@@ -134,6 +150,8 @@ func (b *publisherBook) reached(id peer.ID, err error) {
 // heard notes a contact. The caller holds mu.
 func (b *publisherBook) heard(id peer.ID, e *publisherEntry, now time.Time) {
 	e.asked, e.failures = time.Time{}, 0
+	e.announcedAddrs = nil
+	e.announcedAt = time.Time{}
 	e.st.Contact, e.st.Silent = now, 0
 	b.changed[id] = true
 	switch e.st.Phase {
@@ -199,8 +217,31 @@ func (b *publisherBook) state(publisher peer.ID) (st store.PublisherState) {
 	return st
 }
 
-// isGone says whether a publisher is removed, or not indexed again yet. Its announces are
-// followed even if the store has a verdict on the announced ad: the content is gone.
+// isReachable reports whether a publisher is active and responded to the last attempt. Otherwise its
+// announces are followed even if they contain nothing new, because they may mean that it is back.
+func (b *publisherBook) isReachable(publisher peer.ID) bool {
+	st := b.state(publisher)
+	return st.Phase == store.PhaseActive && !unanswered(st)
+}
+
+// announced remembers the addresses of a known publisher's announce until the publisher is reached.
+// Polls try them too, because a new address may not work yet when it is announced.
+func (b *publisherBook) announced(info peer.AddrInfo) {
+	var addrs []string
+	for _, addr := range info.Addrs[:min(len(info.Addrs), store.MaxAnnouncedAddrs)] {
+		if text := addr.String(); len(text) <= store.MaxAnnouncedAddrBytes {
+			addrs = append(addrs, text)
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.entries[info.ID]; e != nil {
+		e.announcedAddrs = addrs
+		e.announcedAt = b.now()
+	}
+}
+
+// isGone reports whether a publisher is removed, or has returned and is not indexed again yet.
 func (b *publisherBook) isGone(publisher peer.ID) bool {
 	phase := b.state(publisher).Phase
 	return phase == store.PhaseRemoved || phase == store.PhaseReturning

@@ -5,16 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -44,9 +49,10 @@ func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result
 	if err := ix.allow(a.Publisher.ID); err != nil {
 		return "", err
 	}
-	if !ix.book.isGone(a.Publisher.ID) && ix.settled(a.Publisher.ID, a.Head) {
+	if ix.book.isReachable(a.Publisher.ID) && ix.usesAddrs(a.Publisher) && ix.settled(a.Publisher.ID, a.Head) {
 		return "repeated", nil
 	}
+	ix.book.announced(a.Publisher)
 	if a.Direct {
 		err = ix.ingester.Announce(ctx, a.Publisher, a.Head)
 	} else {
@@ -59,6 +65,16 @@ func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result
 		ix.log.Debug("announce taken", "publisher", a.Publisher.ID, "head", a.Head, "direct", a.Direct)
 	}
 	return "taken", err
+}
+
+// usesAddrs reports whether the indexer has stored all announced addresses, and fetches from one of them.
+func (ix *Indexer) usesAddrs(announced peer.AddrInfo) bool {
+	if len(announced.Addrs) == 0 {
+		return true
+	}
+	stored := httpath.Parse(ix.store.PublisherAddrs(announced.ID))
+	isNew := func(addr multiaddr.Multiaddr) bool { return !multiaddr.Contains(stored, addr) }
+	return !slices.ContainsFunc(announced.Addrs, isNew) && multiaddr.Contains(announced.Addrs, stored[0])
 }
 
 // settled says whether the announced ad has its verdict already, as part of
@@ -104,8 +120,7 @@ func (ix *Indexer) syncStatus() *http.ServeMux {
 // maxProbes bounds the probes at once: each may dial sixteen addresses for 30 s.
 const maxProbes = 8
 
-// probe looks at an announced publisher as a sync would, and says in words
-// what is wrong.
+// probe fetches from an announced publisher as a sync would, and describes what is wrong.
 func (ix *Indexer) probe(ctx context.Context, a message.Announce) (any, error) {
 	select {
 	case ix.probes <- struct{}{}:
@@ -113,7 +128,35 @@ func (ix *Indexer) probe(ctx context.Context, a message.Announce) (any, error) {
 	default:
 		return nil, fmt.Errorf("%d probes are running: try again later", maxProbes)
 	}
-	return ix.client.Probe(ctx, a.Publisher), nil
+	verdict := ix.client.Probe(ctx, a.Publisher)
+	if remarks := ix.probeRemarks(a, verdict); len(remarks) > 0 {
+		if !strings.HasPrefix(verdict.Summary, "all is well") {
+			remarks = append(remarks, verdict.Summary)
+		}
+		verdict.Summary = strings.Join(remarks, "; ")
+	}
+	return verdict, nil
+}
+
+// probeRemarks returns what keeps content from being indexed although a probe succeeded. A probe sees
+// only the newest advertisement.
+func (ix *Indexer) probeRemarks(a message.Announce, verdict ipnisync.Verdict) (remarks []string) {
+	if !verdict.OK {
+		return nil
+	}
+	if a.Head.Defined() && a.Head.String() != verdict.Head {
+		if _, known, err := ix.store.AdState(a.Head); err == nil && !known {
+			remarks = append(remarks, fmt.Sprintf("the signed head is %s, not the announced %s: if a cache serves an old head,"+
+				" the content is indexed when the cache expires", verdict.Head, a.Head))
+		}
+	}
+	progress := ix.store.Progress(a.Publisher.ID)
+	failure, _ := ix.store.PublisherError(a.Publisher.ID)
+	if failure != "" && (progress.Pending > 0 || len(progress.Scans) > 0) {
+		remarks = append(remarks, "the newest advertisement can be fetched, but part of the chain is not indexed yet; the last error: "+
+			text.Cause(failure))
+	}
+	return remarks
 }
 
 func (ix *Indexer) health(w http.ResponseWriter, r *http.Request) {

@@ -1,57 +1,229 @@
 package ingest
 
-import (
-	"slices"
+// This file decides at which address a publisher is fetched.
+//
+// Announces are unsigned, and anyone can replay a signed head, so neither proves that a publisher has
+// moved. The store keeps a short list of addresses for each publisher. The first is the primary address.
+//
+//  1. The primary address stays in use as long as it serves the newest head.
+//  2. Another address replaces it if the primary fails, or if that address serves a newer head.
+//  3. An announced address that serves the same head is kept as a fallback. It never evicts one that works.
+//  4. A primary that was replaced because it failed gets its place back if it recovers within a day.
 
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/store"
 )
 
-// maxPublisherAddrs bounds the addresses remembered for a publisher, and
-// maxAnnouncedAddrs those of announces that one sync tries; together they are
-// what ipnisync takes.
 const (
+	// maxPublisherAddrs bounds the addresses stored for a publisher, and maxAnnouncedAddrs the announced
+	// addresses that one sync tries in addition.
 	maxPublisherAddrs = 4
 	maxAnnouncedAddrs = 12
+	// maxAskedAddrs leaves room for addresses that are announced while a head request is in flight.
+	maxAskedAddrs = maxPublisherAddrs + 2*maxAnnouncedAddrs
+	// hedgeDelay is how long the first address has to respond before the others are asked too.
+	hedgeDelay = time.Second
+	// reinstateWithin is how long a primary address that failed can get its place back.
+	reinstateWithin = 24 * time.Hour
 )
 
-// rememberAddr keeps the address that served the verified head. Of a publisher
-// heard of for the first time it is on disk before anything else is done, so
-// that a killed node resumes unasked. A further address goes behind those known
-// before: a replayed old head is validly signed too, and must not push aside
-// the address new content comes from. promoteAddr moves it up.
-func (s *session) rememberAddr(pub Publisher, known []multiaddr.Multiaddr) error {
-	a := pub.Addr()
-	if a == nil || slices.ContainsFunc(known, a.Equal) || len(known) >= maxPublisherAddrs {
-		return nil
-	}
-	if err := s.setAddrs(mergeAddrs(known, []multiaddr.Multiaddr{a})); err != nil {
-		return err
-	}
-	if len(known) > 0 {
-		return nil
-	}
-	return s.i.cfg.Store.Sync()
+// headResult is the outcome of requesting the signed head at one address.
+type headResult struct {
+	addr multiaddr.Multiaddr
+	pub  Publisher // nil if the address cannot be dialed
+	head cid.Cid
+	err  error
 }
 
-// promoteAddr puts the address that served new ads first.
-func (s *session) promoteAddr() error {
-	a := s.pub.Load().Addr()
-	known := httpath.Parse(s.i.cfg.Store.PublisherAddrs(s.publisher))
-	if a == nil || (len(known) > 0 && known[0].Equal(a)) {
+// fetchHeadAt requests the signed head at one address.
+func (s *session) fetchHeadAt(ctx context.Context, addr multiaddr.Multiaddr) headResult {
+	pub, err := s.i.cfg.Dial(peer.AddrInfo{ID: s.publisher, Addrs: []multiaddr.Multiaddr{addr}})
+	if err != nil {
+		return headResult{addr: addr, err: err}
+	}
+	head, err := pub.Head(ctx)
+	if err != nil {
+		return headResult{addr: addr, pub: pub, err: err}
+	}
+	return headResult{addr: addr, pub: pub, head: head.Head}
+}
+
+// fetchHead returns the head from the first address that serves one. It asks the first address alone, and
+// all others when that has failed or after hedgeDelay. A stored address takes precedence however slow it
+// is, unless the previous attempt failed. If all addresses fail, the result has their errors.
+func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.Multiaddr) headResult {
+	addrs := mergeAddrs(stored, announced)
+	if len(addrs) == 0 {
+		return headResult{err: ErrUnknownPublisher}
+	}
+	preferred := len(stored)
+	if s.st.addrs.unreachable {
+		preferred = 0
+	}
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var asked []multiaddr.Multiaddr
+	var results []*headResult // parallel to asked; nil while the request is in flight
+	arrived := make(chan headResult, maxAskedAddrs)
+	ask := func(addrs []multiaddr.Multiaddr) {
+		for _, addr := range addrs {
+			if len(asked) < maxAskedAddrs && !multiaddr.Contains(asked, addr) {
+				asked = append(asked, addr)
+				results = append(results, nil)
+				requests.Go(func() { arrived <- s.fetchHeadAt(ctx, addr) })
+			}
+		}
+	}
+	ask(addrs[:1])
+	hedge := time.NewTicker(hedgeDelay)
+	defer hedge.Stop()
+	for {
+		select {
+		case r := <-arrived:
+			results[slices.IndexFunc(asked, r.addr.Equal)] = &r
+		case <-hedge.C:
+			ask(addrs)
+			// An old address that hangs must not delay a move. The addresses of an unverified publisher
+			// have to pass worker.admit first.
+			if len(stored) > 0 {
+				ask(s.dialable(s.w.waitingAddrs()))
+			}
+		}
+		if r := firstSuccess(results, preferred); r != nil {
+			return *r
+		}
+		ask(addrs)
+		if !slices.Contains(results, nil) {
+			return joinFailures(slices.Concat(results[len(stored):], results[:len(stored)]))
+		}
+	}
+}
+
+// firstSuccess returns the first result without an error. It returns nil if there is none, or if one of
+// the first preferred requests comes before it and is still in flight.
+func firstSuccess(results []*headResult, preferred int) *headResult {
+	for n, r := range results {
+		if r == nil && n < preferred {
+			return nil
+		}
+		if r != nil && r.err == nil {
+			return r
+		}
+	}
+	return nil
+}
+
+// joinFailures combines failed results. It reports an address that cannot be dialed only if none can.
+func joinFailures(results []*headResult) headResult {
+	joined := *results[0]
+	var errs []error
+	for _, r := range results {
+		if r.pub != nil {
+			joined = *r
+			errs = append(errs, r.err)
+		}
+	}
+	if len(errs) > 1 {
+		joined.err = errors.Join(errs...)
+	}
+	return joined
+}
+
+// errMoved means that the session has to start over, because its lanes may be waiting for the old address.
+var errMoved = errors.New("the publisher has moved")
+
+// usePublisher makes the address that served r the primary one, and fetches blocks from it from now on.
+// The first address of a new publisher is durable on return, so that a killed indexer resumes the sync.
+func (s *session) usePublisher(r headResult) error {
+	s.pub.Store(&source{r.pub})
+	s.st.setHead(r.head)
+	addr := r.pub.Addr()
+	stored := s.storedAddrs()
+	if addr == nil || len(stored) > 0 && stored[0].Equal(addr) {
 		return nil
 	}
-	return s.setAddrs(mergeAddrs([]multiaddr.Multiaddr{a}, known))
+	if err := s.setAddrs(mergeAddrs([]multiaddr.Multiaddr{addr}, stored)); err != nil {
+		return err
+	}
+	if len(stored) == 0 {
+		return s.i.cfg.Store.Sync()
+	}
+	s.i.log.Info("publisher has a new primary address", "publisher", s.publisher, "from", stored[0], "to", addr)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lanes > 0 {
+		return errMoved
+	}
+	return nil
+}
+
+// dialStored returns the publisher at those stored addresses that have the transport of the primary one,
+// or nil. Given both kinds, the client would use HTTP even if the publisher has moved to libp2p.
+func (s *session) dialStored() *source {
+	stored := s.storedAddrs()
+	if len(stored) == 0 {
+		return nil
+	}
+	overHTTP := isHTTP(stored[0])
+	stored = slices.DeleteFunc(stored, func(addr multiaddr.Multiaddr) bool { return isHTTP(addr) != overHTTP })
+	pub, err := s.i.cfg.Dial(peer.AddrInfo{ID: s.publisher, Addrs: stored})
+	if err != nil {
+		return nil
+	}
+	return &source{pub}
+}
+
+func (s *session) storedAddrs() []multiaddr.Multiaddr {
+	return mergeAddrs(nil, httpath.Parse(s.i.cfg.Store.PublisherAddrs(s.publisher)))
 }
 
 func (s *session) setAddrs(addrs []multiaddr.Multiaddr) error {
-	addrs = addrs[:min(len(addrs), maxPublisherAddrs)]
-	return s.i.cfg.Store.SetPublisherAddrs(s.publisher, text.All(addrs))
+	texts := text.All(addrs[:min(len(addrs), maxPublisherAddrs)])
+	if slices.Equal(texts, s.i.cfg.Store.PublisherAddrs(s.publisher)) {
+		return nil
+	}
+	return s.i.cfg.Store.SetPublisherAddrs(s.publisher, texts)
 }
 
-// mergeAddrs returns first followed by those of then that first does not have.
+// dialable returns announced addresses in the form in which they are stored, HTTP addresses first.
+// It omits those that are too long to be stored.
+func (s *session) dialable(announced []multiaddr.Multiaddr) []multiaddr.Multiaddr {
+	var overHTTP, others []multiaddr.Multiaddr
+	for _, addr := range announced {
+		if transport, id := peer.SplitAddr(addr); id == s.publisher {
+			addr = transport
+		}
+		switch {
+		case len(addr) == 0 || len(addr.String()) > store.MaxAnnouncedAddrBytes:
+		case isHTTP(addr):
+			overHTTP = append(overHTTP, addr)
+		default:
+			others = append(others, addr)
+		}
+	}
+	return mergeAddrs(nil, slices.Concat(overHTTP, others))
+}
+
+func isHTTP(addr multiaddr.Multiaddr) bool {
+	return len(httpath.Servers([]multiaddr.Multiaddr{addr})) > 0
+}
+
+// mergeAddrs returns first, followed by the addresses of then that it does not contain.
 func mergeAddrs(first, then []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	out := slices.Clone(first)
 	for _, a := range then {
@@ -60,4 +232,33 @@ func mergeAddrs(first, then []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 		}
 	}
 	return out
+}
+
+// addrState is what the ingester remembers about a publisher's addresses between sessions. Only the
+// scanner of the publisher's session uses it.
+type addrState struct {
+	unreachable bool // the last head request failed at all addresses
+
+	replaced   multiaddr.Multiaddr // the primary address that failed; may be nil
+	replacedAt time.Time
+
+	fallbackChecks
+}
+
+// failedOver records that the primary address failed and another one served the head. After several
+// failovers in a row, the original address is the one that can be reinstated.
+func (a *addrState) failedOver(from, to multiaddr.Multiaddr) {
+	switch {
+	case a.reinstates(to):
+		a.replaced = nil
+	case !a.reinstates(a.replaced):
+		a.replaced = from
+		a.replacedAt = time.Now()
+	}
+}
+
+// reinstates reports whether addr becomes the primary address again as soon as it serves the head.
+// Otherwise a forged address could keep the place that it won during a short outage.
+func (a *addrState) reinstates(addr multiaddr.Multiaddr) bool {
+	return a.replaced != nil && a.replaced.Equal(addr) && time.Since(a.replacedAt) < reinstateWithin
 }

@@ -49,8 +49,8 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	return l.later(j, err, k)
 }
 
-// later notes the trouble an ad has met, or rejects it once that has lasted too
-// long. An ad is given up only while the publisher serves other things.
+// later records why an advertisement failed and returns the time of its retry. It rejects one that has
+// failed for too long, but only while the publisher serves other blocks.
 func (l *lane) later(j job, err error, k kind) time.Time {
 	now := time.Now()
 	if hopeless(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
@@ -61,7 +61,11 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 		}
 		return time.Time{}
 	}
-	t := nextTrouble(j.Trouble, err, k, now, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMax)
+	first, most := l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMax
+	if retryWaitsLonger(err) {
+		first, most = l.i.cfg.RetryMin, l.i.cfg.RetryMin
+	}
+	t := nextTrouble(j.Trouble, err, k, now, first, most)
 	if err := l.i.cfg.Store.SetTrouble(l.publisher, j.AdRef, t); err != nil {
 		l.stop(err)
 		return now
@@ -347,7 +351,7 @@ func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 
 // registryUpdate returns what the ad says about its provider. Malformed addresses are left out. As the specification requires, an
 // extended provider without any address has no effect, unless it is the ad's own provider in any spelling of its peer ID.
-// The publisher's address is not part of the update; see promoteAddr.
+// The publisher's address is not part of the update; see session.usePublisher.
 func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	u := &store.ProviderUpdate{Addrs: validAddrs(ad.Addresses), Time: time.Now()}
 	if ad.ExtendedProvider == nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
@@ -313,42 +312,6 @@ func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 		n.wantGone(gone)
 	}
 }
-
-func TestReplayedOldHeadDoesNotPushTheAddressAside(t *testing.T) {
-	c := newTestChain(t)
-	c.put("a", testMultihashes(t, "a", 3))
-	n := openNode(t, vfs.NewMem(), c)
-	good, evil := "/ip4/127.0.0.1/tcp/1/http", "/ip4/127.0.0.1/tcp/666/http"
-	at := good
-	n.i.cfg.Dial = func(ai peer.AddrInfo) (Publisher, error) {
-		return addressed{FromSource(ai.ID, c), httpath.Parse([]string{at})[0]}, nil
-	}
-	n.sync(c)
-	at = evil // an old head, validly signed, replayed elsewhere
-	if err := n.store.AddAgain(c.id(), []store.AdRef{n.store.Progress(c.id()).Mark}, false); err != nil {
-		t.Fatal(err) // and something to be applied from there
-	}
-	n.notify(c, cid.Undef)
-	n.idle()
-	if got := n.store.PublisherAddrs(c.id()); len(got) == 0 || got[0] != good {
-		t.Errorf("addresses %v, want %s first", got, good)
-	}
-	c.put("b", testMultihashes(t, "b", 3))
-	moved := "/ip4/127.0.0.1/tcp/2/http"
-	at = moved
-	n.sync(c)
-	if got := n.store.PublisherAddrs(c.id()); len(got) == 0 || got[0] != moved {
-		t.Errorf("addresses %v, want %s first: it served new ads", got, moved)
-	}
-}
-
-// addressed is a Publisher reached at an address.
-type addressed struct {
-	Publisher
-	addr multiaddr.Multiaddr
-}
-
-func (a addressed) Addr() multiaddr.Multiaddr { return a.addr }
 
 // TestMissingEntriesAreRetriedThenRejectedWhileTheChainGoesOn: newer and older
 // ads are applied meanwhile, and nothing is stored half.

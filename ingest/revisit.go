@@ -275,6 +275,7 @@ func (rv *revisit) end(s *session, err error) error {
 		s.i.log.Info("ads looked at again", "publisher", s.publisher, "ads", rv.n)
 		return nil
 	}
+	s.gaveUp = true
 	s.i.log.Warn("not all ads could be looked at again", "publisher", s.publisher, "ads", rv.n, "err", err)
 	return s.i.cfg.Store.SetError(s.publisher, err.Error(), time.Now())
 }

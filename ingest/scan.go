@@ -9,10 +9,8 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -108,19 +106,26 @@ func (s *session) dueWalks() ([]store.Scan, error) {
 	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.hurried }), err
 }
 
-// pursue reaches for a target. Its failure is the target's; an error is one
-// that ends the session.
+// pursue syncs to a target. It schedules a retry if that fails, and returns only errors that end the session.
 func (s *session) pursue(ctx context.Context, t target) error {
 	announced := len(t.notices) > 0
 	err := s.reach(ctx, &t)
+	if errors.Is(err, errMoved) {
+		s.w.requeue(t, time.Now())
+		s.stop(nil)
+		return nil
+	}
 	if s.isCurrent() != nil || ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	if announced && (err == nil || errors.Is(err, ErrNotInChain)) {
+	if announced && (err == nil || errors.Is(err, ErrNotInChain) && !t.lagging) {
 		s.hurry()
 	}
 	if err == nil {
 		s.w.targetDone(t)
+		if t.unchecked {
+			s.w.requeue(target{addrs: t.addrs}, time.Now().Add(checkInterval))
+		}
 		return nil
 	}
 	s.w.targetFailed(t, err)
@@ -133,46 +138,53 @@ func (s *session) pursue(ctx context.Context, t target) error {
 	return s.i.noteError(s.publisher, err)
 }
 
-// reach fetches the signed head and walks back from it to the first known ad.
+// reach fetches the signed head and walks back from it to the first known advertisement.
 func (s *session) reach(ctx context.Context, t *target) error {
-	known := httpath.Parse(s.i.cfg.Store.PublisherAddrs(s.publisher))
-	addrs := mergeAddrs(known, t.addrs)
-	if t.announcedFirst {
-		addrs = mergeAddrs(t.addrs, known)
-	}
-	if len(addrs) == 0 {
-		return ErrUnknownPublisher
-	}
-	pub, err := s.i.cfg.Dial(peer.AddrInfo{ID: s.publisher, Addrs: addrs})
-	if err != nil {
-		return err
-	}
+	stored := s.storedAddrs()
 	hctx, span := s.i.span(ctx, "fetch head", "publisher", s.publisher)
-	head, err := pub.Head(hctx)
-	endSpan(span, err)
-	if s.i.cfg.Reached != nil && ctx.Err() == nil {
-		s.i.cfg.Reached(s.publisher, err)
+	r := s.fetchHead(hctx, stored, s.dialable(t.addrs))
+	endSpan(span, r.err)
+	if r.pub == nil {
+		return r.err
 	}
-	s.st.awaited.Store(err != nil && !errors.Is(err, ipnihttp.ErrNoHead) && !s.i.isUnverified(s.publisher) && slices.ContainsFunc(t.notices, s.isNews))
-	if errors.Is(err, ipnihttp.ErrNoHead) {
+	if ctx.Err() == nil {
+		s.st.addrs.unreachable = r.err != nil
+		if s.i.cfg.Reached != nil {
+			s.i.cfg.Reached(s.publisher, r.err)
+		}
+	}
+	empty := errors.Is(r.err, ipnihttp.ErrNoHead)
+	s.st.awaited.Store(r.err != nil && !empty && !s.i.isUnverified(s.publisher) && slices.ContainsFunc(t.notices, s.isNews))
+	if empty {
 		return s.checkAnnounced(t, cid.Undef)
 	}
+	if r.err != nil {
+		return r.err
+	}
+	if err := s.i.endLimits(ctx, s.publisher, r.pub.Addr()); err != nil {
+		return err
+	}
+	if len(stored) > 0 && !stored[0].Equal(r.addr) {
+		s.st.addrs.failedOver(stored[0], r.addr)
+	}
+	if err := s.follow(ctx, r, t); err != nil {
+		return err
+	}
+	r, err := s.checkFallbacks(ctx, t, r)
 	if err != nil {
 		return err
 	}
-	s.pub.Store(&source{pub})
-	s.st.setHead(head.Head)
-	if err := s.i.endLimits(ctx, s.publisher, pub.Addr()); err != nil {
+	return s.checkAnnounced(t, r.head)
+}
+
+// follow continues the session at the address that served r, and walks back from its head.
+func (s *session) follow(ctx context.Context, r headResult, t *target) error {
+	if err := s.usePublisher(r); err != nil {
 		return err
 	}
-	if err := s.rememberAddr(pub, known); err != nil {
-		return err
-	}
-	s.i.stages.announced(head.Head, t.since)
-	if err := s.walkFromHead(ctx, head.Head, *t); err != nil {
-		return err
-	}
-	return s.checkAnnounced(t, head.Head)
+	s.grow(ctx)
+	s.i.stages.announced(r.head, t.since)
+	return s.walkFromHead(ctx, r.head, *t)
 }
 
 // checkAnnounced is done with the announces of ads that the chain has. It reports

@@ -13,7 +13,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -71,6 +70,8 @@ type session struct {
 	// scanner.
 	hurried store.Position
 
+	gaveUp bool // see outcome; of the scanner
+
 	ahead   *ahead         // of the scanner
 	fetches sync.WaitGroup // of blocks that are not needed yet
 
@@ -94,6 +95,7 @@ type outcome struct {
 	next        time.Time // when what is left is due
 	left        bool      // something is left on disk
 	interrupted bool      // something is due at once
+	gaveUp      bool      // a revisit ended with an error, which stays the last error
 	away        bool      // the publisher could not be reached
 	err         error
 }
@@ -154,13 +156,13 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	s.stop = stop
 	s.st.begin(s.i.cfg.Store.Progress(s.publisher).Pending)
 	s.pub.Store(s.w.pub)
-	if addrs := httpath.Parse(s.i.cfg.Store.PublisherAddrs(s.publisher)); len(addrs) > 0 {
-		if p, err := s.i.cfg.Dial(peer.AddrInfo{ID: s.publisher, Addrs: addrs}); err == nil {
-			s.pub.Store(&source{p})
-		}
+	if stored := s.dialStored(); stored != nil {
+		s.pub.Store(stored)
 	}
 	s.ahead = newAhead(ctx, s)
-	s.grow(ctx)
+	if !s.w.wantsTarget() { // else failures at an old address could end the session before the new one is found
+		s.grow(ctx)
+	}
 	err := s.scanner(ctx)
 	s.ahead.cancel()
 	s.wg.Wait()
@@ -175,7 +177,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 }
 
 func (s *session) outcome(ctx context.Context, err error) outcome {
-	out := outcome{err: err}
+	out := outcome{err: err, gaveUp: s.gaveUp}
 	due := func(at time.Time) {
 		if !out.left || at.Before(out.next) {
 			out.next, out.left = at, true

@@ -172,6 +172,7 @@ func newStatusBook() *memo.Memo[peer.ID, *statusEntry] {
 // statusEntry is written by one sync and read by any number of requests.
 type statusEntry struct {
 	awaited atomic.Bool // see Ingester.Awaited
+	addrs   addrState
 
 	mu sync.Mutex
 	s  SyncStatus

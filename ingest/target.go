@@ -32,11 +32,10 @@ type target struct {
 	asked    time.Time // when the newest of it was asked for
 	depth    int
 	explicit bool
-	// announcedFirst prefers the announced addresses to those known. The first
-	// try does not, so that a forged announce costs a known publisher
-	// nothing; a second one does, as a publisher may have moved and left an
-	// old head behind.
-	announcedFirst bool
+	// lagging is true if the last attempt found that the signed head lags, and no announce has come since.
+	lagging bool
+	// unchecked is true if the addresses still have to be checked; see session.checkFallbacks.
+	unchecked bool
 }
 
 // merge adds a newer target to t and returns the announces there is no room for.
@@ -47,6 +46,7 @@ func (t *target) merge(newer target) (over []notice) {
 		return slices.ContainsFunc(newer.notices, func(n notice) bool { return n.head == old.head })
 	})
 	t.notices = append(t.notices, newer.notices...)
+	t.lagging = t.lagging && len(newer.notices) == 0
 	if n := len(t.notices) - maxNotices; n > 0 {
 		over, t.notices = t.notices[:n:n], t.notices[n:]
 	}

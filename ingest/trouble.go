@@ -49,6 +49,13 @@ func kindOf(err error) kind {
 	return troubleWay
 }
 
+// retryWaitsLonger reports whether err is a timeout that the client raises for the next attempt. That
+// attempt needs no long backoff: it is expected to succeed, and there are only a few such attempts.
+func retryWaitsLonger(err error) bool {
+	var slow interface{ RetryWaitsLonger() bool }
+	return errors.As(err, &slow) && slow.RetryWaitsLonger()
+}
+
 // noAnswer begins the reason of a trouble of the way.
 const noAnswer = "no answer: "
 

@@ -40,10 +40,7 @@ func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) erro
 	}
 	w := s.newWalk(store.Scan{Next: head, Pos: top + positionStride, Depth: t.depth})
 	w.fromHead = true
-	if err := w.run(ctx); err != nil {
-		return err
-	}
-	return s.promoteAddr()
+	return w.run(ctx)
 }
 
 // walk is one walk back along a chain, from a place to a known ad or the

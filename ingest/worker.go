@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -19,6 +20,13 @@ import (
 // lagsFor is how long an announced ad is looked for in a chain that does not have
 // it: a publisher behind a cache or a replica shows its old head for a while.
 const lagsFor = time.Hour
+
+// A lagging head is requested every lagRetry. After two minutes the interval grows with the age of the
+// announce, so that polling adds at most 1/lagDivisor to the lag.
+const (
+	lagRetry   = 2 * time.Second
+	lagDivisor = 60
+)
 
 // olderFor is the same if the publisher was taken over: the ad may be older than the one from
 // which this indexer went on.
@@ -147,12 +155,9 @@ func (w *worker) takeTarget() (target, bool) {
 	return t, true
 }
 
-// targetFailed decides what becomes of a target that was not reached.
+// targetFailed schedules the retry of a target that was not reached, or gives it up.
 func (w *worker) targetFailed(t target, err error) {
-	unverified, most := w.i.isUnverified(w.publisher), w.i.cfg.RetryMax
-	if unverified {
-		most = w.i.cfg.AdRetryMax
-	}
+	unverified := w.i.isUnverified(w.publisher)
 	w.tries++
 	w.i.failed(w.publisher, t.notices)
 	if w.giveUp(t, err, unverified) {
@@ -160,19 +165,54 @@ func (w *worker) targetFailed(t target, err error) {
 		w.targetDone(t)
 		return
 	}
-	delay := wait.Backoff(w.tries, w.i.cfg.RetryMin, most)
-	w.i.log.Warn("sync will be tried again", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
-	t.announcedFirst = !t.announcedFirst
+	lagging := errors.Is(err, ErrNotInChain)
+	age := time.Since(t.asked)
+	var delay time.Duration
+	switch {
+	case lagging && (!unverified || age < lagDivisor*lagRetry):
+		w.tries = 0 // the publisher responded, so a later error starts a new backoff
+		delay = min(max(lagDelay(age), w.i.cfg.RetryMin), w.i.cfg.RetryMax)
+	case unverified:
+		delay = wait.Backoff(w.tries, w.i.cfg.RetryMin, w.i.cfg.AdRetryMax)
+	default:
+		delay = wait.Backoff(w.tries, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
+	}
+	level := slog.LevelWarn
+	if lagging && t.lagging {
+		level = slog.LevelDebug
+	}
+	w.i.log.Log(w.ctx, level, "sync will be tried again", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
+	t.lagging = lagging
 	w.failed = time.Now()
-	w.again = w.failed.Add(delay)
+	w.requeue(t, w.failed.Add(delay))
 	w.i.status.Of(w.publisher).failedUntil(w.again, err)
-	w.i.mu.Lock()
-	defer w.i.mu.Unlock()
 	if unverified {
+		w.i.mu.Lock()
+		defer w.i.mu.Unlock()
 		w.failures++
 	}
+}
+
+// lagDelay returns the time until a lagging head is requested again, given the age of the announce. An
+// announce that never comes true costs about 270 requests within lagsFor.
+func lagDelay(age time.Duration) time.Duration {
+	return max(min(age, lagRetry), age/lagDivisor)
+}
+
+// requeue makes t due again at the given time, or earlier if an announce arrives.
+func (w *worker) requeue(t target, at time.Time) {
+	w.again = at
+	w.i.mu.Lock()
+	defer w.i.mu.Unlock()
 	w.i.failed(w.publisher, t.merge(w.next))
 	w.next, w.has = t, true
+}
+
+// waitingAddrs returns the addresses that were announced since the current target was taken.
+func (w *worker) waitingAddrs() []multiaddr.Multiaddr {
+	w.i.mu.Lock()
+	defer w.i.mu.Unlock()
+	return w.next.addrs
 }
 
 // targetDone ends a target that was reached or given up.
@@ -240,19 +280,34 @@ func (w *worker) work() {
 	if err != nil {
 		return
 	}
-	defer slot.leave()
+	ctx, leave := slot.supervise(w.ctx)
+	defer leave()
 	start := time.Now()
-	out := w.i.newSession(w, slot).run(w.ctx)
+	out := w.i.newSession(w, slot).run(ctx)
 	if w.ctx.Err() != nil {
 		return
 	}
 	w.i.metrics.syncSeconds.Observe(time.Since(start).Seconds())
 	w.left, w.later = out.left, out.next
 	w.noteOutcome(out)
+	if out.err == nil && !out.left && !out.gaveUp && w.failed.IsZero() {
+		w.clearError()
+	}
 	if !out.interrupted {
 		w.i.mu.Lock()
 		w.explicit = w.has && w.next.explicit
 		w.i.mu.Unlock()
+	}
+}
+
+// clearError deletes the publisher's last error after a session that has left nothing to do.
+func (w *worker) clearError() {
+	last, _ := w.i.cfg.Store.PublisherError(w.publisher)
+	if last == "" || w.i.isUnverified(w.publisher) {
+		return
+	}
+	if err := w.i.cfg.Store.SetError(w.publisher, "", time.Time{}); err != nil && !isOurs(err) {
+		w.i.log.Warn("error of publisher not cleared", "publisher", w.publisher, "err", err)
 	}
 }
 

@@ -165,6 +165,7 @@ type syncs struct {
 	Refused     []refusal
 	IndexTimes  []indexTime
 	Readings    []judge.Reading // of each indexer that has the publisher
+	Hidden      string          // "inactive" or "removed" if lookups omit the content of the publisher
 }
 
 type run struct {
@@ -185,7 +186,7 @@ func (s syncs) lastRun() *run {
 	return s.Scan
 }
 
-// judge says how the publisher stands. info is nil if nothing of it is indexed.
+// judge reports the state of the publisher. info is nil if nothing of it is indexed, or if it is hidden.
 func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	readings := s.Readings
 	if !judge.Readable(readings) {
@@ -196,8 +197,9 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	j := judge.Publisher(readings, unread)
 	last := s.lastRun()
 	switch {
-	case info != nil && info.Inactive:
-		r.is(isSilent, "The pool has not reached the publisher for a week or more, so clients do not find its content. Start it, and announce.")
+	case info != nil && info.Inactive, info == nil && s.Hidden != "":
+		r.is(isSilent, "The pool has not reached the publisher for a long time, so clients do not find its content."+
+			" Start the publisher, and announce its current address.")
 		return
 	case info != nil && j.State.Found() && slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
 		r.is(isRefused, "The pool refused the last advertisement. The reason is below.")

@@ -95,7 +95,7 @@ var remedies = map[string]string{
 	"redirects":         "The server redirects too often. Announce the address where the chain is.",
 	"not-found":         "The server has no chain there. Correct the path, or switch the publisher on.",
 	"status":            "The server answers with an error. If a proxy is in between, it has to pass /ipni/v1/ad/ as it is.",
-	"stalled":           "The server answers too slowly. Check its load and its connection.",
+	"stalled":           "The server answers too slowly. Indexers retry with longer timeouts. Check its load and its connection.",
 	"too-large":         "The answer is too large. If a proxy is in between, it has to pass /ipni/v1/ad/ as it is.",
 	"empty":             "The chain is empty. Publish something first.",
 	"bad-head":          "The signed head is broken. Restart or update the publisher.",

@@ -28,6 +28,8 @@ const (
 	takenBytes = 96 << 20
 	// seenAnnounces is how many announces are remembered so as to drop repetitions.
 	seenAnnounces = 4096
+	// gossipEcho is how long after an announce a repetition on gossip is taken for a copy of it.
+	gossipEcho = time.Minute
 	// maxAddrBytes is how much of the addresses of an announce is kept: several dozens.
 	// Indexers try the first addresses only.
 	maxAddrBytes = 4 << 10
@@ -134,9 +136,7 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 	defer t.mu.Unlock()
 	e := t.by[an.Publisher.ID]
 	repeated = !t.seen.Add(key)
-	// A publisher that announces again may have mended what kept the owner from fetching its
-	// head: the announce goes to the owner again.
-	if repeated && e != nil && !(an.Direct && e.part == &t.taken) {
+	if repeated && e != nil && !t.resends(e, an, now) {
 		return e.seq, true, false, nil
 	}
 	p := t.partFor(known)
@@ -158,6 +158,15 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 	p.add(e)
 	t.write(e)
 	return e.seq, repeated, true, nil
+}
+
+// resends reports whether an announce that was seen before replaces e and is sent to the indexers again.
+func (t *Table) resends(e *entry, an message.Announce, now time.Time) bool {
+	if an.Head == e.Head && an.Key() != e.Key() {
+		return true // the publisher has moved back to an earlier address
+	}
+	// The publisher may have fixed what kept the owner from reaching it.
+	return e.part == &t.taken && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 
 // partFor is where announces wait for an owner. Known is true if an indexer has the publisher.

@@ -224,6 +224,32 @@ func TestReceiversGetTheNewestOnce(t *testing.T) {
 	})
 }
 
+func TestGossipOfAPublisherThatMovesOrReturnsReachesItsOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTableCase(t, JournalConfig{})
+		defer c.run()()
+		hearAt := func(addr string) {
+			an := announcetest.Of(announcetest.Publisher(1), "1")
+			an.Direct = false
+			an.Publisher.Addrs = []multiaddr.Multiaddr{multiaddr.StringCast(addr)}
+			if err := c.Hear(t.Context(), an); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		const a, b = "/dns/a.example/tcp/80/http", "/dns/b.example/tcp/80/http"
+		hearAt(a)
+		hearAt(b)
+		hearAt(a)
+		c.pool.expect(t, 3, "1", "1", "1")
+		hearAt(a) // a copy that took another path
+		c.pool.expect(t, 3, "1", "1", "1")
+		time.Sleep(8 * 24 * time.Hour)
+		hearAt(a)
+		c.pool.expect(t, 4, "1", "1", "1", "1")
+	})
+}
+
 func TestWhatAnIndexerRefusesIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -55,8 +54,6 @@ type AddressVerdict struct {
 	RTTMillis float64 `json:"rtt_ms,omitempty"`
 	// HTTP is the version spoken, such as HTTP/2.0.
 	HTTP string `json:"http,omitempty"`
-
-	stream bool
 }
 
 // Probe asks every address of a publisher for the head, its advertisement and
@@ -85,18 +82,12 @@ func (c *Client) Probe(ctx context.Context, info peer.AddrInfo) Verdict {
 	return v
 }
 
-// summarise fills in the fields about all addresses; more is how many there are
-// that were not asked.
+// summarise fills in the fields about all addresses. more is the number of addresses that were not asked.
 func (v *Verdict) summarise(more int) {
 	var usable, good int
 	var bad *AddressVerdict
-	streamsUnused := slices.ContainsFunc(v.Addresses, func(a AddressVerdict) bool { return a.URL != "" })
 	for i := range v.Addresses {
 		a := &v.Addresses[i]
-		if a.stream && streamsUnused {
-			a.Text += "; indexers do not ask it while there are HTTP addresses"
-			continue
-		}
 		usable++
 		if !a.OK {
 			if bad == nil {
@@ -180,7 +171,6 @@ func (p *probe) endpoint(c *Client, a multiaddr.Multiaddr) *endpoint {
 		p.fail(ProblemAddress, "%v", err)
 		return nil
 	}
-	p.v.stream = true
 	return e
 }
 
@@ -211,9 +201,13 @@ func (p *probe) head(e *endpoint, err error) {
 // block fetches a block that the chain names, or says why it does not come.
 func (p *probe) block(ctx context.Context, pub *Publisher, what string, c cid.Cid, hint Hint, missing Problem) (block []byte, ok bool) {
 	block, err := pub.Block(ctx, c, hint)
-	if errors.Is(err, ErrNotFound) {
+	switch {
+	case errors.Is(err, ErrNotFound):
 		p.fail(missing, "the chain names %s %s, but it is not served (404)", what, c)
-	} else if err != nil {
+	case errors.Is(err, ErrTimeout), errors.Is(err, ErrStalled):
+		p.fail(ProblemStalled, "the publisher serves its head, but is too slow with the %s: %v; indexers retry with longer timeouts, up to %v",
+			what, err, pub.peer.blockTimeout.limit)
+	case err != nil:
 		p.failed(what+" "+c.String(), pub.current(), err)
 	}
 	return block, err == nil

@@ -81,7 +81,8 @@ func (p *probe) failed(what string, e *endpoint, err error) {
 	case errors.Is(err, ErrTooLarge):
 		p.fail(ProblemTooLarge, "%s is too large: %v", what, err)
 	case errors.Is(err, ErrTimeout):
-		p.fail(ProblemTimeout, "the connection stands, but no answer came for %s: %v", what, err)
+		p.fail(ProblemTimeout, "the connection stands, but no answer came for %s: %v;"+
+			" indexers retry with longer timeouts, up to %v", what, err, e.peer.headTimeout.limit)
 	case errors.Is(err, errRedirects):
 		p.fail(ProblemRedirects, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded) && e.rtt.Load() > 0:

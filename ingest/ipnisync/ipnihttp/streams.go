@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -86,15 +87,34 @@ func (t *streamTarget) address() multiaddr.Multiaddr {
 	return *cmp.Or(t.used.Load(), &t.addrs[0])
 }
 
-// connectedTo remembers which address works. Names are resolved on the way, so
-// a connection to none of the addresses as they stand went to a name.
+// connectedTo records which address works. libp2p may use a connection or an address that it knows from
+// an earlier request; if none of t.addrs can lead to remote, then remote itself is recorded.
 func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
-	for i, a := range t.addrs {
-		if a.Equal(remote) || !startsWithIP(a) {
-			t.used.Store(&t.addrs[i])
-			return
+	n := slices.IndexFunc(t.addrs, remote.Equal)
+	if n < 0 {
+		n = slices.IndexFunc(t.addrs, func(a multiaddr.Multiaddr) bool { return mayLeadTo(a, remote) })
+	}
+	switch {
+	case n >= 0:
+		t.used.Store(&t.addrs[n])
+	case len(remote) > 0:
+		t.used.Store(&remote)
+	}
+}
+
+// mayLeadTo reports whether dialing a can result in a connection to remote, which is so unless their IP
+// addresses or ports differ. It does not resolve names.
+func mayLeadTo(a, remote multiaddr.Multiaddr) bool {
+	for _, code := range []int{multiaddr.P_IP4, multiaddr.P_IP6, multiaddr.P_TCP, multiaddr.P_UDP} {
+		want, err := a.ValueForProtocol(code)
+		if err != nil {
+			continue
+		}
+		if got, _ := remote.ValueForProtocol(code); got != want {
+			return false
 		}
 	}
+	return true
 }
 
 func startsWithIP(a multiaddr.Multiaddr) bool {

@@ -503,10 +503,10 @@ func TestProbeOverStreams(t *testing.T) {
 	v := newStreamClient(t, true).Probe(t.Context(), peer.AddrInfo{ID: m.ID(), Addrs: h.Addrs()})
 	wantProblem(t, v, "", head.String())
 	wantProblem(t, c.Probe(t.Context(), peer.AddrInfo{ID: newMemory(t).ID(), Addrs: []multiaddr.Multiaddr{refusing(t)}}), ipnihttp.ProblemRefused, "127.0.0.1")
-	// Beside an HTTP address nobody asks it.
+	// Indexers fall back to it if the HTTP address fails.
 	srv := serveTest(t, http.NotFoundHandler())
 	v = newStreamClient(t, true).Probe(t.Context(), peer.AddrInfo{ID: m.ID(), Addrs: append(h.Addrs(), maddr(t, srv.URL))})
-	if v.OK || !v.Addresses[0].OK || !strings.Contains(v.Addresses[0].Text, "while there are HTTP addresses") || v.Addresses[1].Problem != ipnihttp.ProblemNotFound {
+	if !v.OK || !v.Addresses[0].OK || v.Addresses[1].Problem != ipnihttp.ProblemNotFound {
 		t.Errorf("%+v", v)
 	}
 }

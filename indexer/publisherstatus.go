@@ -1,0 +1,42 @@
+package indexer
+
+import (
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/store"
+)
+
+// publisherStatus is the response of GET /sync/status/{publisher}.
+type publisherStatus struct {
+	ingest.SyncStatus
+	Readings []judge.Reading `json:",omitempty"`
+	// Hidden is "inactive" or "removed" if lookups omit the publisher's content because it is unresponsive.
+	Hidden string `json:",omitempty"`
+}
+
+// publisherStatus adds to a sync status what is needed to explain why content is not found.
+func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publisherStatus {
+	status := publisherStatus{SyncStatus: syncs}
+	if phase := ix.book.state(id).Phase; phase == store.PhaseInactive || phase == store.PhaseRemoved {
+		status.Hidden = phase.String()
+	}
+	reading := judge.Reading{Indexer: ix.id, Frozen: ix.store.Frozen()}
+	if role, known, err := ix.store.RoleState(id); err == nil && known {
+		reading.PublisherRole = ix.publisherRole(role)
+		status.Readings = []judge.Reading{reading}
+		return status
+	}
+	// Without a role, clients judge by the provider record. That does not exist before the first
+	// advertisement is applied.
+	progress := ix.store.Progress(id)
+	if ix.allow(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
+		reading.Plain = true
+		reading.PublisherRole = admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Pending: progress.Pending, Gaps: len(progress.Scans)}
+		reading.LastError, _ = ix.store.PublisherError(id)
+		status.Readings = []judge.Reading{reading}
+	}
+	return status
+}

@@ -1,0 +1,229 @@
+package ingest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multiaddr"
+	"golang.org/x/time/rate"
+
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/schema"
+)
+
+// While the primary address works, a check asks the publisher's other addresses for the head. Anyone can
+// trigger a check with a forged announce, so checks are short, rate-limited, and yield to new announces.
+const (
+	checkBurst    = 8
+	checkInterval = 10 * time.Second
+	checkTimeout  = 5 * time.Second
+	// checkYieldsAfter is how often a check looks for a waiting announce.
+	checkYieldsAfter = 500 * time.Millisecond
+	// recheckAfter is how long a check stays valid for further announces with the same addresses.
+	recheckAfter = time.Hour
+	// maxLead is how many advertisements are fetched to prove that one head descends from another.
+	maxLead = 256
+)
+
+// fallbackChecks is the state that limits the checks of one publisher.
+type fallbackChecks struct {
+	limiter   *rate.Limiter
+	checked   []multiaddr.Multiaddr // the announced addresses of the last complete check
+	checkedAt time.Time
+}
+
+func (f *fallbackChecks) allow() bool {
+	if f.limiter == nil {
+		f.limiter = rate.NewLimiter(rate.Every(checkInterval), checkBurst)
+	}
+	return f.limiter.Allow()
+}
+
+func (f *fallbackChecks) covers(announced []multiaddr.Multiaddr) bool {
+	return time.Since(f.checkedAt) < recheckAfter && slices.EqualFunc(f.checked, announced, multiaddr.Multiaddr.Equal)
+}
+
+// checkFallbacks asks the addresses other than primary for the head, and stores those that serve it. It
+// switches to one that has a newer head, and walks back from there. It returns the result that is the
+// primary one afterwards. If it cannot complete the check now, it sets t.unchecked.
+func (s *session) checkFallbacks(ctx context.Context, t *target, primary headResult) (headResult, error) {
+	t.unchecked = false
+	current := primary.pub.Addr()
+	stored := s.storedAddrs()
+	announced := s.dialable(t.addrs)
+	others := slices.DeleteFunc(mergeAddrs(announced, stored), func(addr multiaddr.Multiaddr) bool { return addr.Equal(current) })
+	if current == nil || len(others) == 0 || !s.needsCheck(t, primary, stored, announced) {
+		return primary, nil
+	}
+	if !s.st.addrs.allow() {
+		t.unchecked = true
+		return primary, nil
+	}
+	results, newer, complete := s.askFallbacks(ctx, t, primary, others)
+	if ctx.Err() != nil {
+		return primary, ctx.Err()
+	}
+	t.unchecked = !complete && newer == nil
+	if complete {
+		s.st.addrs.checked = announced
+		s.st.addrs.checkedAt = time.Now()
+	}
+	ranked := rankFallbacks(others, stored, results, primary.head, complete)
+	if err := s.setAddrs(mergeAddrs([]multiaddr.Multiaddr{current}, ranked)); err != nil {
+		return primary, err
+	}
+
+	reinstated := slices.IndexFunc(results, func(r headResult) bool { return r.serves(primary.head) && s.st.addrs.reinstates(r.addr) })
+	switch {
+	case newer != nil:
+		// A proxy could have waited for the publisher's next advertisement, so ask the primary address again.
+		again := s.fetchHeadAt(ctx, current)
+		if again.err == nil && again.head != primary.head {
+			primary = again
+		} else {
+			primary = *newer
+			s.st.addrs.replaced = nil
+		}
+	case reinstated >= 0:
+		primary = results[reinstated]
+		s.st.addrs.replaced = nil
+	default:
+		return primary, nil
+	}
+	return primary, s.follow(ctx, primary, t)
+}
+
+// needsCheck reports whether t gives a reason to ask other addresses than the primary one.
+func (s *session) needsCheck(t *target, primary headResult, stored, announced []multiaddr.Multiaddr) bool {
+	isMissing := func(n notice) bool { return n.head != primary.head && s.isNews(n) }
+	switch {
+	case len(t.notices) == 0: // a poll: the primary address may have gone stale
+		return true
+	case slices.ContainsFunc(t.notices, isMissing):
+		return true
+	case len(announced) > 0 && !multiaddr.Contains(announced, primary.pub.Addr()):
+		return true
+	}
+	return len(mergeAddrs(stored, announced)) > len(stored) && !s.st.addrs.covers(announced)
+}
+
+// askFallbacks requests the head at addrs concurrently. It stops early at a head that is newer than the
+// primary's, or when an announce is waiting; complete is false in both cases.
+func (s *session) askFallbacks(
+	ctx context.Context, t *target, primary headResult, addrs []multiaddr.Multiaddr,
+) (results []headResult, newer *headResult, complete bool) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	type reply struct {
+		headResult
+		newer bool
+	}
+	replies := make(chan reply, len(addrs))
+	for _, addr := range addrs {
+		requests.Go(func() {
+			r := s.fetchHeadAt(ctx, addr)
+			replies <- reply{r, r.err == nil && s.isNewer(ctx, t, r, primary)}
+		})
+	}
+	yield := time.NewTicker(checkYieldsAfter)
+	defer yield.Stop()
+	for len(results) < len(addrs) {
+		select {
+		case r := <-replies:
+			results = append(results, r.headResult)
+			if r.newer {
+				return results, &r.headResult, false
+			}
+		case <-yield.C:
+			if s.w.wantsTarget() {
+				return results, nil, false
+			}
+		}
+	}
+	return results, nil, true
+}
+
+// isNewer reports whether other has a newer head than primary. An unknown head may also be an old one,
+// because an indexer that took a chain over does not know its older advertisements. So the head must
+// descend from the primary's head, or be announced and missing at the primary address.
+func (s *session) isNewer(ctx context.Context, t *target, other, primary headResult) bool {
+	if other.head == primary.head || !s.isNews(notice{head: other.head}) {
+		return false
+	}
+	if slices.ContainsFunc(t.notices, func(n notice) bool { return n.head == other.head }) {
+		_, err := s.previousAd(ctx, primary.pub, other.head)
+		if errors.Is(err, ipnihttp.ErrNotFound) {
+			return true
+		}
+	}
+	ad := other.head
+	for range maxLead {
+		previous, err := s.previousAd(ctx, other.pub, ad)
+		if err != nil || !previous.Defined() {
+			return false
+		}
+		if previous == primary.head {
+			return true
+		}
+		ad = previous
+	}
+	return false
+}
+
+// previousAd fetches an advertisement from pub and returns the one before it.
+func (s *session) previousAd(ctx context.Context, pub Publisher, c cid.Cid) (cid.Cid, error) {
+	block, err := pub.Fetch(ctx, c, ipnihttp.HintAdvertisement, s.i.memory)
+	if err != nil {
+		return cid.Undef, err
+	}
+	defer block.Release()
+	ad, err := schema.DecodeAdvertisement(c, block.Bytes)
+	if err != nil {
+		return cid.Undef, err
+	}
+	return ad.PreviousID, nil
+}
+
+// serves reports whether head came from the address that was asked. A libp2p request may instead have
+// used an existing connection to another address of the peer.
+func (r headResult) serves(head cid.Cid) bool {
+	return r.err == nil && r.head == head && r.addr.Equal(r.pub.Addr())
+}
+
+// rankFallbacks returns the addresses of asked that are worth storing, the best first. If the check was not
+// complete, stored addresses without a result count as working.
+func rankFallbacks(asked, stored []multiaddr.Multiaddr, results []headResult, head cid.Cid, complete bool) []multiaddr.Multiaddr {
+	const (
+		storedWorking = iota
+		announcedWorking
+		unconfirmed // served another head, or through a connection to another address
+		storedFailing
+		announcedFailing
+	)
+	rank := func(addr multiaddr.Multiaddr) int {
+		isStored := multiaddr.Contains(stored, addr)
+		n := slices.IndexFunc(results, func(r headResult) bool { return r.addr.Equal(addr) })
+		working := n >= 0 && results[n].serves(head)
+		switch {
+		case isStored && (working || n < 0 && !complete):
+			return storedWorking
+		case working:
+			return announcedWorking
+		case n >= 0 && results[n].err == nil:
+			return unconfirmed
+		case isStored:
+			return storedFailing
+		}
+		return announcedFailing
+	}
+	ranked := slices.DeleteFunc(slices.Clone(asked), func(addr multiaddr.Multiaddr) bool { return rank(addr) == announcedFailing })
+	slices.SortStableFunc(ranked, func(a, b multiaddr.Multiaddr) int { return cmp.Compare(rank(a), rank(b)) })
+	return ranked
+}
