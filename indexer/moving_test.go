@@ -42,7 +42,8 @@ func (a *author) moveToHTTP(prefix string) (stop func()) {
 
 // moveToLibp2p serves the author's chain from a new libp2p host, and returns how to take it offline.
 func (a *author) moveToLibp2p() (stop func()) {
-	h, err := libp2p.New(libp2p.Identity(a.key), libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.DisableRelay(), libp2p.DisableMetrics())
+	h, err := libp2p.New(libp2p.Identity(a.key), libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"),
+		libp2p.DisableRelay(), libp2p.DisableMetrics())
 	if err != nil {
 		a.t.Fatal(err)
 	}

@@ -34,7 +34,9 @@ func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publishe
 	progress := ix.store.Progress(id)
 	if ix.allow(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
 		reading.Plain = true
-		reading.PublisherRole = admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Pending: progress.Pending, Gaps: len(progress.Scans)}
+		reading.PublisherRole = admin.PublisherRole{
+			Publisher: id, Role: admin.RoleOwner, Pending: progress.Pending, Gaps: len(progress.Scans),
+		}
 		reading.LastError, _ = ix.store.PublisherError(id)
 		status.Readings = []judge.Reading{reading}
 	}

@@ -249,7 +249,7 @@ type addrState struct {
 // failovers in a row, the original address is the one that can be reinstated.
 func (a *addrState) failedOver(from, to multiaddr.Multiaddr) {
 	switch {
-	case a.reinstates(to):
+	case a.reinstates(to), !isHTTP(to): // libp2p authenticates the peer, so such an address is not forged
 		a.replaced = nil
 	case !a.reinstates(a.replaced):
 		a.replaced = from

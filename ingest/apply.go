@@ -70,7 +70,8 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 		l.stop(err)
 		return now
 	}
-	l.i.log.Warn("ad will be tried again", "publisher", l.publisher, "ad", j.Ad, "in", time.Until(t.Next), "attempts", t.Attempts, "err", err)
+	l.i.log.Warn("ad will be tried again", "publisher", l.publisher, "ad", j.Ad,
+		"in", time.Until(t.Next), "attempts", t.Attempts, "err", err)
 	return l.delayed(t.Next, err)
 }
 

@@ -102,9 +102,11 @@ func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
 	}
 }
 
-// mayLeadTo reports whether dialing a can result in a connection to remote, which is so unless their IP
-// addresses or ports differ. It does not resolve names.
+// mayLeadTo reports whether dialing a can result in a connection to remote. A name can lead anywhere.
 func mayLeadTo(a, remote multiaddr.Multiaddr) bool {
+	if !startsWithIP(a) {
+		return true
+	}
 	for _, code := range []int{multiaddr.P_IP4, multiaddr.P_IP6, multiaddr.P_TCP, multiaddr.P_UDP} {
 		want, err := a.ValueForProtocol(code)
 		if err != nil {
