@@ -31,6 +31,10 @@ var errNoStreamHTTP = errors.New("publisher serves no " + Path + " over libp2p s
 
 // Streams reaches publishers over libp2p streams. Package streams opens it.
 type Streams struct {
+	*streamFuncs // a pointer keeps Streams comparable
+}
+
+type streamFuncs struct {
 	dial  DialStream
 	close func() error
 }
@@ -40,7 +44,9 @@ type Streams struct {
 type DialStream func(ctx context.Context, to peer.AddrInfo) (conn net.Conn, at multiaddr.Multiaddr, err error)
 
 // NewStreams returns Streams that dial, and close, with these functions.
-func NewStreams(dial DialStream, close func() error) *Streams { return &Streams{dial, close} }
+func NewStreams(dial DialStream, close func() error) *Streams {
+	return &Streams{&streamFuncs{dial, close}}
+}
 
 // Close ends all connections.
 func (s *Streams) Close() error { return s.close() }
