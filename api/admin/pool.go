@@ -72,7 +72,11 @@ func readPoolLines(path string, required requiredAPIs) ([]PoolLine, error) {
 		return nil, fmt.Errorf("pool file %s: %w", path, err)
 	}
 	for i := range all {
-		if m := &all[i].PoolMember; m.TokenFile != "" && !filepath.IsAbs(m.TokenFile) {
+		m := &all[i].PoolMember
+		if m.TokenFile, err = userinput.ExpandHome(m.TokenFile); err != nil {
+			return nil, fmt.Errorf("pool file %s: token-file: %w", path, err)
+		}
+		if m.TokenFile != "" && !filepath.IsAbs(m.TokenFile) {
 			m.TokenFile = filepath.Join(filepath.Dir(path), m.TokenFile)
 		}
 	}

@@ -111,9 +111,6 @@ func runImport(c *cli.Context) error {
 
 // importValues reads the flags, and makes nothing.
 func importValues(c *cli.Context) (cfg store.Config, part importPart, err error) {
-	if strings.HasPrefix(c.String(flagData), "~") {
-		return cfg, part, misused("--%s %s: the shell has not replaced the ~; write the whole path", flagData, c.String(flagData))
-	}
 	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.n, &part.of); err != nil || part.n < 1 || part.n > part.of {
 		return cfg, part, misused("--%s %q: give a number and how many parts there are, such as 2/3", flagPart, c.String(flagPart))
 	}

@@ -148,8 +148,8 @@ func noArgs(c *cli.Context) error {
 	return misused("%s takes no arguments, got %q; see signpost %s --help", c.Command.Name, c.Args().First(), c.Command.Name)
 }
 
-// completed gives commands what they have in common: --json, errors of usage, a check of the number of
-// arguments, and TLS for those that ask a server. A command without an action lists those below it.
+// completed gives commands what they have in common: --json, usage errors, a check of the number of arguments, expansion of ~ in
+// paths, and TLS for those that call a server. A command without an action lists its subcommands.
 func completed(commands ...*cli.Command) []*cli.Command {
 	for _, cmd := range commands {
 		completed(cmd.Subcommands...)
@@ -174,6 +174,9 @@ func completed(commands ...*cli.Command) []*cli.Command {
 		}
 		cmd.Action = func(c *cli.Context) error {
 			if err := checkArgs(c); err != nil {
+				return err
+			}
+			if err := settings.ExpandPaths(c); err != nil {
 				return err
 			}
 			if asks {

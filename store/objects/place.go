@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // Place is a directory, or a part of a bucket.
@@ -61,7 +63,11 @@ func Parse(text string) (Place, error) {
 }
 
 func ofDir(path string) (Place, error) {
-	dir, err := filepath.Abs(path)
+	expanded, err := userinput.ExpandHome(path)
+	if err != nil {
+		return Place{}, err
+	}
+	dir, err := filepath.Abs(expanded)
 	if err != nil {
 		return Place{}, fmt.Errorf("directory %q: %w", path, err)
 	}

@@ -1,12 +1,14 @@
 package settings
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
@@ -43,6 +45,7 @@ func JSONFlag() cli.Flag {
 type File struct {
 	path     string
 	roles    Roles
+	lines    []string
 	sections map[string]map[string]fileValue // by role and name
 }
 
@@ -52,38 +55,63 @@ type fileValue struct {
 	line  int
 }
 
-// ReadFile reads a file whose every section and key must be known. What
-// is wrong is told with its line, all of it at once.
+// ReadFile reads a settings file. Every section and key must be known. A file may have several YAML documents, whose sections are
+// combined. The error lists all problems, each with its line.
 func (rs Roles) ReadFile(path string) (*File, error) {
-	raw, err := userinput.ReadFile(path, MaxFileBytes)
+	raw, text, err := readText(path)
 	if err != nil {
 		return nil, Misused("--%s: %v", FlagConfig, err)
 	}
-	if !utf8.Valid(raw) {
-		return nil, Misused("--%s: %s: it is not UTF-8 text: save it as UTF-8", FlagConfig, path)
+	roots, err := parseDocuments(text)
+	if err != nil {
+		return nil, Misused("%v", syntaxError(path, raw, text))
 	}
-	var doc yaml.Node
-	if err := yaml.Unmarshal(raw, &doc); err != nil {
-		return nil, Misused("%s", yamlError(path, err))
+	f := &File{path: path, roles: rs, lines: strings.Split(string(text), "\n"), sections: make(map[string]map[string]fileValue)}
+	var errs []error
+	for _, root := range roots {
+		errs = append(errs, f.checkTags(root)...)
+		errs = append(errs, f.readSections(root)...)
 	}
-	f := &File{path: path, roles: rs, sections: make(map[string]map[string]fileValue)}
-	if doc.Kind == 0 {
-		return f, nil
-	}
-	errs := f.readSections(doc.Content[0])
 	if len(errs) > 0 {
 		return nil, Misused("%v", errors.Join(errs...))
 	}
 	return f, nil
 }
 
-// yamlError says where the error is. The line that the parser tells may be one off.
-func yamlError(path string, err error) string {
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	if line, rest, found := strings.Cut(text, ": "); found && strings.HasPrefix(line, "line ") {
-		path, text = path+", near "+line, rest
+// readText returns the content of a file, both as it was saved and after userinput.Clean.
+func readText(path string) (raw, text []byte, err error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, nil, err
 	}
-	return fmt.Sprintf("%s: %s; quote texts that begin with [ { * & ! | > %% @ or have \": \" in them", path, text)
+	defer file.Close()
+	var saved bytes.Buffer
+	text, err = userinput.ReadAll(io.TeeReader(file, &saved), MaxFileBytes)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return saved.Bytes(), text, nil
+}
+
+// plainTags are the YAML tags that do not change the meaning of what follows them.
+var plainTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq", "!!map"}
+
+// checkTags rejects tags such as !env or !include in n and below it, which other programs evaluate.
+func (f *File) checkTags(n *yaml.Node) (errs []error) {
+	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(plainTags, n.Tag) {
+		errs = append(errs, fmt.Errorf("%s: the YAML tag %s is not supported; write the value itself, in quotes if it begins with !",
+			f.at(n.Line), n.Tag))
+	}
+	for _, child := range n.Content {
+		errs = append(errs, f.checkTags(child)...)
+	}
+	return errs
+}
+
+// continues reports whether n is an unquoted value that spans several lines. YAML joins them, so a setting that is indented too far
+// would become part of the previous value.
+func (f *File) continues(n *yaml.Node) bool {
+	return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Line <= len(f.lines) && !strings.Contains(f.lines[n.Line-1], n.Value)
 }
 
 // Has tells whether the file has a section for a role.
@@ -92,6 +120,9 @@ func (f *File) Has(role string) bool { return f.sections[role] != nil }
 func (f *File) at(line int) string { return fmt.Sprintf("%s:%d", f.path, line) }
 
 func (f *File) readSections(root *yaml.Node) (errs []error) {
+	if root.Kind == yaml.ScalarNode && root.Tag == "!!null" { // an empty document
+		return nil
+	}
 	if root.Kind != yaml.MappingNode {
 		return []error{fmt.Errorf("%s: want sections, such as indexer: with its settings below, indented", f.at(root.Line))}
 	}
@@ -124,13 +155,17 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 		key, value := body.Content[n], body.Content[n+1]
 		name := strings.ToLower(key.Value)
 		v, err := readValue(flags[name], value)
-		switch _, twice := into[name]; {
+		_, isList := flags[name].(*List)
+		_, twice := into[name]
+		switch {
 		case flags[name] == nil:
 			err = f.unknownKey(r, name)
 		case twice:
 			err = fmt.Errorf("%s.%s is there twice, first in line %d; remove one", r.Name, name, into[name].line)
 		case err != nil:
 			err = fmt.Errorf("%s.%s: %w", r.Name, name, err)
+		case !isList && f.continues(value):
+			err = fmt.Errorf("%s.%s: the value continues on the next line; check the indentation there, or quote the value", r.Name, name)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f.at(key.Line), err))
@@ -156,10 +191,12 @@ func (f *File) unknownKey(r Role, name string) error {
 	return errors.New(text)
 }
 
-// readValue takes texts as they are written: what they mean the flag knows.
+// readValue returns the text of a value, or of each item of a list. The flag parses them.
 func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 	_, list := f.(*List)
 	switch {
+	case n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0: // a block after | or > ends with a newline
+		return fileValue{texts: []string{strings.TrimSpace(n.Value)}}, nil
 	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
 		return fileValue{texts: []string{n.Value}}, nil
 	case n.Kind == yaml.SequenceNode && list:
@@ -173,6 +210,8 @@ func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 		return v, nil
 	case n.Kind == yaml.AliasNode:
 		return fileValue{}, errors.New("aliases are not taken; write the value, in quotes if it begins with *")
+	case n.Kind == yaml.ScalarNode && n.Value == "~":
+		return fileValue{}, errors.New("has no value, because ~ means null in YAML; write ~/ for the home directory")
 	case n.Kind == yaml.ScalarNode:
 		return fileValue{}, errors.New(`has no value; give one, or "" for an empty text, or remove the line`)
 	}

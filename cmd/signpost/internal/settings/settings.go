@@ -109,7 +109,10 @@ func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...c
 	set.Visit(func(f *flag.Flag) { s.sources[f.Name] = "flag" })
 	s.Ctx = cli.NewContext(parent.App, set, parent)
 	s.Ctx.Command = cmd
-	return s, s.takeFile()
+	if err := s.takeFile(); err != nil {
+		return s, err
+	}
+	return s, s.Explain(ExpandPaths(s.Ctx))
 }
 
 // envOf is the variable that has set a flag.
@@ -122,10 +125,14 @@ func envOf(f cli.Flag) string {
 	return ""
 }
 
-// takeFile sets what the file gives and nothing before it has given.
+// takeFile applies the values in the file that no flag or environment variable overrides. It warns if the file has sections only for
+// other roles.
 func (s *Settings) takeFile() error {
 	if s.File == nil {
 		return nil
+	}
+	if len(s.File.sections) > 0 && !s.File.Has(s.Role.Name) {
+		fmt.Fprintf(s.Ctx.App.ErrWriter, "warning: %s has no section %s, so none of its settings apply\n", s.File.path, s.Role.Name)
 	}
 	var errs []error
 	for _, f := range s.Command.Flags {

@@ -1,0 +1,89 @@
+package settings
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"sort"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+// parseDocuments returns the root node of each YAML document in text.
+func parseDocuments(text []byte) ([]*yaml.Node, error) {
+	var roots []*yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	for {
+		var doc yaml.Node
+		err := decoder.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return roots, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		roots = append(roots, doc.Content...)
+	}
+}
+
+// parserPosition matches the position in an error of the YAML parser.
+var parserPosition = regexp.MustCompile(`^yaml: (line \d+: )?`)
+
+// syntaxProblem returns the parser's error message without a position, or "" if text is valid YAML.
+func syntaxProblem(text []byte) string {
+	if _, err := parseDocuments(text); err != nil {
+		return parserPosition.ReplaceAllString(err.Error(), "")
+	}
+	return ""
+}
+
+// findSyntaxError returns the first syntax error in text and its line, or 0 if there is none.
+//
+// The parser often reports the start of the enclosing section, or no line at all. The line is therefore found by bisection, as the
+// end of the shortest prefix that has the same error.
+func findSyntaxError(text []byte) (line int, problem string) {
+	problem = syntaxProblem(text)
+	if problem == "" {
+		return 0, ""
+	}
+	var ends []int
+	end := 0
+	for l := range bytes.Lines(text) {
+		end += len(l)
+		ends = append(ends, end)
+	}
+	return 1 + sort.Search(len(ends), func(n int) bool { return syntaxProblem(text[:ends[n]]) == problem }), problem
+}
+
+// causedByTabs reports whether the error in a line disappears with one of the usual tab widths. A tab normally counts as one space,
+// which works unless a file mixes tabs and spaces.
+func causedByTabs(raw []byte, line int) bool {
+	return bytes.ContainsRune(raw, '\t') && slices.ContainsFunc([]int{2, 3, 4, 8}, func(width int) bool {
+		text, _ := userinput.Clean(bytes.ReplaceAll(raw, []byte("\t"), bytes.Repeat([]byte(" "), width))) // raw has passed Clean
+		next, _ := findSyntaxError(text)
+		return next == 0 || next > line
+	})
+}
+
+// syntaxError explains why text is not valid YAML. raw is the file as it was saved, and text is the result of userinput.Clean.
+func syntaxError(path string, raw, text []byte) error {
+	line := 0
+	for l := range bytes.Lines(text) {
+		line++
+		if !utf8.Valid(l) {
+			return fmt.Errorf("--%s: %s: it is not UTF-8 text in line %d: save it as UTF-8", FlagConfig, path, line)
+		}
+	}
+	line, problem := findSyntaxError(text)
+	if causedByTabs(raw, line) {
+		return fmt.Errorf("%s, near line %d: the indentation mixes tabs and spaces; indent with spaces only", path, line)
+	}
+	return fmt.Errorf("%s, near line %d: %s; check the indentation, and quote texts that begin with [ { * & ! | > %% @ or contain \": \"",
+		path, line, problem)
+}

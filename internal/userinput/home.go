@@ -1,0 +1,53 @@
+package userinput
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"os/user"
+	"strings"
+)
+
+// ExpandHome replaces a leading ~ or ~NAME in a path with the user's home directory, as a shell does. Shells do not expand it in
+// files, in most environment files, or in --flag=~/x. A name such as "~draft.txt", which is no user and has no slash, is unchanged.
+//
+// If the path exists literally, below a directory named ~, ExpandHome logs a warning and returns it with "./" in front. Earlier
+// releases created such directories, and a daemon must not abandon its data there for an empty directory.
+func ExpandHome(path string) (string, error) {
+	rest, found := strings.CutPrefix(path, "~")
+	if !found {
+		return path, nil
+	}
+	name, _, hasSlash := strings.Cut(rest, "/")
+	home, err := homeOf(name)
+	if err != nil && name != "" && !hasSlash {
+		return path, nil
+	}
+	if _, statErr := os.Lstat(path); statErr == nil {
+		slog.Warn("a path that begins with ~ exists in the working directory and is used instead of the home directory; "+
+			"move it, or put ./ in front", "path", path)
+		return "./" + path, nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("cannot expand %s: %w; write the full path", path, err)
+	}
+	return home + rest[len(name):], nil
+}
+
+// homeOf returns the home directory of the named user, or of the current user if name is empty.
+func homeOf(name string) (string, error) {
+	lookup := user.Current // services often run without $HOME
+	if name != "" {
+		lookup = func() (*user.User, error) { return user.Lookup(name) }
+	} else if home, err := os.UserHomeDir(); err == nil {
+		return home, nil
+	}
+	u, err := lookup()
+	if err != nil {
+		return "", err
+	}
+	if u.HomeDir == "" {
+		return "", fmt.Errorf("user %s has no home directory", u.Username)
+	}
+	return u.HomeDir, nil
+}
