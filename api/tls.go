@@ -11,6 +11,7 @@ import (
 	"net"
 	"sync/atomic"
 
+	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -40,7 +41,8 @@ type TLS struct {
 	clients *Reloaded[*x509.CertPool]
 }
 
-// OpenTLS reads the files; nil if none is named.
+// OpenTLS reads the files, and returns nil if none is named. If other users can read the key, it removes that permission and logs
+// a warning.
 func OpenTLS(cfg TLSConfig) (*TLS, error) {
 	t := &TLS{}
 	var err error
@@ -63,6 +65,9 @@ func OpenTLS(cfg TLSConfig) (*TLS, error) {
 				return nil, err
 			}
 			c, err := tls.X509KeyPair(cert, key)
+			if err == nil {
+				secretfile.Protect(cfg.Key)
+			}
 			return &c, err
 		}, cfg.Cert, cfg.Key)
 	}

@@ -24,7 +24,6 @@ import (
 	"math"
 	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -112,8 +111,9 @@ type Config struct {
 	Processors       int   // see store.Config
 	StoreMemory      int64 // bytes, 0 for the store's default
 	IngestMemory     int64 // bytes, 0 for ingest.DefaultMemoryBytes
-	// IndexSecret is the pool's secret, which keys the hashes of the index. The
-	// store is bound to it on first use and refuses another.
+	// IndexSecret is the pool's secret, which keys the hashes of the index. The store is bound to it on first use and refuses
+	// another. If it is empty, the store uses the file "index-secret" in DataDir, which Open creates together with a new store;
+	// the indexer then does not share its keys with frontends or copy content from other indexers.
 	IndexSecret []byte
 	// NoFilter withholds the keys from frontends, which then ask for every multihash.
 	NoFilter bool
@@ -200,6 +200,8 @@ type Indexer struct {
 	mirror, mirrorFrom *mirror.Mirror
 	mirrorHandler      *mirror.Handler // nil if it is not served
 
+	storeSecret []byte // what the store is keyed with; see openStore
+
 	unassigned sync.Map // its keys are the publishers given up in this run; not preferred until restart
 
 	closers []func() error // of the parts that are open; the last is called first
@@ -253,14 +255,7 @@ func Open(cfg Config) (*Indexer, error) {
 
 func (ix *Indexer) open() error {
 	start := time.Now()
-	st, err := store.Open(store.Config{
-		Dir: filepath.Join(ix.cfg.DataDir, "store"), MemoryBytes: ix.cfg.StoreMemory, Processors: ix.cfg.Processors, ReserveBytes: ix.cfg.DiskReserveBytes,
-		Secret: ix.cfg.IndexSecret,
-		Logger: ix.log, Registerer: ix.registry,
-	})
-	if errors.Is(err, store.ErrOtherSecret) {
-		return fmt.Errorf("%w; give the --index-secret file that it was made with, or remove the store if it is new and empty", err)
-	}
+	st, err := ix.openStore()
 	if err != nil {
 		return err
 	}

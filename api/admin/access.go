@@ -20,6 +20,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -191,7 +192,8 @@ type Callers struct {
 	file *api.Reloaded[callers]
 }
 
-// OpenCallers reads a file of callers. log may be nil.
+// OpenCallers reads a file of callers. If other users can read a file with tokens, it removes that permission and logs a warning.
+// log may be nil.
 func OpenCallers(path string, log *slog.Logger) (*Callers, error) {
 	file, err := api.Reload("callers of the admin API", log, func() (callers, error) { return readCallers(path) }, path)
 	if err != nil {
@@ -235,6 +237,7 @@ func readCallers(path string) (callers, error) {
 		if err := checkToken(text); err != nil {
 			return nil, fmt.Errorf("token file %s: %w", path, err)
 		}
+		secretfile.Protect(path)
 		return callers{{Name: "token", Right: MayAct, token: sha256.Sum256([]byte(text))}}, nil
 	}
 	cs, names := callers{}, map[string]bool{}
@@ -258,6 +261,9 @@ func readCallers(path string) (callers, error) {
 	}
 	if len(cs) == 0 {
 		return nil, fmt.Errorf("token file %s: it names nobody", path)
+	}
+	if slices.ContainsFunc(cs, func(c Caller) bool { return c.cert == "" }) { // the names of certificates are not secret
+		secretfile.Protect(path)
 	}
 	return cs, nil
 }
@@ -324,8 +330,8 @@ const (
 	maxTokenBytes = 4 << 10
 )
 
-// ReadTokenFile reads a token: the file's text without surrounding blanks, 16
-// characters or more, none of them blank.
+// ReadTokenFile returns the token in a file: its text without surrounding blanks, which must be one word of at least 16 characters.
+// If other users can read the file, it removes that permission and logs a warning.
 func ReadTokenFile(path string) (string, error) {
 	b, err := userinput.ReadFile(path, maxCallersBytes)
 	if err != nil {
@@ -335,6 +341,7 @@ func ReadTokenFile(path string) (string, error) {
 	if err := checkToken(token); err != nil {
 		return "", fmt.Errorf("token file %s: %w", path, err)
 	}
+	secretfile.Protect(path)
 	return token, nil
 }
 

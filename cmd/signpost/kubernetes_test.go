@@ -271,7 +271,7 @@ func (m *manifests) checkPod(t *testing.T, w workload) {
 		if cm := v.ConfigMap; cm != nil && !slices.ContainsFunc(m.configs, func(c *corev1.ConfigMap) bool { return c.Name == cm.Name }) {
 			t.Errorf("%s: no config map %s", w.name, cm.Name)
 		}
-		if s := v.Secret; s != nil && (s.SecretName != "signpost" || s.DefaultMode == nil || *s.DefaultMode&othersMode != 0) {
+		if s := v.Secret; s != nil && (s.SecretName != "signpost" || s.DefaultMode == nil || *s.DefaultMode&0o037 != 0) {
 			t.Errorf("%s: secret %+v", w.name, s)
 		}
 	}

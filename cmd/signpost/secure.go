@@ -2,19 +2,15 @@ package main
 
 import (
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/secretfile"
 )
 
 const (
@@ -99,11 +95,7 @@ func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err
 	return callers, nil
 }
 
-const (
-	keyFileMode = 0o600
-	othersMode  = 0o037 // what the mode of such a file may not have
-	secretBytes = 32
-)
+const secretBytes = secretfile.IndexSecretBytes
 
 // loadIdentity returns the libp2p private key in file, making an Ed25519 one
 // if there is none: no init step is needed. The file holds the key in libp2p's
@@ -112,7 +104,7 @@ func loadIdentity(file string) (crypto.PrivKey, error) {
 	fresh, _, _ := crypto.GenerateEd25519Key(rand.Reader) // that reader does not fail
 	raw, err := crypto.MarshalPrivateKey(fresh)
 	if err == nil {
-		raw, err = readOrCreate(file, raw)
+		raw, err = secretfile.ReadOrCreate(file, raw)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("identity key: %w", err)
@@ -126,9 +118,7 @@ func loadIdentity(file string) (crypto.PrivKey, error) {
 
 // loadSecret returns the pool's index secret, making one if the file is absent.
 func loadSecret(file string) ([]byte, error) {
-	fresh := make([]byte, secretBytes)
-	rand.Read(fresh)
-	raw, err := readOrCreate(file, fresh)
+	raw, err := secretfile.ReadOrCreate(file, secretfile.NewIndexSecret())
 	if err != nil {
 		return nil, fmt.Errorf("--%s: %w", flagIndexSecret, err)
 	}
@@ -136,41 +126,4 @@ func loadSecret(file string) ([]byte, error) {
 		return nil, misused("--%s %s: holds %d bytes, want %d; use the file of another indexer of the pool", flagIndexSecret, file, len(raw), secretBytes)
 	}
 	return raw, nil
-}
-
-// readOrCreate reads file, or writes fresh to it with mode 0600,
-// complete or not at all. A file that others can read, as shells make it, loses that
-// permission. The group may read the file, because systems hand out their files so: /etc, and
-// secrets on Kubernetes.
-func readOrCreate(file string, fresh []byte) ([]byte, error) {
-	info, err := os.Stat(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return create(file, fresh)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if mode := info.Mode().Perm(); mode&othersMode != 0 {
-		if err := os.Chmod(file, mode&^othersMode); err != nil {
-			return nil, fmt.Errorf("%s: other users can read it; run: chmod 600 %s", file, file)
-		}
-		slog.Warn("other users could read a secret file until now; if they may have, replace it", "file", file)
-	}
-	return os.ReadFile(file)
-}
-
-func create(file string, raw []byte) ([]byte, error) {
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return nil, err
-	}
-	tmp := file + "." + rand.Text()
-	defer func() { _ = os.Remove(tmp) }()
-	if err := durable.Write(tmp, raw, keyFileMode); err != nil {
-		return nil, err
-	}
-	// Link, not rename: of two processes that start at once, one file wins.
-	if err := os.Link(tmp, file); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, err
-	}
-	return os.ReadFile(file)
 }

@@ -123,6 +123,10 @@ func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, er
 	if !c.Bool(flagWithKeys) {
 		return nil, nil
 	}
+	files := map[string]string{snapshot.IdentityFile: filepath.Join(point.DataDir, snapshot.IdentityFile)}
+	if point.Secret == store.SecretID(nil) { // the store was created without a secret
+		return files, nil
+	}
 	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(point.DataDir, snapshot.SecretFile))
 	b, err := readSecret(secret)
 	if err != nil {
@@ -131,7 +135,8 @@ func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, er
 	if store.SecretID(b) != point.Secret {
 		return nil, misused("--%s %s: this is not the secret of the indexer", flagIndexSecret, secret)
 	}
-	return map[string]string{snapshot.SecretFile: secret, snapshot.IdentityFile: filepath.Join(point.DataDir, snapshot.IdentityFile)}, nil
+	files[snapshot.SecretFile] = secret
+	return files, nil
 }
 
 // readSecret is loadSecret for a file that must be there.

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
@@ -256,15 +257,22 @@ func runCheck(c *cli.Context) error {
 		}
 		return nil
 	}
-	if c.Bool(flagQuarantine) {
+	check := func() error {
+		if !c.Bool(flagQuarantine) {
+			return store.CheckDir(c.Context, cfg, see)
+		}
 		aside := filepath.Join(dir, quarantineDir, time.Now().UTC().Format("20060102T150405.000Z"))
-		q, qErr := store.Quarantine(c.Context, cfg, aside)
+		q, err := store.Quarantine(c.Context, cfg, aside)
 		for _, d := range q.Damages {
 			_ = see(d)
 		}
-		r.Aside, r.Anew, r.LostShare, r.Publishers, r.GivenUp, err = q.Aside, q.Anew, q.LostShare, q.Publishers, q.GivenUp, qErr
-	} else {
-		err = store.CheckDir(c.Context, cfg, see)
+		r.Aside, r.Anew, r.LostShare, r.Publishers, r.GivenUp = q.Aside, q.Anew, q.LostShare, q.Publishers, q.GivenUp
+		return err
+	}
+	err = check()
+	if errors.Is(err, store.ErrOtherSecret) && cfg.Secret != nil {
+		cfg.Secret = nil // a Go program may have created the store without a secret
+		err = check()
 	}
 	if errors.Is(err, store.ErrInUse) {
 		err = fmt.Errorf("%w; signpost store check asks an indexer that runs", err)
@@ -282,20 +290,30 @@ func runCheck(c *cli.Context) error {
 	return nil
 }
 
+// checkConfig returns the configuration with which to check the store in the data directory dir.
 func checkConfig(c *cli.Context, dir string) (cfg store.Config, err error) {
 	cfg.Dir = filepath.Join(dir, "store")
 	if _, err := os.Stat(dir); err != nil {
 		return cfg, err
 	}
-	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(dir, snapshot.SecretFile))
-	if cfg.Secret, err = readSecret(secret); errors.Is(err, os.ErrNotExist) && !c.IsSet(flagIndexSecret) {
-		return cfg, misused("%s has no index secret: give the indexer's with --%s FILE", dir, flagIndexSecret)
-	}
-	if err != nil {
+	if cfg.Logger, _, err = newLogger(c); err != nil {
 		return cfg, err
 	}
-	cfg.Logger, _, err = newLogger(c)
-	return cfg, err
+	cfg.Secret, err = readSecret(cmp.Or(c.String(flagIndexSecret), filepath.Join(dir, snapshot.SecretFile)))
+	if !errors.Is(err, os.ErrNotExist) || c.IsSet(flagIndexSecret) {
+		return cfg, err
+	}
+	// The store may have been created without a secret. Assume so only if it is intact enough to refuse a wrong one: with a wrong
+	// secret every row looks damaged, and --quarantine would move them all aside.
+	refuses := func(secret []byte) bool {
+		probe := cfg
+		probe.Secret = secret
+		return errors.Is(store.CheckDir(c.Context, probe, func(store.Damage) error { return errDamaged }), store.ErrOtherSecret)
+	}
+	if !refuses(secretfile.NewIndexSecret()) || refuses(nil) {
+		return cfg, misused("%s has no index secret: give the indexer's with --%s FILE", dir, flagIndexSecret)
+	}
+	return cfg, nil
 }
 
 func printChecked(c *cli.Context, r checkResult, repaired bool) error {

@@ -111,10 +111,11 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 	if err := store.CheckFormat(m.Format); err != nil {
 		return fmt.Errorf("snapshot %s: %w", m.ID, err)
 	}
-	if cfg.Secret != nil && store.SecretID(cfg.Secret) != m.Secret {
+	unkeyed := m.Secret == store.SecretID(nil) // the store was created without a secret, and needs none
+	if !unkeyed && cfg.Secret != nil && store.SecretID(cfg.Secret) != m.Secret {
 		return fmt.Errorf("snapshot %s: %w", m.ID, store.ErrOtherSecret)
 	}
-	if cfg.Secret == nil && !m.Has(SecretFile) {
+	if !unkeyed && cfg.Secret == nil && !m.Has(SecretFile) {
 		return fmt.Errorf("snapshot %s: %w", m.ID, ErrNoSecret)
 	}
 	if err := checkEmpty(cfg.Dir); err != nil {

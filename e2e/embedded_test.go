@@ -1,0 +1,88 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+	library "github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/store"
+)
+
+// embed runs an indexer in this process as doc/manual/go.md shows, until it has indexed b and finds its first multihash.
+func embed(t *testing.T, data string, b *ledger) {
+	t.Helper()
+	ix, err := library.Open(library.Config{DataDir: data, Key: keyOf(t, data), AllowPrivate: true, FreezePercent: -1, StoreMemory: 64 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- ix.Run(ctx) }()
+	defer func() {
+		cancel()
+		if err := errors.Join(<-done, ix.Close()); err != nil {
+			t.Error(err)
+		}
+	}()
+	if err := ix.Admin().Sync(ctx, b.id, admin.SyncOptions{Addr: b.addr}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the embedded indexer finds the content", func() error {
+		for _, err := range ix.Finder().Find(ctx, b.ads[0].mhs[0]) {
+			return err
+		}
+		return errors.New("not found")
+	})
+}
+
+// TestTheCommandOpensTheStoreOfAGoProgram, also one that an earlier release created without an index secret.
+func TestTheCommandOpensTheStoreOfAGoProgram(t *testing.T) {
+	t.Parallel()
+	for _, unkeyed := range []bool{false, true} {
+		t.Run(fmt.Sprint("unkeyed=", unkeyed), func(t *testing.T) {
+			t.Parallel()
+			dir := workDir(t)
+			data := filepath.Join(dir, "indexer")
+			if unkeyed {
+				st, err := store.Open(store.Config{Dir: filepath.Join(data, "store"), MemoryBytes: 64 << 20})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := st.Close(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			b := newLedger(t, t.Name())
+			b.publish(10)
+			embed(t, data, b)
+			secret := filepath.Join(data, "index-secret")
+			if _, err := os.Stat(secret); (err != nil) != unkeyed {
+				t.Errorf("index secret: %v; want one for a new store only", err)
+			}
+			commandOK(t, "check", data)
+
+			ix := startIndexer(t, dir, "indexer")
+			b.want.mustFind(t, ix.Find, "with the command")
+			if warned := strings.Contains(ix.log(), "without an index secret"); warned != unkeyed {
+				t.Errorf("warned about a missing secret: %v, want %v", warned, unkeyed)
+			}
+			// A frontend must not filter lookups by hashes that were made with another secret.
+			frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--index-secret", secret).ready()
+			b.want.mustFind(t, frontend.HTTP, "through a frontend")
+
+			backup := filepath.Join(dir, "backup")
+			commandOK(t, "snapshot", backup, "--with-keys", "--admin", ix.Admin)
+			ix.stop()
+			commandOK(t, "check", data)
+			commandOK(t, "restore", backup, "--data", filepath.Join(dir, "restored"))
+			b.want.mustFind(t, startIndexer(t, dir, "restored").Find, "after a restore")
+			embed(t, data, b)
+		})
+	}
+}

@@ -1,0 +1,67 @@
+package indexer
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/store"
+)
+
+// openStore opens the store in the data directory, and sets ix.storeSecret to the secret that it is keyed with.
+//
+// Earlier releases created a store without a secret if Config.IndexSecret was empty. Such a store opens whatever secret is
+// configured. Its hashes differ from the pool's, so the indexer must not offer them to frontends or exchange them with other
+// indexers; clearing ix.cfg.IndexSecret ensures that.
+func (ix *Indexer) openStore() (*store.Store, error) {
+	cfg := store.Config{
+		Dir:          filepath.Join(ix.cfg.DataDir, "store"),
+		MemoryBytes:  ix.cfg.StoreMemory,
+		Processors:   ix.cfg.Processors,
+		ReserveBytes: ix.cfg.DiskReserveBytes,
+		Secret:       ix.cfg.IndexSecret,
+		Logger:       ix.log,
+		Registerer:   ix.registry,
+	}
+	if len(cfg.Secret) == 0 {
+		var err error
+		if cfg.Secret, err = ownSecret(ix.cfg.DataDir, cfg.Dir); err != nil {
+			return nil, fmt.Errorf("index secret: %w", err)
+		}
+	}
+	st, err := store.Open(cfg)
+	if errors.Is(err, store.ErrOtherSecret) && len(cfg.Secret) > 0 {
+		cfg.Secret = nil
+		st, err = store.Open(cfg)
+	}
+	if errors.Is(err, store.ErrOtherSecret) {
+		return nil, fmt.Errorf("%w; give the --index-secret file that it was made with, or remove the store if it is new and empty", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(cfg.Secret) == 0 {
+		ix.cfg.IndexSecret = nil
+		ix.log.Warn("the store was created without an index secret: frontends cannot filter lookups for it, and indexers cannot copy "+
+			"from it; to change that, index its publishers into a new data directory", "data", ix.cfg.DataDir)
+	}
+	ix.storeSecret = cfg.Secret
+	return st, nil
+}
+
+// ownSecret returns the secret in the data directory, where the signpost command also looks for it. It creates one only for a new
+// store, and returns nil for an existing store that has none.
+func ownSecret(dataDir, storeDir string) ([]byte, error) {
+	file := filepath.Join(dataDir, secretfile.IndexSecretName)
+	if _, err := os.Stat(filepath.Join(storeDir, "FORMAT")); errors.Is(err, fs.ErrNotExist) {
+		return secretfile.ReadOrCreate(file, secretfile.NewIndexSecret())
+	}
+	secret, err := secretfile.Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return secret, err
+}
