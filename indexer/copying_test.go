@@ -557,3 +557,25 @@ func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 		return err == nil && st.Pending == 0 && !st.Behind
 	})
 }
+
+// TestACopyReplacesTheVerdictOfASkippedAd moves a publisher back to its holder, which had skipped an
+// advertisement. The copy brings that content, so the advertisement must be reported as indexed.
+func TestACopyReplacesTheVerdictOfASkippedAd(t *testing.T) {
+	t.Parallel()
+	nodes, a := inOnePool(t, 2), newAuthor(t)
+	a.own(nodes[0])
+	a.publish("first", "metadata")
+	a.index(nodes[0])
+	nodes[0].move(nodes[1], a.info.ID)
+	nodes[1].whole(a.info.ID)
+	a.publish("skipped", "metadata")
+	a.index(nodes...)
+	a.away.Store(true)
+
+	nodes[1].move(nodes[0], a.info.ID)
+	nodes[0].whole(a.info.ID)
+	nodes[0].wantFound(map[string]string{"first": "metadata", "skipped": "metadata"}, "first", "skipped")
+	if state, _, err := nodes[0].ix.store.AdState(a.head); err != nil || state.Verdict != store.Applied {
+		t.Errorf("verdict of the copied advertisement: %v, %v; want applied", state.Verdict, err)
+	}
+}

@@ -128,8 +128,9 @@ func (c Store) AddLedger(entries []bulk.LedgerRow) error {
 				return err
 			}
 			pos := top.Top.Pos - 1
+			lackedContent := w.Verdict == rows.MarkedDone || w.Verdict == rows.SkippedFrozen
 			switch {
-			case known && w.Verdict == rows.MarkedDone && by == e.Publisher:
+			case known && lackedContent && by == e.Publisher:
 				pos = w.Pos
 			case known:
 				continue
