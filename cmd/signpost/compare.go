@@ -221,7 +221,7 @@ func comparisonText(s screen.Layout, r comparison) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "%s of %s multihashes were found in at least one index\n", comma(r.Found), comma(r.Asked))
 	if r.Equal {
-		fmt.Fprintf(&out, "all %d indexes return the same results and list the same providers\n", len(r.URLs))
+		fmt.Fprintf(&out, "the %d indexes return the same results and list the same providers\n", len(r.URLs))
 		return out.String()
 	}
 	head := []string{"provider"}

@@ -2,11 +2,13 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,118 +16,222 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-const theirIndexer = `{
+// productionIndexer has the features of deployed configurations: an admin port on all interfaces, absolute
+// paths, and settings of older releases.
+const productionIndexer = `{
   "Version": 2,
-  "Identity": {"PeerID": "12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X", "PrivKey": "CAESQ="},
-  "Addresses": {"Admin": "/ip4/127.0.0.1/tcp/3002", "Finder": "/ip4/0.0.0.0/tcp/3000", "Ingest": "/ip4/0.0.0.0/tcp/3001", "P2PAddr": "none"},
-  "Bootstrap": {"Peers": ["/dns4/a.example/tcp/3003/p2p/12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X"], "MinimumPeers": 4},
-  "Datastore": {"Dir": "datastore", "Type": "levelds"},
-  "Discovery": {"FilterIPs": true, "PollInterval": "24h0m0s", "UseAssigner": true, "PollOverrides": [{"ProviderID": "12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X", "Interval": "1h"}], "Policy": {"Allow": true, "Except": ["12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X"]}},
-  "Indexer": {"FreezeAtPercent": 90.5, "CacheSize": 300000, "PebbleBlockCacheSize": "4Gi", "DHStoreURL": ""},
-  "Ingest": {"PubSubTopic": "/indexer/ingest/mainnet", "MinimumKeyLength": 8, "Skip500EntriesError": true,
-    "AdvertisementMirror": {"Read": false, "Write": true, "Storage": {"Type": "s3", "S3": {"BucketName": "ads", "Region": "eu-west-1", "AccessKey": "x"}}}},
+  "Identity": {"PeerID": "$A", "PrivKey": "s3cr3t"},
+  "Addresses": {"Admin": "/ip4/0.0.0.0/tcp/3002", "Finder": "/ip4/0.0.0.0/tcp/3000", "NoResourceManager": true},
+  "Bootstrap": {"Peers": ["/dns4/a.example/tcp/3003/p2p/$A"], "MinimumPeers": 2},
+  "Datastore": {"Dir": "/volume/datastore", "Type": "levelds"},
+  "Discovery": {"FilterIPs": true, "PollInterval": "2h", "UseAssigner": true, "LotusGateway": "wss://lotus.example",
+    "PollOverrides": [{"ProviderID": "$A", "Interval": "1h"}], "Policy": {"Allow": true, "Except": ["$B"]}},
+  "Indexer": {"FreezeAtPercent": 90.5, "CacheSize": 1000, "PebbleBlockCacheSize": "4Gi", "DHStoreURL": ""},
+  "Ingest": {"HttpSyncTimeout": "90s", "MinimumKeyLength": 8, "AdvertisementMirror": {"Read": false, "Write": true,
+    "Storage": {"Type": "s3", "S3": {"BucketName": "ads", "Region": "eu-west-1", "AccessKey": "x", "SecretKey": "s3cr3t"}}}},
   "Logging": {"Level": "INFO", "Loggers": {"basichost": "warn"}},
-  "Peering": {"Peers": []},
-  "ReverseIndexer": {"Enabled": true, "StorePath": "reverse_index"},
+  "Peering": {"Peers": ["/dns4/b.example/tcp/3003/p2p/$B"]},
   "Novelty": {"On": true}
 }`
 
-// theirMirror is a mirror as newer releases have it.
-const theirMirror = `{
-  "Addresses": {"CarMirror": "/ip4/0.0.0.0/tcp/3005"},
-  "Ingest": {"AdvertisementMirror": {"LocalMode": "readwrite", "Local": {"Type": "local", "Local": {"BasePath": "/mirror"}},
-    "FallbackRetrieval": true, "External": [{"Type": "http", "Compress": "gzip", "HTTP": {"BaseURL": "http://10.0.0.9:3005/carmirror/"}}]}}
-}`
-
-const theirAssigner = `{
+const productionAssigner = `{
   "Version": 1,
-  "Assignment": {"Replication": 2, "PollInterval": "5m0s", "ResendHttp": true, "Policy": {"Allow": true}, "PubSubTopic": "/indexer/ingest/mainnet",
-    "IndexerPool": [{"AdminURL": "http://10.0.0.1:3002", "FindURL": "http://10.0.0.1:3000", "IngestURL": "10.0.0.1:3001", "PresetPeers": ["12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X"]}]},
+  "Assignment": {"Replication": 2, "PollInterval": "5m0s", "Policy": {"Allow": false, "Except": ["$A"]}, "ResendPubsub": true,
+    "ForwardAnnounceURLs": ["http://other.example:3001"],
+    "IndexerPool": [
+      {"AdminURL": "http://10.0.0.1:3002", "FindURL": "http://10.0.0.1:3000", "IngestURL": "10.0.0.1:3001", "PresetPeers": ["$A"]},
+      {"AdminURL": "http://10.0.0.2:3002", "FindURL": "http://10.0.0.2:3000", "IngestURL": "http://10.0.0.2:3001"}]},
+  "Bootstrap": {"Peers": ["/dns4/a.example/tcp/3003/p2p/$A"]},
   "Daemon": {"HTTPAddr": "/ip4/0.0.0.0/tcp/3001", "P2PAddr": "/ip4/0.0.0.0/tcp/3003"}
 }`
 
-// TestTheirConfigurationBecomesOurs: what it gives is good for a daemon, and each setting that is lost
-// is named. Ports are not compared, as the machine may have programs on them.
-func TestTheirConfigurationBecomesOurs(t *testing.T) {
+// convertConfig runs config import in an empty directory, does what the output asks for, and checks that
+// config check accepts the result. It returns the settings and stderr.
+func convertConfig(t *testing.T, config string) (converted map[string]string, notes string) {
+	t.Helper()
 	withoutSettings(t)
-	for name, tc := range map[string]struct{ in, out, notes string }{
-		"storetheindex": {theirIndexer, `indexer:
-  assigned-only: true
-  data: signpost-data
-  freeze-at: 90.5
-  gossip-peer:
-    - /dns4/a.example/tcp/3003/p2p/12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X
-  log-level: info
-  mirror-from: s3://ads?region=eu-west-1
-  poll-interval: 24h0m0s
-  topic: /indexer/ingest/mainnet
-`, `Bootstrap.MinimumPeers: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-Datastore: Signpost has a directory of its own, which you set as data; signpost import brings the content
-Discovery.Policy: give it with signpost policy; Publish is any-publisher
-Discovery.PollOverrides: give them with PUT /signpost/v1/publishers/PEERID
-Identity: Signpost makes an identity of its own; run both beside each other until you have moved
-Indexer.CacheSize, Indexer.PebbleBlockCacheSize: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-Ingest.AdvertisementMirror.Storage.S3.AccessKey: give it as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
-Ingest.AdvertisementMirror: Signpost only reads the mirror of storetheindex; to write one, set mirror to another directory or bucket
-Ingest.MinimumKeyLength, Ingest.Skip500EntriesError: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-Logging.Loggers.basichost: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-Novelty.On: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-ReverseIndexer.Enabled, ReverseIndexer.StorePath: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-`},
-		"mirror": {theirMirror, `indexer:
-  data: signpost-data
-  mirror-from: http://10.0.0.9:3005/carmirror/
-`, `Addresses.CarMirror: Signpost serves a mirror that it writes; set mirror and listen-mirror
-Discovery.FilterIPs: false: Signpost takes no private and loopback addresses, unless you set allow-private
-Ingest.AdvertisementMirror.External: Signpost reads one mirror, and this is it instead of /mirror
-Ingest.AdvertisementMirror.FallbackRetrieval: Signpost has no setting of that meaning; see doc/reference/storetheindex.md
-Ingest.AdvertisementMirror: Signpost only reads the mirror of storetheindex; to write one, set mirror to another directory or bucket
-`},
-		"assigner": {theirAssigner, `# pool.txt: find=http://10.0.0.1:3000 ingest=http://10.0.0.1:3001 admin=http://10.0.0.1:3002 preset=12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X
-assigner:
-  pool: pool.txt
-  replication: 2
-  topic: /indexer/ingest/mainnet
-`, `Assignment.Policy: give it with signpost pool deny and allow
-Assignment.PollInterval: Signpost's assigner asks each indexer every 2s, as drains wait for the answers; set poll-interval for another time
-`},
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("config", []byte(withPeers(config)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	code, out, notes := runCommand("config", "import", "config")
+	if code != 0 || strings.Contains(out+notes, "s3cr3t") {
+		t.Fatalf("config import: exit code %d, want 0 and no secret in the output:\n%s%s", code, out, notes)
+	}
+	if err := os.WriteFile("signpost.yaml", []byte(out), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if command := regexp.MustCompile(`(?m)^to do: .*: (sed .*)$`).FindStringSubmatch(notes); command != nil {
+		if out, err := exec.Command("sh", "-ec", command[1]).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", command[1], err, out)
+		}
+	}
+	if code, _, errs := runCommand("config", "check", "--config", "signpost.yaml"); code != 0 {
+		t.Errorf("config check: exit code %d: %s\n%s%s", code, errs, out, notes)
+	}
+	var sections map[string]map[string]any
+	if err := yaml.Unmarshal([]byte(out), &sections); err != nil {
+		t.Fatal(err)
+	}
+	converted = make(map[string]string)
+	for _, section := range sections {
+		for name, value := range section {
+			converted[name] = fmt.Sprint(value)
+		}
+	}
+	return converted, notes
+}
+
+func TestConfigImportKeepsTheMeaning(t *testing.T) {
+	const absent = ""
+	type want = map[string]string
+	for name, tc := range map[string]struct {
+		config   string
+		settings want
+		notes    []string
+	}{
+		"production indexer": {productionIndexer, want{
+			"assigned-only": "true", "freeze-at": "90.5", "poll-interval": "2h0m0s", "fetch-timeout": "1m30s", "log-level": "info",
+			"gossip-peer": "[/dns4/a.example/tcp/3003/p2p/$A /dns4/b.example/tcp/3003/p2p/$B]", "mirror-from": "s3://ads?region=eu-west-1",
+		}, []string{
+			"admin-token-file", `"AllowExcept":["$B"]`, "any-publisher", "Discovery.PollOverrides", "Identity", "store-memory",
+			"AWS_ACCESS_KEY_ID", "Ingest.MinimumKeyLength", "Logging.Loggers", "Discovery.LotusGateway, Novelty: ",
+		}},
+		"production assigner": {productionAssigner, want{
+			"replication": "2", "pool": "pool.txt", "intents": "intents.txt", "forward-gossip": "true", "poll-interval": absent,
+			"forward-announce": "[http://other.example:3001]", "gossip-peer": "[/dns4/a.example/tcp/3003/p2p/$A]",
+		}, []string{"signpost pool deny all; signpost pool allow $A", "PresetReplication", "Assignment.PollInterval"}},
+		"defaults": {`{"Version": 2}`, want{"freeze-at": "95", "remove-after": "336h0m0s", "fetch-timeout": absent},
+			[]string{"Bootstrap.Peers", "allow-private", "any-publisher", "HttpSyncTimeout"}},
+		"zero means the default, not never": {
+			`{"Discovery": {"PollInterval": "0s", "PollRetryAfter": "0s", "PollStopAfter": "0s", "DeactivateAfter": "0s"}}`,
+			want{"poll-interval": "24h0m0s", "poll-retry": "5h0m0s", "deactivate-after": "336h0m0s", "remove-after": "336h0m0s"}, nil,
+		},
+		"removal waits for deactivation": {`{"Discovery": {"PollStopAfter": "24h"}}`, want{"remove-after": "168h0m0s"}, nil},
+		"polls are a minute apart":       {`{"Discovery": {"PollRetryAfter": "100ms"}}`, want{"poll-retry": "1m0s"}, nil},
+		"keys in any case":               {`{"discovery": {"useassigner": true}}`, want{"assigned-only": "true"}, nil},
+		"nobody is allowed":              {`{"Discovery": {"Policy": {"Allow": false}}}`, nil, []string{`"Allow":false`}},
+		"a threshold above 100":          {`{"Indexer": {"FreezeAtPercent": 101}}`, want{"freeze-at": "-1"}, nil},
+		"a level above error":            {`{"Logging": {"Level": "Fatal"}}`, want{"log-level": "error"}, nil},
+		"bootstrapping is off": {
+			`{"Bootstrap": {"Peers": ["/dns4/a.example/tcp/1/p2p/$A"], "MinimumPeers": 0}}`, want{"gossip-peer": absent}, nil,
+		},
+		"libp2p is off": {
+			`{"Addresses": {"P2PAddr": "none"}, "Peering": {"Peers": ["/dns4/a.example/tcp/1/p2p/$A"]}}`,
+			want{"listen-p2p": "none", "gossip-peer": absent}, []string{"did not ingest"},
+		},
+		"QUIC": {`{"Addresses": {"P2PAddr": "/ip4/127.0.0.1/udp/0/quic-v1"}}`, want{"listen-p2p": "127.0.0.1:0"}, []string{"TCP"}},
+		"a disabled mirror": {
+			`{"Ingest": {"AdvertisementMirror": {"Read": true, "Retrieval": {"Type": "none", "Local": {"BasePath": "/mirror"}}}}}`,
+			want{"mirror-from": absent}, nil,
+		},
+		"the mirrors of newer releases": {
+			`{"Addresses": {"CarMirror": "/ip4/0.0.0.0/tcp/3005"}, "Ingest": {"AdvertisementMirror": {"LocalMode": "readwrite",
+				"Local": {"Type": "local", "Local": {"BasePath": "/mirror"}}, "FallbackRetrieval": true,
+				"External": [{"Type": "http", "HTTP": {"BaseURL": "http://10.0.0.9:3005/carmirror/"}}]}}}`,
+			want{"mirror-from": "http://10.0.0.9:3005/carmirror/"}, []string{"listen-mirror", "not /mirror", "FallbackRetrieval"},
+		},
+		"an empty pool": {`{"Assignment": {"Replication": -1}}`, want{"replication": "1", "pool": "pool.txt"}, []string{"no indexer"}},
+		"more replicas than indexers": {
+			`{"Assignment": {"Replication": 3, "IndexerPool": [{"AdminURL": "a:2", "FindURL": "a:3", "IngestURL": "a:1"}]}}`,
+			want{"replication": "1"}, nil,
+		},
+		"an assigner without listeners": {
+			`{"Daemon": {"HTTPAddr": "none", "P2PAddr": "none"}, "Assignment": {"ResendPubsub": true, "ResendHttp": false}}`,
+			want{"forward-gossip": absent}, []string{"Daemon.HTTPAddr", "ResendHttp"},
+		},
+		"repeated and bad forwarding URLs": {
+			`{"Assignment": {"ForwardAnnounceURLs": ["http://a", "ftp://b", "http://a"]}}`,
+			want{"forward-announce": "[http://a]"}, []string{"ftp://b"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			t.Chdir(dir)
-			file := filepath.Join(dir, "config")
-			if err := os.WriteFile(file, []byte(tc.in), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			var out, errs bytes.Buffer
-			if code := run([]string{"signpost", "config", "import", file}, &out, &errs); code != 0 {
-				t.Fatalf("exit status %d: %s", code, errs.String())
-			}
-			if diff := cmp.Diff(tc.out, portLines.ReplaceAllString(out.String(), "")); diff != "" {
-				t.Errorf("settings (-want +got):\n%s", diff)
-			}
-			if diff := cmp.Diff(tc.notes, portLines.ReplaceAllString(strings.ReplaceAll(errs.String(), "not carried over: ", ""), "")); diff != "" {
-				t.Errorf("notes (-want +got):\n%s", diff)
-			}
-			var pool strings.Builder
-			for line := range strings.Lines(out.String()) {
-				if text, ok := strings.CutPrefix(line, "# pool.txt: "); ok {
-					pool.WriteString(text)
+			got, notes := convertConfig(t, tc.config)
+			for flag, value := range tc.settings {
+				if got[flag] != withPeers(value) {
+					t.Errorf("%s is %q, want %q", flag, got[flag], withPeers(value))
 				}
 			}
-			for name, text := range map[string]string{"signpost.yaml": out.String(), "pool.txt": pool.String()} {
-				if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-					t.Fatal(err)
+			for _, note := range tc.notes {
+				if !strings.Contains(notes, withPeers(note)) {
+					t.Errorf("the notes do not mention %q:\n%s", withPeers(note), notes)
 				}
-			}
-			if code := run([]string{"signpost", "config", "check", "--config", "signpost.yaml"}, &out, &errs); code != 0 {
-				t.Errorf("the result is not good: %d %s", code, errs.String())
 			}
 		})
 	}
 }
 
-var portLines = regexp.MustCompile(`(?m)^( *listen|port ).*\n`)
+func TestConfigImportWritesThePool(t *testing.T) {
+	convertConfig(t, productionAssigner)
+	got, err := os.ReadFile("pool.txt")
+	want := withPeers("find=http://10.0.0.1:3000 ingest=http://10.0.0.1:3001 admin=http://10.0.0.1:3002 preset=$A\n" +
+		"find=http://10.0.0.2:3000 ingest=http://10.0.0.2:3001 admin=http://10.0.0.2:3002\n")
+	if diff := cmp.Diff(want, string(got)); err != nil || diff != "" {
+		t.Errorf("pool.txt: %v (-want +got):\n%s", err, diff)
+	}
+}
+
+// TestConfigImportReportsWhatConfigCheckRejects uses a value that the conversion passes through unchanged.
+func TestConfigImportReportsWhatConfigCheckRejects(t *testing.T) {
+	withoutSettings(t)
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("config", []byte(`{"Peering": {"Peers": ["/dns4/a.example/tcp/1"]}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, out, errs := runCommand("config", "import", "config", "--json")
+	var got struct{ ToDo []string }
+	err := json.Unmarshal([]byte(out), &got)
+	if err != nil || !slices.ContainsFunc(got.ToDo, func(s string) bool { return strings.Contains(s, "/p2p/PEERID") }) {
+		t.Errorf("want a to-do for the peer address without an ID, got %v:\n%s%s", err, out, errs)
+	}
+}
+
+func TestConfigImportRejectsOtherFiles(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, config := range []string{`{"name": "something else"}`, `indexer: {}`, `{"Discovery": {"PollInterval": "daily"}}`} {
+		if err := os.WriteFile("config", []byte(config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if code, out, _ := runCommand("config", "import", "config"); code != 2 {
+			t.Errorf("%s: exit code %d, want 2:\n%s", config, code, out)
+		}
+	}
+}
+
+// TestTheReferenceListsEverySetting checks that the reference page puts each setting in the right table, and
+// that the conversion really produces each flag that the page promises.
+func TestTheReferenceListsEverySetting(t *testing.T) {
+	page, err := os.ReadFile("../../doc/reference/storetheindex.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	column := func(heading string, n int) (names []string) {
+		_, section, _ := strings.Cut(string(page), "### "+heading+"\n")
+		section, _, _ = strings.Cut(section, "\n#")
+		for line := range strings.Lines(section) {
+			if cells := strings.Split(line, "|"); len(cells) > n+1 {
+				for _, m := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(cells[n], -1) {
+					names = append(names, m[1])
+				}
+			}
+		}
+		slices.Sort(names)
+		return names
+	}
+	reported := knownSettings()[len(convertedSettings):]
+	for heading, want := range map[string][]string{"Converted settings": convertedSettings, "Reported settings": reported} {
+		if diff := cmp.Diff(slices.Sorted(slices.Values(want)), column(heading, 1)); diff != "" {
+			t.Errorf("%s (-code +page):\n%s", heading, diff)
+		}
+	}
+	indexer, _ := convertConfig(t, productionIndexer)
+	assigner, _ := convertConfig(t, productionAssigner)
+	for _, flag := range column("Converted settings", 2) {
+		if name := strings.TrimPrefix(flag, "--"); indexer[name] == "" && assigner[name] == "" {
+			t.Errorf("the page promises %s, but config import does not set it", flag)
+		}
+	}
+}
 
 // TestTheNewIndexerTakesNoPortOfTheOldOne: neither with the settings that config import writes, nor with
 // a port that the operator gives.

@@ -10,6 +10,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/text"
@@ -73,18 +74,29 @@ func isPrivateAddr(addr string) bool {
 	return err == nil && !manet.IsPublicAddr(parsed)
 }
 
-// carryPolicy stores the policy of storetheindex. r.AnyPublisher must say whether any publisher has published
-// for another provider.
+// storedRules returns the policy that a Signpost indexer should store in place of storetheindex's.
 //
 // By default storetheindex lets anyone publish for any provider, which includes removing its content. That
 // default is left to --any-publisher, so that the operator can decide. If the rule has exceptions it must be
 // stored, because the flag cannot express them.
+func storedRules(policy storetheindex.Policy) admin.Policy {
+	rules := policy.Rules()
+	rules.Publish = rules.Publish && len(rules.PublishExcept) > 0
+	return rules
+}
+
+// isDefaultPolicy reports whether rules are those of a new indexer.
+func isDefaultPolicy(rules admin.Policy) bool {
+	return rules.Allow && !rules.Publish && len(rules.AllowExcept)+len(rules.PublishExcept)+len(rules.Publishers) == 0
+}
+
+// carryPolicy stores the policy of storetheindex. On entry, r.AnyPublisher must say whether any publisher has
+// published for another provider.
 func (im *indexImport) carryPolicy(r *imported) error {
 	policy := im.from.Config.Discovery.Policy
-	rules := policy.Rules()
+	rules := storedRules(policy)
 	r.AnyPublisher = r.AnyPublisher && policy.Publish
-	if policy.Publish && len(policy.PublishExcept) == 0 {
-		rules.Publish = false
+	if policy.Publish && !rules.Publish {
 		r.note(r.AnyPublisher, "some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
 		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but none did; "+
 			"the indexer allows that only with --"+flagAnyPublisher)
@@ -96,8 +108,7 @@ func (im *indexImport) carryPolicy(r *imported) error {
 		}
 	}
 	r.note(blocked > 0, "the policy blocks "+text.Count(blocked, "provider")+", whose content is imported but not returned by lookups")
-	hasRules := !policy.Allow || len(rules.AllowExcept)+len(rules.PublishExcept)+len(rules.Publishers) > 0
-	r.note(hasRules, "the policy applies to this indexer only: signpost policy show prints it, "+
+	r.note(!isDefaultPolicy(rules), "the policy applies to this indexer only: signpost policy show prints it, "+
 		"and doc/manual/policy.md says how to copy it to other indexers")
 	encoded, err := json.Marshal(rules)
 	if err != nil {

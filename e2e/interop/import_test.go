@@ -220,6 +220,7 @@ func TestAStoretheindexMoves(t *testing.T) {
 	}
 	from.start() // the way back
 	equal(from.ready)
+	compareAndMoveLookups(t, from.Find, to.Find, all)
 
 	// The indexer asks the publishers when it starts, and gets what the frozen one has left out.
 	eventually(t, "what the frozen storetheindex left out", func(ctx context.Context) error {
@@ -278,6 +279,43 @@ func typed(t *testing.T, from, to string) (importing, serving []string) {
 		t.Fatalf("doc/manual/migrate.md begins with %q", lines)
 	}
 	return strings.Fields(lines[0])[1:], strings.Fields(lines[1])[1:]
+}
+
+// compareAndMoveLookups runs the commands of steps 2 and 3 of doc/manual/migrate.md, and checks that the frontend
+// then answers as the old indexer does.
+func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.Multihash) {
+	t.Helper()
+	page, err := os.ReadFile("../../doc/manual/migrate.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := workDir(t)
+	pool := filepath.Join(dir, "frontend-pool.txt")
+	manifest := filepath.Join(dir, "cids.txt")
+	local := strings.NewReplacer("http://OLD:3000", oldURL, "http://NEW:3000", newURL, ":8080", "127.0.0.1:0",
+		"frontend-pool.txt", pool, "cids.txt", manifest)
+	commands := func(heading string) []string {
+		_, block, _ := strings.Cut(string(page), heading)
+		_, block, _ = strings.Cut(block, "```sh\n")
+		block, _, _ = strings.Cut(block, "\n```")
+		return strings.Split(local.Replace(block), "\n")
+	}
+	var cids strings.Builder
+	for _, mh := range mhs {
+		fmt.Fprintln(&cids, cid.NewCidV1(cid.Raw, mh))
+	}
+	if err := os.WriteFile(manifest, []byte(cids.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%s", tell(t, strings.Fields(commands("## 2. ")[0])[1:]...))
+
+	step3 := commands("## 3. ")
+	if out, err := exec.Command("sh", "-ec", step3[0]).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", step3[0], err, out)
+	}
+	process, frontend := startDaemon(t, strings.Fields(step3[1])[1:]...)
+	defer process.stop(t)
+	tell(t, "compare", oldURL, frontend.HTTP, "--manifest", manifest, "--sample", "500")
 }
 
 // inParts imports the index in three parts, and as if relayx had it. Each context comes once.

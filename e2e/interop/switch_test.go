@@ -52,6 +52,9 @@ func TestANewIndexerRunsBesideTheOldOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	tell(t, "config", "check", "--config", settings)
+	if notes := string(tell(t, "config", "import", config, "--json")); strings.Contains(notes, "has such a setting") {
+		t.Errorf("config import does not know all settings that storetheindex init writes: %s", notes)
+	}
 	importing := map[string][]byte{"indexer": []byte(old["find"])}
 	plain, ix := startDaemon(t, "indexer", "--config", settings)
 	if status, text := ask(t, http.MethodPost, ix.Admin+"/importproviders", importing); status != http.StatusBadGateway || !strings.Contains(string(text), "--allow-private") {
