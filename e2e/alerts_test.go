@@ -141,7 +141,7 @@ func TestAlertsWhenDaemonsDie(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f := o.after(func() { write("find=nonsense\n") }, map[string]string{"assigner": "pool-file-stale", "frontend": "pool-file-stale"})
+	f := o.after(func() { write("nonsense\n") }, map[string]string{"assigner": "pool-file-stale", "frontend": "pool-file-stale"})
 	f.fires(t, p.dir, map[string][]string{"SignpostPoolFileStale": {"assigner", "frontend"}, "SignpostPoolNodeSilent": nil})
 	write(string(pool))
 	o.untilHealthy()

@@ -16,7 +16,7 @@ func TestMisuse(t *testing.T) {
 	dir := workDir(t)
 	data := filepath.Join(dir, "data")
 	badPool := filepath.Join(dir, "bad-pool.txt")
-	if err := os.WriteFile(badPool, []byte("# one line\nfind=http://127.0.0.1:1\n"), 0o600); err != nil {
+	if err := os.WriteFile(badPool, []byte("# one line\ningest=http://127.0.0.1:1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	goodPool, namePool := filepath.Join(dir, "pool.txt"), filepath.Join(dir, "name-pool.txt")

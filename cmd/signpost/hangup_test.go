@@ -258,7 +258,7 @@ func TestAFrontendFollowsItsPoolFile(t *testing.T) {
 		getJSON(t, ready.Metrics+health.Path, &report)
 		return slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.PoolFileStale })
 	}
-	write(line(a) + "find=nonsense\n")
+	write(line(a) + "nonsense\n")
 	hangup(t) // at once
 	soon(t, "the broken file is reported", stale)
 	if got := providers(); got != 2 {

@@ -97,7 +97,8 @@ func (im *indexImport) carryPolicy(r *imported) error {
 	rules := storedRules(policy)
 	r.AnyPublisher = r.AnyPublisher && policy.Publish
 	if policy.Publish && !rules.Publish {
-		r.note(r.AnyPublisher, "some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
+		r.note(r.AnyPublisher,
+			"some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
 		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but none did; "+
 			"the indexer allows that only with --"+flagAnyPublisher)
 	}
