@@ -39,7 +39,11 @@ func (ix *Indexer) loadPolicy() error {
 			return fmt.Errorf("read policy: %w: %w", store.ErrCorrupt, err)
 		}
 	}
-	rules.Publish = rules.Publish || ix.cfg.AnyPublisher
+	if ix.cfg.AnyPublisher && !rules.Publish {
+		// The exceptions were the peers that may publish. With Publish set they would be those that may not.
+		rules.Publish = true
+		rules.PublishExcept = nil
+	}
 	p, err := newPolicy(rules)
 	if err != nil {
 		return fmt.Errorf("read policy: %w", err)

@@ -291,3 +291,20 @@ func TestPolicyIsKeptAndRefusesByIt(t *testing.T) {
 		t.Errorf("Publish taken away under AnyPublisher: %v", err)
 	}
 }
+
+// TestAnyPublisherKeepsAllowedPublishers starts with a policy whose exceptions are the only peers that
+// may publish for others. The flag must not turn them into the only peers that may not.
+func TestAnyPublisherKeepsAllowedPublishers(t *testing.T) {
+	t.Parallel()
+	dir, a := t.TempDir(), newAuthor(t)
+	n := startNode(t, func(c *Config) { c.DataDir = dir })
+	if err := n.roleClient().SetPolicy(t.Context(), admin.Policy{Allow: true, PublishExcept: []peer.ID{a.info.ID}}); err != nil {
+		t.Fatal(err)
+	}
+	n.stop()
+	n = startNode(t, func(c *Config) { c.DataDir, c.AnyPublisher = dir, true })
+	a.provider = n.ix.ID()
+	a.publish("for another provider", "metadata")
+	a.index(n)
+	n.wantFound(map[string]string{"for another provider": "metadata"}, "for another provider")
+}
