@@ -13,6 +13,8 @@ VULN    ?= v1.1.4
 VULNDB  ?= latest
 # The commit that side-by-side compares with.
 OTHER   ?= 6e51c4a
+# The commit that rollback goes back to: a release with the previous store format.
+OLDER   ?= 50c7eec
 # What bench and bench-long measure of the store: KIND/SIZE[/MEMORY[/WRITERS]],
 # each in a process and a directory of its own below TMPDIR.
 BENCH_CASES      ?= store/1M plain/1M store/20M plain/20M ads10/200k ads100/50k
@@ -31,7 +33,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist deb image release units chart help build test modules std quick unit race lint fuzz bench side-by-side bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist deb image release units chart help build test modules std quick unit race lint fuzz bench side-by-side rollback bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -171,6 +173,13 @@ side-by-side: ## compare with storetheindex and with the commit OTHER, in altern
 	rm -rf bin/other
 	SIGNPOST_BENCH=1 SIGNPOST_BENCH_OTHER=$(CURDIR)/bin/signpost-other $(GO) test -count 1 -timeout 1h -run '^TestBenchSideBySide$$' -v ./e2e
 
+rollback: ## take a pool back to the commit OLDER, as doc/manual/upgrade.md describes
+	@git cat-file -e '$(OLDER)^{commit}' || { echo 'this clone lacks commit $(OLDER): run git fetch --unshallow'; exit 1; }
+	rm -rf bin/older && mkdir -p bin/older && git archive $(OLDER) | tar -x -C bin/older
+	cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
+	rm -rf bin/older
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -count 1 -parallel 4 -run '^TestRollback' ./e2e
+
 bench-long: ## print the figures of a store of 200M and 1e9 multihashes; says first what it takes
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'
 
@@ -180,6 +189,7 @@ soak: tools kubo ## the long forms of all tests, all with the race detector, and
 	$(GO) test -count 1 -timeout 4h ./store/wal -soak
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest ./e2e
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...
+	@$(MAKE) rollback
 	@$(MAKE) debian
 	@$(MAKE) kubernetes
 
