@@ -11,7 +11,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	library "github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/store"
 )
 
 // embed runs an indexer in this process as doc/manual/go.md shows, until it has indexed b and finds its first multihash.
@@ -41,7 +40,7 @@ func embed(t *testing.T, data string, b *ledger) {
 	})
 }
 
-// TestTheCommandOpensTheStoreOfAGoProgram, also one that an earlier release created without an index secret.
+// TestTheCommandOpensTheStoreOfAGoProgram, also one that was created without an index secret.
 func TestTheCommandOpensTheStoreOfAGoProgram(t *testing.T) {
 	t.Parallel()
 	for _, unkeyed := range []bool{false, true} {
@@ -49,22 +48,15 @@ func TestTheCommandOpensTheStoreOfAGoProgram(t *testing.T) {
 			t.Parallel()
 			dir := workDir(t)
 			data := filepath.Join(dir, "indexer")
-			if unkeyed {
-				st, err := store.Open(store.Config{Dir: filepath.Join(data, "store"), MemoryBytes: 64 << 20})
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := st.Close(); err != nil {
+			secret := filepath.Join(data, "index-secret")
+			if !unkeyed {
+				if err := errors.Join(os.Mkdir(data, 0o700), os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			b := newLedger(t, t.Name())
 			b.publish(10)
 			embed(t, data, b)
-			secret := filepath.Join(data, "index-secret")
-			if _, err := os.Stat(secret); (err != nil) != unkeyed {
-				t.Errorf("index secret: %v; want one for a new store only", err)
-			}
 			commandOK(t, "check", data)
 
 			ix := startIndexer(t, dir, "indexer")

@@ -29,7 +29,9 @@ func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)
 	defer os.RemoveAll(dir)
-	ix, err := indexer.Open(indexer.Config{DataDir: filepath.Join(dir, "indexer"), Key: newKey(), AllowPrivate: true})
+	data := filepath.Join(dir, "indexer")
+	check(createSecret(data))
+	ix, err := indexer.Open(indexer.Config{DataDir: data, Key: newKey(), AllowPrivate: true})
 	check(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -49,6 +51,20 @@ func Example() {
 	cancel()
 	check(errors.Join(<-done, ix.Close()))
 	// Output: the publisher has it: true
+}
+
+// createSecret writes a random index secret into a data directory, unless it has one. Open and the signpost command both use it.
+func createSecret(data string) error {
+	file := filepath.Join(data, "index-secret")
+	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := os.MkdirAll(data, 0o700); err != nil {
+		return err
+	}
+	secret := make([]byte, 32)
+	rand.Read(secret)
+	return os.WriteFile(file, secret, 0o600)
 }
 
 // publishFile serves a file, and the chain with its advertisement, at an address of this machine.

@@ -112,8 +112,9 @@ type Config struct {
 	StoreMemory      int64 // bytes, 0 for the store's default
 	IngestMemory     int64 // bytes, 0 for ingest.DefaultMemoryBytes
 	// IndexSecret is the pool's secret, which keys the hashes of the index. The store is bound to it on first use and refuses
-	// another. If it is empty, the store uses the file "index-secret" in DataDir, which Open creates together with a new store;
-	// the indexer then does not share its keys with frontends or copy content from other indexers.
+	// another. If it is empty, the store uses the file "index-secret" in DataDir, as the signpost command does, and the indexer
+	// neither shares its keys with frontends nor copies content from other indexers. Without that file too, a new store has no
+	// secret, so a malicious publisher can craft multihashes that collide in it.
 	IndexSecret []byte
 	// NoFilter withholds the keys from frontends, which then ask for every multihash.
 	NoFilter bool

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/internal/secretfile"
@@ -13,9 +12,9 @@ import (
 
 // openStore opens the store in the data directory, and sets ix.storeSecret to the secret that it is keyed with.
 //
-// Earlier releases created a store without a secret if Config.IndexSecret was empty. Such a store opens whatever secret is
-// configured. Its hashes differ from the pool's, so the indexer must not offer them to frontends or exchange them with other
-// indexers; clearing ix.cfg.IndexSecret ensures that.
+// A Go program may create a store without a secret. Such a store opens whatever secret is configured. Its hashes differ from the
+// pool's, so the indexer must not offer them to frontends or exchange them with other indexers; clearing ix.cfg.IndexSecret ensures
+// that.
 func (ix *Indexer) openStore() (*store.Store, error) {
 	cfg := store.Config{
 		Dir:          filepath.Join(ix.cfg.DataDir, "store"),
@@ -27,10 +26,11 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 		Registerer:   ix.registry,
 	}
 	if len(cfg.Secret) == 0 {
-		var err error
-		if cfg.Secret, err = ownSecret(ix.cfg.DataDir, cfg.Dir); err != nil {
+		secret, err := secretfile.Read(filepath.Join(ix.cfg.DataDir, secretfile.IndexSecretName))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("index secret: %w", err)
 		}
+		cfg.Secret = secret
 	}
 	st, err := store.Open(cfg)
 	if errors.Is(err, store.ErrOtherSecret) && len(cfg.Secret) > 0 {
@@ -50,18 +50,4 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 	}
 	ix.storeSecret = cfg.Secret
 	return st, nil
-}
-
-// ownSecret returns the secret in the data directory, where the signpost command also looks for it. It creates one only for a new
-// store, and returns nil for an existing store that has none.
-func ownSecret(dataDir, storeDir string) ([]byte, error) {
-	file := filepath.Join(dataDir, secretfile.IndexSecretName)
-	if _, err := os.Stat(filepath.Join(storeDir, "FORMAT")); errors.Is(err, fs.ErrNotExist) {
-		return secretfile.ReadOrCreate(file, secretfile.NewIndexSecret())
-	}
-	secret, err := secretfile.Read(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return secret, err
 }
