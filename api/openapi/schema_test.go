@@ -20,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/judge"
 )
 
 // typed are the Go types that cross the wire as encoding/json writes them. The
@@ -41,8 +40,6 @@ func (s schemas) of(t reflect.Type) map[string]any {
 	switch t {
 	case reflect.TypeFor[peer.ID](), reflect.TypeFor[admin.Duration]():
 		return map[string]any{"type": "string"}
-	case reflect.TypeFor[judge.Indexers]():
-		return s.of(reflect.TypeFor[[]peer.ID]())
 	case reflect.TypeFor[time.Time]():
 		return map[string]any{"type": "string", "format": "date-time"}
 	case reflect.TypeFor[json.RawMessage]():
@@ -88,6 +85,9 @@ func (s schemas) fields(t reflect.Type, object map[string]any) {
 		f := t.Field(i)
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
+		case f.Anonymous && name == "" && f.Type.Kind() == reflect.Pointer:
+			s.fields(f.Type.Elem(), object)
+			continue
 		case f.Anonymous && name == "":
 			s.fields(f.Type, object)
 			continue

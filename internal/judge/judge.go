@@ -97,9 +97,8 @@ type Judgement struct {
 	Whole int
 	// Cause is the last error of the indexer that tries, or empty.
 	Cause string `json:",omitempty"`
-	// At are the indexers that the state is about: those that take the content, that
-	// do not, or that do not answer.
-	At Indexers `json:",omitempty"`
+	// Subjects provides the field At. It is nil only in the zero Judgement.
+	*Subjects
 }
 
 // maxRanges bounds the ranges of all readings together: to count copies takes their square.
@@ -131,7 +130,7 @@ func Publisher(readings []Reading, unread int) Judgement {
 	whole := func(parts []holdings.Part, most int) int {
 		return holdings.Copies(parts, admin.Range{}, newest.height, most)
 	}
-	j := Judgement{Whole: whole(answering, len(answering))}
+	j := Judgement{Whole: whole(answering, len(answering)), Subjects: new(Subjects)}
 	taking := func(r *Reading) bool { return r.Role == admin.RoleOwner && !r.Frozen }
 	takers := among(readings, func(r *Reading) bool { return taking(r) && !r.Silent })
 	offChain := onlySilentOffChain(readings)
@@ -141,37 +140,36 @@ func Publisher(readings []Reading, unread int) Judgement {
 	switch {
 	case newest.height == 0 && !slices.ContainsFunc(readings, func(r Reading) bool { return r.Mark != "" }):
 		j.Whole = 0
-		state, at := nothing(readings, takers, unread)
-		j.State, j.At = state, IndexersOf(at...)
+		j.State, j.At = nothing(readings, takers, unread)
 	case len(offChain) > 0:
-		j.State, j.At = Silent, IndexersOf(offChain...)
+		j.State, j.At = Silent, offChain
 		if slices.ContainsFunc(readings, func(r Reading) bool { return r.OffChain && !r.Silent }) {
 			j.State = Unknown // an indexer that answers may have the same content
 		}
 		return j // the number of missing ads is not known
 	case j.Whole > 0 && len(takers) > 0:
 		if j.State, j.Cause = Indexed, blame(readings, takers); j.Cause != "" {
-			j.State, j.At = Unreached, IndexersOf(takers...)
+			j.State, j.At = Unreached, takers
 			if len(among(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
 				j.Missing = 1 // at least; the state stays, as no signature stands behind an announce
 			}
 		}
 		return j
 	case j.Whole > 0:
-		j.State, j.At = Stopped, IndexersOf(among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })...)
+		j.State, j.At = Stopped, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 		return j
 	case len(takers) == 0 && slices.ContainsFunc(readings, func(r Reading) bool { return r.Silent && taking(&r) }), whole(all, 1) > 0:
-		j.State, j.At = Silent, IndexersOf(among(readings, func(r *Reading) bool { return r.Silent })...)
+		j.State, j.At = Silent, among(readings, func(r *Reading) bool { return r.Silent })
 	case unread > 0 && (len(takers) == 0 || newest.missing(readings) == 0):
 		j.State = Unknown // what is missing may be there
 	case len(takers) == 0:
-		j.State, j.At = Waiting, IndexersOf(among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })...)
+		j.State, j.At = Waiting, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 	default:
-		j.State, j.At = Indexing, IndexersOf(takers...)
+		j.State, j.At = Indexing, takers
 	}
 	j.Missing = newest.missing(readings)
 	if j.State == Indexing || j.State == Unfetched {
-		j.Cause = blame(readings, j.At.IDs())
+		j.Cause = blame(readings, j.At)
 	}
 	if j.State == Indexing && j.Cause != "" {
 		j.State = Failing

@@ -57,7 +57,7 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 			s.Lagging++
 		}
 		for _, at := range places {
-			if m := &members[at.member]; p.Standing.State == judge.Silent && slices.Contains(p.Standing.At.IDs(), m.ID()) {
+			if m := &members[at.member]; p.Standing.State == judge.Silent && slices.Contains(p.Standing.At, m.ID()) {
 				s.Missing[m.Host()]++
 			}
 		}
@@ -82,10 +82,9 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publisher {
 	j := judge.Publisher(readings, unread)
 	p := page.Publisher{ID: id, Standing: j, Lag: j.Missing, LastError: j.Cause}
-	about := j.At.IDs()
 	for i := range readings {
 		r := &readings[i]
-		if len(about) == 0 && (p.Node == "" || r.Role == admin.RoleOwner) || len(about) > 0 && r.Indexer == about[0] {
+		if len(j.At) == 0 && (p.Node == "" || r.Role == admin.RoleOwner) || len(j.At) > 0 && r.Indexer == j.At[0] {
 			p.Node, p.Gaps = r.Indexer, r.Gaps
 		}
 		if s := r.IndexSeconds; s > 0 && r.Role == admin.RoleOwner && !r.Frozen && !r.Silent && (p.IndexSeconds == 0 || s < p.IndexSeconds) {

@@ -1,0 +1,23 @@
+package judge
+
+import (
+	"encoding/json"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Subjects are the indexers that a Judgement is about.
+//
+// Exported types contain a Judgement, and two releases constrain it: one needs those types to be
+// comparable, and another needs Judgement.At to be a slice. Embedding a pointer satisfies both.
+type Subjects struct {
+	// At are the indexers that ingest the content, that cannot, or that do not answer, depending on the state.
+	At []peer.ID `json:",omitempty"`
+}
+
+// UnmarshalJSON implements [json.Unmarshaler]. It allocates j.Subjects even if the field At is absent.
+func (j *Judgement) UnmarshalJSON(data []byte) error {
+	type plain Judgement // has no UnmarshalJSON method
+	j.Subjects = new(Subjects)
+	return json.Unmarshal(data, (*plain)(j))
+}
