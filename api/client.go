@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -28,39 +29,51 @@ const (
 // ErrTooLarge is returned by [ReadBody] for a body over its limit.
 var ErrTooLarge = errors.New("answer too large")
 
-// NewHTTPClient returns a client for the members of a pool, with a connection pool of its own,
-// made for many requests to few hosts, over HTTP/1.1. The client trusts the authorities that
-// UseTLS names, whenever that is called. It uses no proxy: that of the environment may not know the pool. Its
-// CloseIdleConnections lets go of the connections.
-func NewHTTPClient() *http.Client { return newHTTPClient(nil) }
+// NewHTTPClient returns an HTTP/1.1 client for the members of a pool. It has its own connection pool, sized for many requests to
+// few hosts, which CloseIdleConnections releases. After a request has timed out, the client does not reuse the connections to
+// that host that were idle, because they may have been dropped silently.
+//
+// The client trusts the certificate authorities that UseTLS names, whenever that is called. It ignores the proxy settings of the
+// environment, because a proxy may be unable to reach the pool.
+func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
 
 func init() {
-	clients.Outside = func() *http.Client { return newHTTPClient(http.ProxyFromEnvironment) }
+	clients.Member = func() *http.Client {
+		t := newTransport(nil)
+		t.DialContext = deadconn.Probe(t.DialContext)
+		t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
+		return clientWith(t)
+	}
+	clients.Outside = func() *http.Client { return clientWith(newTransport(http.ProxyFromEnvironment)) }
 	clients.Roots = func() *x509.CertPool { return clientTLS.Load().Roots() }
 }
 
-func newHTTPClient(proxy func(*http.Request) (*url.URL, error)) *http.Client {
+func clientWith(t *http.Transport) *http.Client {
+	return &http.Client{Timeout: requestTimeout, Transport: plainHost{t, deadconn.NewGuard(t)}}
+}
+
+func newTransport(proxy func(*http.Request) (*url.URL, error)) *http.Transport {
 	dialer := &net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}
-	return &http.Client{
-		Timeout: requestTimeout,
-		Transport: plainHost{&http.Transport{
-			Proxy:                 proxy,
-			DialContext:           dialer.DialContext,
-			DialTLSContext:        dialTLS(dialer),
-			TLSClientConfig:       clientTLS.Load().client(), // through a proxy
-			MaxIdleConns:          4 * idlePerHost,
-			MaxIdleConnsPerHost:   idlePerHost,
-			IdleConnTimeout:       90 * time.Second,
-			TLSHandshakeTimeout:   dialTimeout,
-			ResponseHeaderTimeout: headerTimeout,
-		}},
+	return &http.Transport{
+		Proxy:                 proxy,
+		DialContext:           dialer.DialContext,
+		DialTLSContext:        dialTLS(dialer),
+		TLSClientConfig:       clientTLS.Load().client(), // through a proxy
+		MaxIdleConns:          4 * idlePerHost,
+		MaxIdleConnsPerHost:   idlePerHost,
+		IdleConnTimeout:       90 * time.Second,
+		TLSHandshakeTimeout:   dialTimeout,
+		ResponseHeaderTimeout: headerTimeout,
 	}
 }
 
 // plainHost sends the name of a host without the dot that makes it absolute: many servers and
 // proxies do not know their hosts with the dot. It does not ask DNS for names in .invalid (RFC
 // 6761), which the assigner gives to lost indexers.
-type plainHost struct{ *http.Transport }
+type plainHost struct {
+	*http.Transport
+	guard *deadconn.Guard // sends requests through Transport
+}
 
 func (p plainHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	name := r.URL.Hostname()
@@ -77,7 +90,7 @@ func (p plainHost) RoundTrip(r *http.Request) (*http.Response, error) {
 			r.Host += ":" + port
 		}
 	}
-	return p.Transport.RoundTrip(r)
+	return p.guard.RoundTrip(r)
 }
 
 // ParseBaseURL checks the address of a server as a user writes it: an http or

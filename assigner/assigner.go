@@ -134,11 +134,13 @@ type links struct {
 	probe   func(ctx context.Context, ingestURL string, a message.Announce) ([]byte, error)
 	healthy func(ctx context.Context, baseURL string) error
 	journal announces.JournalConfig // without Dir
+	// closeIdle closes the idle connections to members. It may be nil.
+	closeIdle func()
 }
 
 // Open makes an assigner. It calls no indexer yet; Run does.
 func Open(cfg Config) (*Assigner, error) {
-	hc, outside := api.NewHTTPClient(), clients.Outside()
+	hc, outside := clients.Member(), clients.Outside()
 	untimed := *hc
 	untimed.Timeout = 0 // a context bounds each announce; Timeout would cost two goroutines for each
 	sender := message.NewSender(&untimed)
@@ -150,6 +152,8 @@ func Open(cfg Config) (*Assigner, error) {
 		forward: message.NewSender(outside).Send,
 		probe:   sender.SendProbe,
 		healthy: func(ctx context.Context, baseURL string) error { return announces.Healthy(ctx, hc, baseURL) },
+
+		closeIdle: hc.CloseIdleConnections,
 	})
 	if err != nil {
 		return nil, err
@@ -239,7 +243,7 @@ func (a *Assigner) SetPool(members []admin.PoolMember) error {
 	return a.operators.Roster.SetLines(linesOf(members))
 }
 
-// apply makes members the pool's.
+// apply replaces the members of the pool, and closes idle connections, which may lead to former members.
 func (a *Assigner) apply(members []admin.PoolMember) error {
 	if len(members) > 0 { // names may have no address yet
 		if err := roster.Validate(members); err != nil {
@@ -255,6 +259,9 @@ func (a *Assigner) apply(members []admin.PoolMember) error {
 		connected = append(connected, pool.Connected{PoolMember: m, Client: ix})
 	}
 	a.pool.SetMembers(connected, time.Now())
+	if a.links.closeIdle != nil {
+		a.links.closeIdle()
+	}
 	return nil
 }
 

@@ -19,9 +19,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
@@ -72,7 +72,7 @@ type poolMembers struct {
 
 func newCopier(ix *Indexer) *copier {
 	token := copyToken(ix.cfg.IndexSecret)
-	hc := api.NewHTTPClient()
+	hc := clients.Member()
 	hc.Timeout = 0
 	c := &copier{ix: ix, wake: make(chan struct{}, 1), path: filepath.Join(ix.cfg.DataDir, copyFile)}
 	c.client = &copies.Client{

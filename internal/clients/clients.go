@@ -1,5 +1,5 @@
 // Package clients has the HTTP clients that package api makes for packages of this module, but not for
-// programs. Package api sets both variables.
+// programs. Package api sets the variables.
 package clients
 
 import (
@@ -8,6 +8,9 @@ import (
 )
 
 var (
+	// Member is api.NewHTTPClient for requests from one daemon of a pool to another. Its connections fail after a few seconds
+	// without a TCP acknowledgement, which would be too strict for a command that runs on an operator's laptop.
+	Member func() *http.Client
 	// Outside is api.NewHTTPClient for servers beyond the pool: it uses the proxies that HTTP_PROXY,
 	// HTTPS_PROXY and NO_PROXY name. Call it after api.UseTLS.
 	Outside func() *http.Client

@@ -1,0 +1,61 @@
+// Package deadconn keeps HTTP clients from using connections that were dropped silently, for example by a firewall or a NAT
+// that lost its state.
+//
+// Two mechanisms complement each other. With [Probe], the kernel closes a connection whose packets are no longer acknowledged.
+// That does not detect a connection that a proxy accepts but no longer forwards, so [Guard] also discards the idle connections
+// to a server after a request to it has timed out. Neither interrupts a request to a server that is merely slow to respond.
+package deadconn
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"time"
+)
+
+// Timeout is how long the peer's kernel may be unresponsive before a probed connection is closed.
+const Timeout = 4 * time.Second
+
+// probeInterval is the time between TCP keep-alive probes on a connection without traffic.
+const probeInterval = time.Second
+
+// DialFunc is the type of net.Dialer.DialContext.
+type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// Probe returns a dial function whose connections fail when the peer has acknowledged nothing for [Timeout].
+//
+// On Linux they also fail when the peer leaves its receive buffer full for that long; see [AllowBackpressure]. On other
+// systems, only connections without unacknowledged data are covered.
+func Probe(dial DialFunc) DialFunc {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, network, addr)
+		if tcp := tcpOf(conn); err == nil && tcp != nil {
+			// A connection still works on a system that lacks these options.
+			_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
+				Enable:   true,
+				Idle:     probeInterval,
+				Interval: probeInterval,
+				Count:    int(Timeout/probeInterval) - 1,
+			})
+			setUserTimeout(tcp, Timeout)
+		}
+		return conn, err
+	}
+}
+
+// AllowBackpressure lets the peer of a probed connection stop reading for any length of time. The caller must then detect by
+// itself that the data it has sent does not arrive.
+func AllowBackpressure(conn net.Conn) {
+	if tcp := tcpOf(conn); tcp != nil {
+		setUserTimeout(tcp, 0)
+	}
+}
+
+// tcpOf returns the TCP connection that carries conn, or nil if there is none.
+func tcpOf(conn net.Conn) *net.TCPConn {
+	if secure, ok := conn.(*tls.Conn); ok {
+		conn = secure.NetConn()
+	}
+	tcp, _ := conn.(*net.TCPConn)
+	return tcp
+}
