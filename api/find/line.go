@@ -25,6 +25,8 @@ import (
 // Answers come in any order. Results are their number, and of each the provider's ID,
 // context ID, metadata, the number of addresses and these, all with a uvarint before, of
 // how many or how long, and its position (appendBinaryPosition). Kind 1 has none: ask by HTTP, as the answer is long, or an error.
+//
+// A find with an empty multihash is a heartbeat, and its answer has kind 1. See lineheartbeat.go.
 const (
 	linePath     = "/signpost/v1/line"
 	lineProtocol = "signpost-line-2"

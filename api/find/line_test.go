@@ -221,43 +221,6 @@ func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
 	}
 }
 
-// TestALineThatIsSilentIsGivenUp: a find ends with its context, and the line with it.
-func TestALineThatIsSilentIsGivenUp(t *testing.T) {
-	s := &silent{asked: make(chan struct{}, 1), until: make(chan struct{})}
-	defer close(s.until)
-	c := lineTo(t, s, nil)
-	l := untilLine(t, c)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	go func() {
-		<-s.asked
-		l.mu.Lock()
-		l.heard = l.heard.Add(-2 * lineSilent) // so long it has been silent
-		l.mu.Unlock()
-		cancel()
-	}()
-	if _, err := collectFind(c.Find(ctx, mhA)); !errors.Is(err, context.Canceled) {
-		t.Errorf("%v", err)
-	}
-	if !l.ended() {
-		t.Error("a silent line goes on")
-	}
-}
-
-// silent is asked, and does not answer until it may end.
-type silent struct {
-	static
-	asked chan struct{} // has room for one question
-	until chan struct{}
-}
-
-func (s *silent) Find(_ context.Context, _ multihash.Multihash) iter.Seq2[ProviderResult, error] {
-	return func(func(ProviderResult, error) bool) {
-		s.asked <- struct{}{}
-		<-s.until
-	}
-}
-
 // TestLinesAreForThoseWithTheToken: and a server without lines is asked by HTTP.
 func TestLinesAreForThoseWithTheToken(t *testing.T) {
 	for token, server := range map[string]http.Handler{

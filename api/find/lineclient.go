@@ -14,15 +14,15 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/rawio"
 )
 
 const (
-	// lineRetry is how long a server that takes no line is not asked for one.
-	lineRetry = 10 * time.Second
-	lineDial  = 5 * time.Second
-	// lineSilent is how long the server may be silent while a find waits for its answer.
-	lineSilent = 2 * time.Second
+	// lineRetry is the pause after a server has refused a multiplexed connection, and lineRedial the pause after a network error.
+	lineRetry  = 10 * time.Second
+	lineRedial = time.Second
+	lineDial   = 5 * time.Second
 	// lineNudge is the longest time that a find waits for its answer alone. Then it waits for its context
 	// too, which costs as much as the rest of the find.
 	lineNudge = 20 * time.Millisecond
@@ -31,8 +31,11 @@ const (
 // errByHTTP: a find has to be asked by HTTP.
 var errByHTTP = errors.New("ask by HTTP")
 
-// UseLine sends finds on one connection if the server accepts this token. Long answers
-// and errors still come by HTTP. Call it before the first find.
+// errLineRefused reports that the server responded, but did not accept a multiplexed connection.
+var errLineRefused = errors.New("the server refused a multiplexed connection")
+
+// UseLine sends lookups on one multiplexed connection if the server accepts this token. Long answers and errors still come by
+// HTTP. A connection that stays silent for two seconds is replaced. Call UseLine before the first lookup.
 func (c *Client) UseLine(token string) { c.line = &lineKeeper{c: c, token: token} }
 
 // lineKeeper holds the line to a server.
@@ -47,71 +50,108 @@ type lineKeeper struct {
 	closed  bool
 }
 
-// get is the line, nil if there is none now. It never waits.
+// get returns the current connection. If there is none, it starts to dial and returns nil. It never blocks.
 func (k *lineKeeper) get() *line {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.now != nil && !k.now.ended() {
 		return k.now
 	}
-	if k.dialing || k.closed || time.Now().Before(k.after) {
-		return nil
-	}
-	k.dialing = true
-	go k.dial()
+	k.startDial(nil)
 	return nil
 }
 
-func (k *lineKeeper) dial() {
-	l := k.open()
+// replace starts to dial a replacement for a silent connection.
+func (k *lineKeeper) replace(silent *line) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.now != silent || k.dialing {
+		return
+	}
+	if !k.startDial(silent) {
+		silent.retire()
+		k.now = nil
+	}
+}
+
+// startDial starts a dial unless one is running or it is too early, and reports whether it did. The caller holds mu.
+func (k *lineKeeper) startDial(silent *line) bool {
+	if k.dialing || k.closed || time.Now().Before(k.after) {
+		return false
+	}
+	k.dialing = true
+	go k.dial(silent)
+	return true
+}
+
+// dial opens a connection and makes it the current one. silent is the connection to replace, or nil. If the dial fails, that
+// connection stays in use only if the server has answered on it in the meantime.
+func (k *lineKeeper) dial(silent *line) {
+	l, err := k.open(silent != nil)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.dialing = false
-	if l == nil {
+	switch {
+	case errors.Is(err, errLineRefused):
 		k.after = time.Now().Add(lineRetry)
-		return
-	}
-	if k.closed {
+	case err != nil:
+		k.after = time.Now().Add(lineRedial)
+	case k.closed:
 		l.end()
 		return
+	}
+	if silent != nil {
+		if err != nil && !silent.isSilent() {
+			return
+		}
+		silent.retire()
 	}
 	k.now = l
 }
 
-// open returns nil if the server takes no line. Finds then go by HTTP, which tells what is wrong.
-func (k *lineKeeper) open() *line {
+// open requests a multiplexed connection. With fresh set, it discards the idle HTTP connections to the server instead of using
+// one, because they were probably dropped together with the connection that is being replaced.
+func (k *lineKeeper) open(fresh bool) (*line, error) {
 	req, err := http.NewRequest(http.MethodGet, k.c.base.JoinPath(linePath).String(), nil)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	req.Header.Set("Authorization", "Bearer "+k.token)
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", lineProtocol)
 	var socket net.Conn
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { socket = got.Conn }})
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		socket = got.Conn
+		if fresh && got.WasIdle {
+			deadconn.Discard(got)
+		}
+	}})
 	late := time.AfterFunc(lineDial, cancel)
-	// The client's limit on a whole exchange is not for this one.
+	defer late.Stop()
+	// The client's timeout for a whole exchange must not apply to this one.
 	resp, err := (&http.Client{Transport: k.c.http.Transport}).Do(req.WithContext(ctx))
 	if err != nil {
 		cancel()
-		return nil
+		return nil, err
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
 	if !late.Stop() || resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 		_ = resp.Body.Close()
 		cancel()
-		return nil
+		return nil, errLineRefused
 	}
+	deadconn.AllowBackpressure(socket)            // an overloaded server stops reading
 	if raw := rawio.Conn(socket); raw != socket { // the body has buffered nothing: a server sends only answers
 		conn = raw
 	}
-	l := &line{conn: conn, out: outbox{to: conn, patient: true}, cancel: cancel, waiting: make(map[uint32]chan []byte), done: make(chan struct{}), heard: time.Now()}
+	l := newLine(conn, cancel)
 	go l.read()
-	return l
+	go l.monitor(k.replace)
+	return l, nil
 }
 
-// close ends the line, for good.
+// close ends the current connection and prevents new ones. A replaced connection ends when its lookups have.
 func (k *lineKeeper) close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -122,7 +162,7 @@ func (k *lineKeeper) close() {
 	}
 }
 
-// line is a line at the frontend. The server ends one that is not used.
+// line is the client's end of a multiplexed connection.
 type line struct {
 	conn   io.ReadWriteCloser
 	out    outbox
@@ -134,7 +174,20 @@ type line struct {
 	waiting map[uint32]chan []byte // each with room for a nudge, which is nil, and its answer
 	nudging bool                   // the timer of nudge runs
 	over    bool
-	heard   time.Time // the last answer
+
+	heard      bool // an answer has arrived since the monitor's last tick
+	quietTicks int  // consecutive ticks without an answer
+	retired    bool // new lookups no longer use this connection
+}
+
+func newLine(conn io.ReadWriteCloser, cancel context.CancelFunc) *line {
+	return &line{
+		conn:    conn,
+		out:     outbox{to: conn, patient: true},
+		cancel:  cancel,
+		waiting: make(map[uint32]chan []byte),
+		done:    make(chan struct{}),
+	}
 }
 
 func (l *line) ended() bool {
@@ -198,31 +251,23 @@ func (l *line) nudge() {
 	}
 }
 
-// giveUp waits no longer for an answer. A line that is silent is ended: the next
-// one is to be tried on another connection.
+// giveUp stops waiting for the answer to a lookup.
 func (l *line) giveUp(id uint32) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	delete(l.waiting, id)
-	silent := time.Since(l.heard) > lineSilent
-	l.mu.Unlock()
-	if silent {
-		l.end()
-	}
 }
 
-// expect gives a find its number.
+// expect registers the channel for a lookup's answer and returns the request ID. It fails if the connection has ended.
 func (l *line) expect(came chan []byte) (id uint32, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.over {
 		return 0, false
 	}
-	for l.next++; l.waiting[l.next] != nil; l.next++ {
+	for l.next++; l.next == heartbeatID || l.waiting[l.next] != nil; l.next++ {
 	}
 	id = l.next
-	if len(l.waiting) == 0 {
-		l.heard = time.Now() // silence is counted from here
-	}
 	if l.waiting[id] = came; !l.nudging {
 		l.nudging = true
 		time.AfterFunc(lineNudge, l.nudge)
@@ -250,7 +295,7 @@ func (l *line) read() {
 		l.mu.Lock()
 		came := l.waiting[id]
 		delete(l.waiting, id)
-		l.heard = time.Now()
+		l.heard = true
 		l.mu.Unlock()
 		if came != nil {
 			came <- b

@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiformats/go-multihash"
@@ -71,6 +72,8 @@ type servedLine struct {
 	work    chan []byte   // for idle workers
 	workers chan struct{} // has one element for each
 	finds   sync.WaitGroup
+	// heartbeats is set once the client has sent a heartbeat. Clients of earlier releases send none.
+	heartbeats atomic.Bool
 	outbox
 }
 
@@ -83,7 +86,11 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 	aside := 0    // so many finds more are answered by other goroutines
 	slow := false // the last finds that were answered here took long
 	for {
-		_ = l.conn.SetReadDeadline(time.Now().Add(lineIdle))
+		timeout := lineIdle
+		if l.heartbeats.Load() {
+			timeout = heartbeatTimeout
+		}
+		_ = l.conn.SetReadDeadline(time.Now().Add(timeout))
 		if ended.Err() != nil { // that deadline has replaced the one of the end
 			_ = l.conn.SetReadDeadline(time.Unix(1, 0))
 		}
@@ -94,6 +101,10 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 		finds, err := readFinds(r, most)
 		if err != nil {
 			return
+		}
+		if len(finds) == findHeader { // a heartbeat needs no worker
+			l.answer(ctx, finds)
+			continue
 		}
 		if aside > 0 || r.Buffered() > 0 {
 			aside = max(aside-1, 0)
@@ -158,14 +169,20 @@ func readFinds(r *bufio.Reader, most int) ([]byte, error) {
 
 var answerBuffers = sync.Pool{New: func() any { return new([maxTogether * 256]byte) }}
 
-// answer answers what readFinds has read, with one write if the answers are short.
+// answer responds to the lookups and heartbeats that readFinds returned, with one write if the answers are short.
 func (l *servedLine) answer(ctx context.Context, finds []byte) {
 	buffer := answerBuffers.Get().(*[maxTogether * 256]byte)
 	defer answerBuffers.Put(buffer)
 	b := buffer[:0]
 	for len(finds) > 0 {
 		end := findHeader + int(binary.BigEndian.Uint16(finds[4:]))
-		b = l.h.appendAnswer(ctx, b, binary.BigEndian.Uint32(finds), finds[findHeader:end:end])
+		id := binary.BigEndian.Uint32(finds)
+		if end > findHeader {
+			b = l.h.appendAnswer(ctx, b, id, finds[findHeader:end:end])
+		} else {
+			l.heartbeats.Store(true)
+			b = lineAnswer(b, id, kindByHTTP)
+		}
 		if finds = finds[end:]; len(b) > maxLineAnswer || len(finds) == 0 {
 			l.send(b)
 			b = b[:0]
