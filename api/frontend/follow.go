@@ -158,14 +158,14 @@ func eachOnce(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
 	return all
 }
 
-// ask replaces the indexers. It follows their keys before it asks them.
+// ask replaces the indexers. It follows the keys of new ones before it queries them, and disconnects from those that left.
 func (f *Frontend) ask(indexers []adstatus.Indexer) {
 	f.asked.Store(&indexers)
 	var urls []string
 	var backends []fanout.Backend
 	named := indexersOf(f.names.Members(slices.DeleteFunc(slices.Clone(f.lines), func(l admin.PoolLine) bool { return l.Name() == "" })))
 	for _, ix := range indexers {
-		b, err := f.backendAt(ix.Find, slices.Contains(named, ix))
+		b, err := f.backendAt(&f.indexers, ix.Find, slices.Contains(named, ix))
 		if err != nil {
 			f.log.Error("backend left out", "backend", ix.Find, "err", err)
 			continue
@@ -176,23 +176,34 @@ func (f *Frontend) ask(indexers []adstatus.Indexer) {
 		f.filters.Set(urls)
 	}
 	f.finder.SetBackends(backends)
+	if f.indexers.keepOnly(backends) {
+		f.closeIdle()
+	}
 }
 
-// backendAt is an indexer or frontend by its find URL.
-func (f *Frontend) backendAt(u string, fromDNS bool) (fanout.Backend, error) {
-	client, err := find.NewClient(u, f.http)
+// backendAt returns the indexer or frontend with the find URL u. It reuses the connection that set has to that server.
+func (f *Frontend) backendAt(set *backendSet, u string, fromDNS bool) (fanout.Backend, error) {
+	client, err := set.client(u, f.newFindClient)
 	if err != nil {
 		return fanout.Backend{}, err
+	}
+	coverage, err := admin.NewClient(u, f.http, "")
+	status, statusErr := fetch.At(u, f.http, "")
+	return fanout.Backend{Name: u, Finder: client, Teller: teller{coverage, branch.Client{Server: status}, fromDNS}}, cmp.Or(err, statusErr)
+}
+
+func (f *Frontend) newFindClient(u string) (*find.Client, error) {
+	client, err := find.NewClient(u, f.http)
+	if err != nil {
+		return nil, err
 	}
 	if len(f.cfg.IndexSecret) > 0 {
 		client.UseLine(keyset.Token(f.cfg.IndexSecret))
 	}
 	if f.cfg.Tracers != nil {
-		client.LeaveLine(tracing.Sampled) // a line has no headers
+		client.LeaveLine(tracing.Sampled) // a multiplexed connection carries no headers
 	}
-	coverage, err := admin.NewClient(u, f.http, "")
-	status, statusErr := fetch.At(u, f.http, "")
-	return fanout.Backend{Name: u, Finder: client, Teller: teller{coverage, branch.Client{Server: status}, fromDNS}}, cmp.Or(err, statusErr)
+	return client, nil
 }
 
 // teller asks an indexer what it holds.
@@ -241,7 +252,7 @@ func (f *Frontend) followFrontends(ctx context.Context) error {
 func (f *Frontend) shareKeys(self string, others []string) {
 	var backends []fanout.Backend
 	for _, u := range others {
-		b, err := f.backendAt(u+strings.TrimSuffix(ownPath, "/"), false)
+		b, err := f.backendAt(&f.frontends, u+strings.TrimSuffix(ownPath, "/"), false)
 		if err != nil {
 			f.log.Error("frontend left out", "frontend", u, "err", err)
 			continue
@@ -250,6 +261,9 @@ func (f *Frontend) shareKeys(self string, others []string) {
 		backends = append(backends, b)
 	}
 	f.filters.Keep(f.shared.SetFrontends(self, backends))
+	if f.frontends.keepOnly(backends) {
+		f.closeIdle()
+	}
 	if self == "" {
 		f.log.Warn("this frontend is none of --frontends: it passes all lookups on to them", "frontends", len(backends))
 		return

@@ -46,6 +46,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/members"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -133,6 +134,10 @@ type Frontend struct {
 	visitors *api.Limit // of checks of providers
 	board    *health.Board
 
+	indexers  backendSet // connections to the indexers
+	frontends backendSet // connections to the other frontends
+	closeIdle func()     // closes the idle connections of http
+
 	asked    atomic.Pointer[[]adstatus.Indexer] // the indexers
 	lines    []admin.PoolLine                   // of the pool file; followMembers uses them, and assigned
 	assigned []adstatus.Indexer                 // that the assigner named last
@@ -148,7 +153,7 @@ func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
 	}
-	return open(ctx, cfg, api.NewHTTPClient())
+	return open(ctx, cfg, clients.Member())
 }
 
 func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
@@ -165,6 +170,8 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
 	}
+	untraced := *hc // the tracing transport does not pass CloseIdleConnections on
+	f.closeIdle = untraced.CloseIdleConnections
 	if cfg.Tracers != nil {
 		tracing.Client(hc, cfg.Tracers)
 	}
@@ -252,13 +259,15 @@ func (f *Frontend) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Close releases the listeners of a frontend that was never run. After Run it does nothing.
+// Close releases the listeners and connections of a frontend that was never run. After Run it does nothing.
 func (f *Frontend) Close() {
 	_ = f.cfg.Listener.Close() // Run has closed it already, or no client waits on it
 	if f.cfg.Metrics != nil {
 		_ = f.cfg.Metrics.Close() // as the other
 	}
-	f.http.CloseIdleConnections()
+	f.indexers.keepOnly(nil)
+	f.frontends.keepOnly(nil)
+	f.closeIdle()
 }
 
 // ownPath has the find API of one frontend without the others: it asks the pool's indexers
