@@ -236,10 +236,15 @@ func (s *session) read(ctx context.Context, missing regions) error {
 	return nil
 }
 
-// follow takes what is put, and says how long the keys stand.
+// tailRetries is how many consecutive requests for new fingerprints may time out before the session ends. A dropped connection
+// costs one. Ending the session is expensive, because the next one may have to read all fingerprints again.
+const tailRetries = 2
+
+// follow receives the node's new fingerprints and renews the lease, until a request fails.
 func (s *session) follow(ctx context.Context) error {
 	from, saved := s.opened.From, s.opened.From
 	var found []uint64
+	timeouts := 0
 	for {
 		if s.wanted != s.pool.keeps() {
 			return errAnew
@@ -249,9 +254,14 @@ func (s *session) follow(ctx context.Context) error {
 		}
 		asked := clock()
 		added, next, lease, err := s.client.tail(ctx, s.opened, s.follower, from, s.wanted)
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && timeouts < tailRetries {
+			timeouts++ // the lease has expired, so lookups query the node in the meantime
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("follow keys: %w", err)
 		}
+		timeouts = 0
 		s.pool.metrics.received.Add(float64(8 * len(added)))
 		from = next
 		if err := s.known.Add(added); err != nil {
