@@ -102,15 +102,10 @@ func benchMultihashes() int {
 	return 1_000_000
 }
 
-// serveCopies fills a store, and serves it until standard input ends.
-func serveCopies(dir string) error {
-	count := benchMultihashes()
-	n, err := openNode(dir, count)
-	if err != nil {
-		return err
-	}
-	err = errors.Join(n.store.Open([]peer.ID{benchPublisher}, time.Now())[0], n.store.SetMark(benchPublisher, benchTop))
-	l, loadErr := bulk.Of(n.store).Loader("bench")
+// fill loads count multihashes of benchPublisher into a store.
+func fill(s *store.Store, count int) error {
+	err := errors.Join(s.Open([]peer.ID{benchPublisher}, time.Now())[0], s.SetMark(benchPublisher, benchTop))
+	l, loadErr := bulk.Of(s).Loader("bench")
 	if err = errors.Join(err, loadErr); err != nil {
 		return err
 	}
@@ -126,7 +121,17 @@ func serveCopies(dir string) error {
 			ps = ps[:0]
 		}
 	}
-	if err = errors.Join(err, l.End()); err != nil {
+	return errors.Join(err, l.End())
+}
+
+// serveCopies fills a store, and serves it until standard input ends.
+func serveCopies(dir string) error {
+	count := benchMultihashes()
+	n, err := openNode(dir, count)
+	if err != nil {
+		return err
+	}
+	if err := fill(n.store, count); err != nil {
 		return err
 	}
 	served := &Handler{Store: n.store, Token: "t", Log: slog.New(slog.DiscardHandler)}

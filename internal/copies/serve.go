@@ -42,15 +42,20 @@ type Handler struct {
 	Ended <-chan struct{}
 
 	mu     sync.Mutex
-	served map[*Progress]bool // under way; guarded by mu
+	served map[peer.ID]*servedCopy // running copies by the indexer that requested them; guarded by mu
+}
+
+type servedCopy struct {
+	progress *Progress
+	abort    context.CancelFunc
 }
 
 // Served returns how far the copies are that others make.
 func (h *Handler) Served() (all []admin.Copy) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for p := range h.served {
-		all = append(all, p.Now())
+	for _, c := range h.served {
+		all = append(all, c.progress.Now())
 	}
 	return all
 }
@@ -70,17 +75,23 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusBadRequest, "want a request for copies: "+err.Error())
 		return
 	}
+	ctx, abort := context.WithCancel(r.Context())
+	defer abort()
+	control := http.NewResponseController(w)
+	stop := context.AfterFunc(ctx, func() { _ = control.SetWriteDeadline(time.Unix(1, 0)) }) // interrupts a blocked write
+	defer stop()
 	enc, begun := gob.NewEncoder(w), false
-	err := h.answer(q, func(f frame) error {
+	err := h.answer(q, abort, func(f frame) error {
+		// Extend the deadline before checking ctx, so that it cannot overwrite the deadline of an abort.
+		_ = control.SetWriteDeadline(time.Now().Add(stalled))
 		select {
 		case <-h.Ended:
 			return errors.New("the indexer stops")
-		case <-r.Context().Done():
-			return r.Context().Err()
+		case <-ctx.Done():
+			return ctx.Err()
 		default:
 		}
 		begun = true
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(stalled))
 		return enc.Encode(f)
 	})
 	if err != nil && begun { // the reader sees that the end is missing
@@ -92,7 +103,32 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (h *Handler) answer(q Request, send func(frame) error) error {
+// admit registers a copy for the indexer to, and returns the function that ends it. An indexer runs one copy at a time, so a new
+// request means that it has abandoned the previous one, perhaps on a dropped connection. admit aborts that copy, which would
+// otherwise keep its slot until a write times out.
+func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if previous := h.served[to]; previous != nil {
+		previous.abort()
+	} else if len(h.served) == maxServed {
+		return nil, errors.New("other indexers copy from this one, ask again later")
+	}
+	if h.served == nil {
+		h.served = make(map[peer.ID]*servedCopy)
+	}
+	h.served[to] = c
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.served[to] == c {
+			delete(h.served, to)
+		}
+	}, nil
+}
+
+// answer sends the frames that a request asks for. abort makes send fail.
+func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) error) error {
 	for id, to := range q.Taken {
 		if err := bulk.Of(h.Store).LeftElsewhere(id, to); err != nil {
 			return err
@@ -106,21 +142,11 @@ func (h *Handler) answer(q Request, send func(frame) error) error {
 		return send(frame{Has: &has})
 	}
 	p := NewProgress(h.Self, q.From, len(has.Parts))
-	h.mu.Lock()
-	if len(h.served) == maxServed {
-		h.mu.Unlock()
-		return errors.New("other indexers copy from this one, ask again later")
+	release, err := h.admit(q.From, &servedCopy{p, abort})
+	if err != nil {
+		return err
 	}
-	if h.served == nil {
-		h.served = make(map[*Progress]bool)
-	}
-	h.served[p] = true
-	h.mu.Unlock()
-	defer func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		delete(h.served, p)
-	}()
+	defer release()
 	h.Log.Info("another indexer copies content", "to", q.From, "publishers", len(has.Parts))
 	ids := &idSet{}
 	until := uint64(0)
