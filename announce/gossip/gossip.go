@@ -18,6 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/libp2p/go-libp2p/p2p/muxer/yamux"
 	libp2pquic "github.com/libp2p/go-libp2p/p2p/transport/quic"
 	"github.com/libp2p/go-libp2p/p2p/transport/tcp"
 	"github.com/libp2p/go-libp2p/p2p/transport/websocket"
@@ -48,6 +49,9 @@ const (
 	maxWaiting = 128
 	// peerCheck is how often WaitForPeer looks.
 	peerCheck = 20 * time.Millisecond
+	// keepAliveInterval is how long a TCP or WebSocket connection may be silent before the node pings the peer. Yamux closes the
+	// connection if the ping is not answered within 10 seconds. Announces sent on a dropped connection are lost until then.
+	keepAliveInterval = 3 * time.Second
 )
 
 // Config of a [Node]. Key is required.
@@ -154,6 +158,8 @@ func newHost(cfg Config) (host.Host, error) {
 		listen = libp2p.NoListenAddrs
 		reachability = libp2p.ForceReachabilityPrivate()
 	}
+	mux := *yamux.DefaultTransport
+	mux.KeepAliveInterval = keepAliveInterval
 	return libp2p.New(
 		libp2p.Identity(cfg.Key),
 		listen,
@@ -161,6 +167,7 @@ func newHost(cfg Config) (host.Host, error) {
 		libp2p.Transport(tcp.NewTCPTransport),
 		libp2p.Transport(libp2pquic.NewTransport),
 		libp2p.Transport(websocket.New),
+		libp2p.Muxer(yamux.ID, &mux),
 		libp2p.UserAgent(userAgent),
 		libp2p.DisableRelay(),
 		libp2p.DisableIdentifyAddressDiscovery(),

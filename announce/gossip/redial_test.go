@@ -15,6 +15,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/internal/droptest"
 )
 
 // TestLostPeerIsDialledAgain watches connections, not libp2p's events: it emits none if the
@@ -129,6 +130,40 @@ func TestUnreachablePeerIsDialledUntilItIsThere(t *testing.T) {
 	for _, want := range []string{"gossip peer unreachable", "gossip peer connected"} {
 		if line := <-log; !strings.Contains(line, want) {
 			t.Errorf("logged %s instead of %q", line, want)
+		}
+	}
+}
+
+func TestAnnouncesArriveAgainAfterADroppedConnection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits 13 seconds for a ping to time out")
+	}
+	t.Parallel()
+	receiver := openTest(t, Config{Listen: []string{loopback}})
+	received := runTest(t, receiver)
+	port, err := receiver.host.Addrs()[0].ValueForProtocol(multiaddr.P_TCP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := droptest.NewProxy(t, "127.0.0.1:"+port)
+	_, proxyPort, _ := net.SplitHostPort(proxy.Addr())
+	sender := openTest(t, Config{Peers: []peer.AddrInfo{{ID: receiver.ID(), Addrs: mustAddrs(t, "/ip4/127.0.0.1/tcp/"+proxyPort)}}})
+	waitForPeer(t, sender)
+
+	proxy.Drop()
+	dropped := time.Now()
+	limit := time.After(35 * time.Second) // the default keep-alive of libp2p needs 40
+	for n := 0; ; n++ {
+		if err := sender.Publish(t.Context(), &message.Message{Cid: testCID(t, n)}); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-received:
+			t.Logf("an announce arrived after %v", time.Since(dropped))
+			return
+		case <-time.After(250 * time.Millisecond):
+		case <-limit:
+			t.Fatal("no announce arrived after the connection was dropped")
 		}
 	}
 }
