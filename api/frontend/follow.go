@@ -176,8 +176,14 @@ func (f *Frontend) ask(indexers []adstatus.Indexer) {
 		f.filters.Set(urls)
 	}
 	f.finder.SetBackends(backends)
-	if f.indexers.keepOnly(backends) {
+	f.disconnectOthers(&f.indexers, backends)
+}
+
+// disconnectOthers closes the connections to the servers of set that are not among the backends.
+func (f *Frontend) disconnectOthers(set *backendSet, backends []fanout.Backend) {
+	if set.keepOnly(backends) {
 		f.closeIdle()
+		time.AfterFunc(fanout.DefaultTimeout, f.closeIdle) // for the connections of requests that are still running
 	}
 }
 
@@ -261,9 +267,7 @@ func (f *Frontend) shareKeys(self string, others []string) {
 		backends = append(backends, b)
 	}
 	f.filters.Keep(f.shared.SetFrontends(self, backends))
-	if f.frontends.keepOnly(backends) {
-		f.closeIdle()
-	}
+	f.disconnectOthers(&f.frontends, backends)
 	if self == "" {
 		f.log.Warn("this frontend is none of --frontends: it passes all lookups on to them", "frontends", len(backends))
 		return
