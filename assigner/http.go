@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/frontends"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Paths of the read-only pages, and of what is served at the admin listener only. The
@@ -195,6 +196,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.Publishers = append(m.Publishers, p)
 			}
 		}
+		m.AsOf = wait.Rebase(m.AsOf, now) // frontends compare it with the Date header
 		c.Members = append(c.Members, m)
 	}
 	return c

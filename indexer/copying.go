@@ -65,6 +65,7 @@ type copier struct {
 
 // poolMembers are the other members of the pool.
 type poolMembers struct {
+	version    uint64             // of the pool map
 	find       map[peer.ID]string // base URLs of their find APIs
 	publishers map[peer.ID]bool   // that some of them had
 	alone      bool               // the pool has this indexer only
@@ -81,7 +82,7 @@ func newCopier(ix *Indexer) *copier {
 		Save:       func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}
 	c.served = &copies.Handler{Store: ix.store, Self: ix.id, Token: token, Offers: c.offers, CurrentFor: ix.restored.currentFor, Log: ix.log}
-	c.setMembers(ix.readPoolMap().Members)
+	c.setMap(ix.readPoolMap())
 	ix.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Part that is done of the copy of content from another indexer, 0 to 1; 0 if there is none under way."}, func() float64 {
 		if p := c.now.Load(); p != nil {
@@ -102,9 +103,11 @@ func copyToken(secret []byte) string {
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// setMembers takes the members from the pool map.
-func (c *copier) setMembers(mapped []admin.MappedMember) {
+// setMap records the version and the members of the pool map.
+func (c *copier) setMap(poolMap admin.PoolMap) {
+	mapped := poolMap.Members
 	m := &poolMembers{find: make(map[peer.ID]string), publishers: make(map[peer.ID]bool), alone: len(mapped) == 1}
+	m.version = poolMap.Version
 	for _, one := range mapped {
 		if one.ID == c.ix.id || one.Find == "" || one.Plain {
 			continue

@@ -63,7 +63,7 @@ func newDiskWatch(ix *Indexer) (*diskWatch, error) {
 		volumes = append(volumes, &fileSystem{dirs: []string{ix.cfg.DataDir}, quota: true, usage: disk.UsageStat{Total: uint64(q)}})
 	}
 	d := &diskWatch{latch: ix.store, limit: ix.cfg.FreezePercent, log: ix.log, stat: disk.Usage, volumes: volumes, metrics: newDiskMetrics(ix.registry)}
-	if d.hold, err = readHold(filepath.Join(ix.cfg.DataDir, holdFile)); err != nil {
+	if d.hold, err = readHold(filepath.Join(ix.cfg.DataDir, holdFile), ix.log); err != nil {
 		return nil, err
 	}
 	d.metrics.limit.Set(d.limit)

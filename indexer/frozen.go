@@ -2,11 +2,13 @@ package indexer
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // The store knows whether it is frozen. Here is what freezes it: a full disk (disk.go), an operator,
@@ -97,15 +99,31 @@ const holdFile = "hold.json"
 // hold is a promise to stay frozen until a time. The zero value promises nothing.
 type hold struct {
 	Until  time.Time
+	Length time.Duration // as requested; 0 in the files of earlier releases
 	Reason string
 
 	path string
 }
 
-func readHold(path string) (hold, error) {
+// readHold reads the hold of an earlier process, and puts its end on the monotonic clock. If more than its
+// length seems to be left, the clock was set back: the hold then ends one length from now.
+func readHold(path string, log *slog.Logger) (hold, error) {
 	h := hold{path: path}
 	if err := durable.ReadJSON(path, &h); err != nil {
 		return h, fmt.Errorf("read until when the node is held: %w; if it was not held within the last hour, delete the file", err)
+	}
+	if h.Length <= 0 || h.Length > admin.MaxHold {
+		h.Length = admin.MaxHold
+	}
+	now := time.Now()
+	if h.left(now) <= h.Length {
+		h.Until = wait.Rebase(h.Until, now)
+		return h, nil
+	}
+	log.Warn("the clock was set back since the indexer was held, so the hold is shortened", "stored", h.Until, "left", h.Length)
+	h.Until = now.Add(h.Length)
+	if err := durable.ReplaceJSON(path, h); err != nil {
+		log.Warn("the shortened hold is not saved, so the next start repeats it", "err", err)
 	}
 	return h, nil
 }
@@ -116,10 +134,9 @@ func (d *diskWatch) heldUntil() time.Time {
 	return d.hold.Until
 }
 
-// left is how long it still holds. A promise is never longer than MaxHold: what
-// a clock that was wrong has written does not bind for years.
+// left returns the time until the hold ends, or 0 if it has ended.
 func (h hold) left(now time.Time) time.Duration {
-	return min(max(h.Until.Sub(now), 0), admin.MaxHold)
+	return max(h.Until.Sub(now), 0)
 }
 
 // holdFor freezes the node, if it is not frozen, and promises that it stays so
@@ -130,7 +147,7 @@ func (d *diskWatch) holdFor(length time.Duration, reason string) error {
 	if err := d.freeze(string(admin.FrozenByMaintenance) + ": " + reason); err != nil {
 		return err
 	}
-	h := hold{Until: time.Now().Add(length), Reason: reason, path: d.hold.path}
+	h := hold{Until: time.Now().Add(length), Length: length, Reason: reason, path: d.hold.path}
 	if !h.Until.After(d.hold.Until) {
 		return nil
 	}

@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,7 +31,7 @@ func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 		again, l2, _ := testWatch(95, func() float64 { return 10 })
 		l2.frozen = l.frozen
 		var err error
-		if again.hold, err = readHold(path); err != nil {
+		if again.hold, err = readHold(path, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
 		for _, w := range []*diskWatch{w, again} {
@@ -53,12 +54,20 @@ func TestAPromiseThatCannotBeReadStopsTheStart(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		h, err := readHold(path)
+		h, err := readHold(path, slog.New(slog.DiscardHandler))
 		if (err != nil) != (says != "") || err != nil && !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", text, err)
 		}
-		if err == nil && h.left(time.Now()) != admin.MaxHold {
-			t.Errorf("%s: held for %v", text, h.left(time.Now()))
+		if err != nil {
+			continue
+		}
+		now := time.Now()
+		if h.left(now) < admin.MaxHold/2 || h.left(now.Add(admin.MaxHold)) > 0 {
+			t.Errorf("%s: held until %v, want for an hour", text, h.Until)
+		}
+		again, err := readHold(path, slog.New(slog.DiscardHandler))
+		if err != nil || !again.Until.Round(0).Equal(h.Until) {
+			t.Errorf("%s: after another start held until %v (%v), want %v", text, again.Until, err, h.Until)
 		}
 	}
 }

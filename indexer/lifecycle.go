@@ -214,7 +214,7 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 	e := b.entry(id, now)
 	returned := e.st.Silent == 0
 	contact := e.st.Contact
-	e.st, e.reindexed, e.failures = st, false, 0
+	e.st, e.reindexed, e.failures = resumed(st, now), false, 0
 	if returned { // while it was being removed
 		e.st.Phase, e.st.Contact, e.st.Silent, b.changed[id] = store.PhaseReturning, contact, 0, true
 	}

@@ -15,6 +15,7 @@ func (n local) Node(context.Context) (admin.NodeStatus, error) {
 		StoredBytes: st.DiskUsage(), QuotaBytes: n.ix.cfg.DiskQuotaBytes, MultihashesPerSecond: math.Float64frombits(n.ix.taken.Load()),
 	}
 	s.Lookups = (*admin.Lookups)(n.ix.lookups.Look(time.Now()))
+	s.PoolMapVersion = n.ix.copier.members.Load().version
 	s.Copies = n.ix.copier.progress()
 	publishers := st.Publishers()
 	s.Publishers = len(publishers)

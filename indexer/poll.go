@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -112,6 +113,19 @@ func askAt(due, now time.Time) (pollAction, time.Time) {
 
 // unanswered tells whether the last try to reach a publisher failed.
 func unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
+
+// resumed returns a stored state with its times on the monotonic clock. Times in the future become now,
+// because polling would otherwise pause until then. The outcome of the last attempt is preserved.
+func resumed(st store.PublisherState, now time.Time) store.PublisherState {
+	failed := unanswered(st)
+	st.Contact = wait.Past(st.Contact, now)
+	st.Tried = wait.Past(st.Tried, now)
+	st.Removed = wait.Past(st.Removed, now)
+	if failed && !unanswered(st) {
+		st.Contact = st.Tried.Add(-time.Nanosecond)
+	}
+	return st
+}
 
 // unreached is the state of a publisher after a try that failed now. Its silence grows by the
 // time since the last try or contact. Time before from does not count, as this indexer may have

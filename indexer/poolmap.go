@@ -49,6 +49,6 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	if err := durable.ReplaceJSON(r.ix.poolMapPath(), m); err != nil {
 		return err
 	}
-	r.ix.copier.setMembers(m.Members)
+	r.ix.copier.setMap(m)
 	return nil
 }

@@ -101,14 +101,15 @@ func (b *publisherBook) load() error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	now := b.now()
 	b.entries = make(map[peer.ID]*publisherEntry, len(states))
 	for id, st := range states {
-		b.entries[id] = &publisherEntry{st: st}
+		b.entries[id] = &publisherEntry{st: resumed(st, now)}
 	}
 	for _, a := range announces {
 		if e := b.entries[a.Publisher]; e != nil {
 			e.announcedAddrs = a.Addrs
-			e.announcedAt = a.Time
+			e.announcedAt = wait.Past(a.Time, now)
 		}
 	}
 	b.showPhases()

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -47,7 +48,7 @@ func openRestored(ix *Indexer) *restored {
 		return r
 	}
 	if err == nil {
-		r.since = file.ModTime()
+		r.since = wait.Past(file.ModTime(), time.Now())
 	}
 	for _, a := range ix.store.Assignments() { // also those never fetched
 		r.all = append(r.all, a.Publisher)

@@ -72,6 +72,8 @@ type NodeStatus struct {
 	Frozen  bool
 	// HeldSeconds is for how long no request can unfreeze the indexer.
 	HeldSeconds float64 `json:",omitzero"`
+	// PoolMapVersion is the version of the pool map that the indexer stores, or 0 if it has none.
+	PoolMapVersion uint64 `json:",omitzero"`
 	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words.
 	// They are empty if the indexer does not know.
 	FrozenSince time.Time `json:",omitzero"`

@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // The journal file is a header and records. Numbers are big-endian.
@@ -176,9 +177,10 @@ func decode(b []byte) (e *entry, stranger bool, err error) {
 		return nil, false, err
 	}
 	an.Direct = b[16]&flagDirect != 0
+	at := time.Unix(0, int64(binary.BigEndian.Uint64(b[8:])))
 	return &entry{
 		Announce: an, record: bytes.Clone(b), size: recordHeader + len(b),
-		seq: binary.BigEndian.Uint64(b), at: time.Unix(0, int64(binary.BigEndian.Uint64(b[8:]))),
+		seq: binary.BigEndian.Uint64(b), at: wait.Past(at, time.Now()),
 	}, b[16]&flagStranger != 0, nil
 }
 

@@ -452,3 +452,28 @@ func FuzzJournal(f *testing.F) {
 		_, _, _ = decode(b) // must not panic
 	})
 }
+
+// TestAnnouncesFromTheFutureMakeRoom: a journal that filled up while the clock was ahead does not stay full until that date.
+func TestAnnouncesFromTheFutureMakeRoom(t *testing.T) {
+	journal := JournalConfig{Bytes: 8 << 10, Dir: t.TempDir()}
+	n := 10
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(365 * 24 * time.Hour)
+		c := newTableCase(t, journal)
+		defer c.Close()
+		for c.hear(n, "h") == nil {
+			n++
+		}
+	})
+	synctest.Test(t, func(t *testing.T) { // each bubble starts at the same date
+		c := newTableCase(t, journal)
+		defer c.Close()
+		if err := c.hear(n, "h"); err == nil {
+			t.Fatal("the journal is not full after the restart")
+		}
+		time.Sleep(keepJournalled + time.Second)
+		if err := c.hear(n, "h"); err != nil {
+			t.Errorf("a day after the restart: %v", err)
+		}
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // staleAfter is how long an indexer owns a publisher that serves nothing. Then the assigner
@@ -48,6 +49,7 @@ type Facts struct {
 	Preferred  []peer.ID             // ascending
 	Unassigned *admin.Unassigned     // content that no role covers; nil if there is none
 	read       time.Time             // when roles and preferred were
+	emptySince map[peer.ID]time.Time // start of each empty role, by the assigner's clock; see dateEmptyRoles
 	known      branch.Known          // the ends of members that are away or leave, as far as it has them
 }
 
@@ -111,19 +113,44 @@ func (f *Facts) Same(g *Facts) bool {
 		})
 }
 
+// dateEmptyRoles records the start of each owner role that has neither advertisements nor content. old is the
+// previous poll of the indexer, or nil. The indexer's clock may be wrong, so the time that it reports is used
+// only for a role whose start the assigner did not observe. The caller has not shared f yet.
+func (f *Facts) dateEmptyRoles(old *Facts, now time.Time) {
+	var dated map[peer.ID]time.Time
+	if old != nil {
+		dated = old.emptySince
+	}
+	f.emptySince = make(map[peer.ID]time.Time)
+	for _, r := range f.Roles {
+		if f.Plain || r.Role != admin.RoleOwner || r.Mark != "" || r.Pending > 0 || r.Multihashes > 0 || r.Since.IsZero() {
+			continue
+		}
+		since, ok := dated[r.Publisher]
+		switch {
+		case ok && old.Role(r.Publisher).Since.Equal(r.Since): // the same role as before
+		case old == nil:
+			since = wait.Past(r.Since, now)
+		default:
+			since = now
+		}
+		f.emptySince[r.Publisher] = since
+	}
+}
+
 // Held are the roles as Plan wants them.
 func (f *Facts) Held(now time.Time) []plan.Held {
 	hs := make([]plan.Held, 0, len(f.Roles))
 	for _, r := range f.Roles {
 		loose := r.Mark == "" && r.Multihashes > 0
+		since, empty := f.emptySince[r.Publisher]
 		hs = append(hs, plan.Held{
 			Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
 			Height: r.Height, Top: r.Top, Unsure: r.Unsure || f.Plain && r.Mark != "", Mark: r.Mark,
 			Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
 			Loose:   loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 			Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-			Stale: !f.Plain && r.Role == admin.RoleOwner && r.Mark == "" && r.Pending == 0 && !loose &&
-				!r.Since.IsZero() && now.Sub(r.Since) > staleAfter,
+			Stale: empty && now.Sub(since) > staleAfter,
 		})
 	}
 	return hs

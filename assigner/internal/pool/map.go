@@ -29,10 +29,14 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
 	if !earlier || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
+	// If the map was written by a clock that is ahead of this one, its holds may have ended already.
+	fromTheFuture := m.Time.After(now.Add(holdJitter))
 	for i := range m.Members {
-		if m.Members[i].HeldUntil.After(now.Add(admin.MaxHold)) { // no indexer promises that: a clock or the map is wrong
-			m.Members[i].HeldUntil = time.Time{}
+		until := &m.Members[i].HeldUntil
+		if fromTheFuture || until.After(now.Add(admin.MaxHold)) {
+			*until = time.Time{}
 		}
+		*until = wait.Rebase(*until, now)
 	}
 	p.hint, p.version = m, max(p.version, m.Version)
 	p.untaken, p.tokenFile = m, n.TokenFile
@@ -208,6 +212,12 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, to []Client) {
 	if !p.complete(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
 		return m, nil
 	}
+	for _, n := range p.members {
+		// An indexer ignores lower versions, and its map may come from a clock that is ahead of this one.
+		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
+			p.version = max(p.version, n.facts.Node.PoolMapVersion)
+		}
+	}
 	p.version = max(p.version+1, uint64(now.UnixMilli()))
 	m.Version, m.Time, m.Assigner = p.version, now, p.cfg.ID
 	for _, l := range p.requests().Added {
@@ -219,6 +229,7 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, to []Client) {
 		}
 		mm := n.facts.Mapped(n.Admin)
 		mm.Find = n.Find
+		mm.HeldUntil = wait.Rebase(mm.HeldUntil, now)
 		mm.Draining = p.requests().Drained(mm.ID)
 		m.Members = append(m.Members, mm)
 		if n.up() && !n.facts.Plain {

@@ -283,6 +283,11 @@ func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
 		}
 	}
 	restarted := old != nil && !n.hinted && !f.Node.Started.Equal(old.Node.Started)
+	if n.hinted {
+		f.dateEmptyRoles(nil, now)
+	} else {
+		f.dateEmptyRoles(old, now)
+	}
 	n.facts, n.hinted = f, false
 	if restarted {
 		p.keepForgotten(n, old, f, now)

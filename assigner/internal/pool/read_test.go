@@ -120,6 +120,7 @@ func TestAPublisherWithContentIsNotStale(t *testing.T) {
 		{Publisher: "never fetched", Role: admin.RoleOwner, Since: long},
 		{Publisher: "without a beginning", Role: admin.RoleOwner, Since: long, Gaps: 1, Multihashes: 7},
 	})
+	f.dateEmptyRoles(nil, time.Now())
 	for _, h := range f.Held(time.Now()) {
 		if h.Stale != (h.Publisher == "never fetched") {
 			t.Errorf("%s: stale is %v", string(h.Publisher), h.Stale)

@@ -1,0 +1,68 @@
+package assigner
+
+import (
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/clocktest"
+)
+
+const year = 365 * 24 * time.Hour
+
+// heldFacts returns the facts of an indexer that restarts.
+func heldFacts(id peer.ID, until time.Time) *pool.Facts {
+	return &pool.Facts{ID: id, Frozen: true, HeldUntil: until, Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
+}
+
+// TestTimesAreSentByTheCurrentClock: frontends and other assigners compare them with the time of sending.
+func TestTimesAreSentByTheCurrentClock(t *testing.T) {
+	for _, jump := range []time.Duration{-year, -time.Minute, time.Minute, year} {
+		read := time.Now()
+		a := idleAssigner(t, "A")
+		a.pool.Learn(url("admin", "A"), heldFacts(realID(t, 1), read.Add(time.Minute)), nil, read)
+		a.pool.LearnMap(url("admin", "A"), &admin.PoolMap{}, read)
+		now := clocktest.Jump(t, read, jump).Add(20 * time.Second)
+
+		// Round(0) drops the monotonic reading, as JSON does.
+		if age := now.Sub(a.coverage(now).Members[0].AsOf.Round(0)); age != 20*time.Second {
+			t.Errorf("jump by %v: the report seems %v old, want 20s", jump, age)
+		}
+		m := a.pool.Map(now)
+		if left := m.Members[0].HeldUntil.Round(0).Sub(m.Time); left != 40*time.Second {
+			t.Errorf("jump by %v: the pool map has a hold of %v, want 40s", jump, left)
+		}
+	}
+}
+
+// TestAHoldInAPoolMapFromTheFutureIsIgnored: it may have ended, and frontends would report the indexer's new content as absent.
+func TestAHoldInAPoolMapFromTheFutureIsIgnored(t *testing.T) {
+	now := time.Now()
+	written := now.Add(30 * time.Minute).Round(0)
+	held := heldFacts(realID(t, 1), written.Add(time.Minute))
+	a := idleAssigner(t, "A", "B")
+	a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
+	a.pool.Learn(url("admin", "A"), nil, admin.ErrUnavailable, now)
+	m := &admin.PoolMap{Version: 1, Time: written, Members: []admin.MappedMember{held.Mapped(url("admin", "A"))}}
+	a.pool.LearnMap(url("admin", "B"), m, now)
+	if c := a.coverage(now).Members[0]; c.HeldSeconds > 0 {
+		t.Errorf("frontends are told of a hold of %v seconds, want none", c.HeldSeconds)
+	}
+}
+
+// TestPoolMapsOutrankThoseOfAClockThatIsAhead: an indexer ignores a map unless its version is higher than that of its own.
+func TestPoolMapsOutrankThoseOfAClockThatIsAhead(t *testing.T) {
+	now := time.Now()
+	a := idleAssigner(t, "A")
+	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1)}, nil, now)
+	a.pool.LearnMap(url("admin", "A"), &admin.PoolMap{}, now)
+
+	stored := uint64(now.Add(year).UnixMilli()) // by the other assigner, during a partition
+	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1), Node: admin.NodeStatus{PoolMapVersion: stored}}, nil, now)
+	if got := a.pool.Map(now).Version; got <= stored {
+		t.Errorf("the next map has version %d, want more than %d", got, stored)
+	}
+}

@@ -1,0 +1,44 @@
+package pool
+
+import (
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock: releasing it early interrupts a new publisher's first sync,
+// and never releasing it uses up the quota of unknown publishers.
+func TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock(t *testing.T) {
+	const day = 24 * time.Hour
+	for name, test := range map[string]struct {
+		offset     time.Duration // of the role's time from its first poll
+		seenBefore bool          // the assigner has polled the indexer before it had the role
+		staleAt    time.Duration
+	}{
+		"correct clock":                    {0, true, staleAfter},
+		"clock behind":                     {-day, true, staleAfter},
+		"clock ahead":                      {day, true, staleAfter},
+		"clock ahead, assigner restarts":   {day, false, staleAfter},
+		"correct clock, assigner restarts": {-staleAfter / 2, false, staleAfter / 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			start := time.Now()
+			p, n := newPool(), newMember(start)
+			n.Admin = "http://indexer.example"
+			p.members = []*Member{n}
+			if test.seenBefore {
+				p.Learn(n.Admin, &Facts{ID: "indexer"}, nil, start)
+			}
+			for _, elapsed := range []time.Duration{0, test.staleAt - time.Second, test.staleAt + time.Second} {
+				now := start.Add(elapsed)
+				f := &Facts{ID: "indexer"}
+				f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Since: start.Add(test.offset).UTC()}})
+				p.Learn(n.Admin, f, nil, now)
+				if got, want := f.Held(now)[0].Stale, elapsed > test.staleAt; got != want {
+					t.Errorf("after %v: stale is %v, want %v", elapsed, got, want)
+				}
+			}
+		})
+	}
+}
