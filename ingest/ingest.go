@@ -42,6 +42,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -273,7 +274,8 @@ func (i *Ingester) resume() {
 		i.log.Error("announces not resumed", "err", err)
 	}
 	for _, a := range announced {
-		if err := i.notify(peer.AddrInfo{ID: a.Publisher, Addrs: httpath.Parse(a.Addrs)}, a.Head, a.Time); err != nil {
+		at := wait.Past(a.Time, time.Now())
+		if err := i.notify(peer.AddrInfo{ID: a.Publisher, Addrs: httpath.Parse(a.Addrs)}, a.Head, at); err != nil {
 			i.log.Debug("announce not resumed", "publisher", a.Publisher, "err", err)
 			i.forgetAnnounce(a.Publisher, a.Head)
 		}

@@ -92,7 +92,7 @@ func (s *session) recall() ([]store.Scan, error) {
 	if ok {
 		s.known[newest.Ad] = true
 	}
-	scans, err := st.Scans(s.publisher)
+	scans, err := s.readScans()
 	for _, sc := range scans {
 		s.known[sc.Next] = true
 	}

@@ -134,10 +134,31 @@ func (i *Ingester) newSession(w *worker, slot *slot) *session {
 }
 
 func (s *session) readBacklog(again bool, after store.Position, limit int) ([]store.PendingAd, error) {
+	read := s.i.cfg.Store.Backlog
 	if again {
-		return s.i.cfg.Store.AgainBacklog(s.publisher, after, limit)
+		read = s.i.cfg.Store.AgainBacklog
 	}
-	return s.i.cfg.Store.Backlog(s.publisher, after, limit)
+	ads, err := read(s.publisher, after, limit)
+	now := time.Now()
+	for n := range ads {
+		ads[n].Trouble = resumeTrouble(ads[n].Trouble, now, s.longestBackoff())
+	}
+	return ads, err
+}
+
+// readScans returns the unfinished walks, newest first.
+func (s *session) readScans() ([]store.Scan, error) {
+	scans, err := s.i.cfg.Store.Scans(s.publisher)
+	now := time.Now()
+	for n := range scans {
+		scans[n].Trouble = resumeTrouble(scans[n].Trouble, now, s.longestBackoff())
+	}
+	return scans, err
+}
+
+// longestBackoff returns the limit of the backoff for an advertisement or a gap; see lane.later.
+func (s *session) longestBackoff() time.Duration {
+	return max(s.i.cfg.AdRetryMax, s.i.cfg.RetryMin)
 }
 
 // run works until nothing is due, the time slice is over, or the publisher
@@ -201,7 +222,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		out.err = ErrUnknownPublisher
 	}
 	out.away = out.err != nil
-	if scans, err := s.i.cfg.Store.Scans(s.publisher); err == nil {
+	if scans, err := s.readScans(); err == nil {
 		for _, sc := range scans {
 			due(sc.Trouble.Next)
 		}

@@ -81,6 +81,24 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 	return t
 }
 
+// resumeTrouble returns a stored retry state with its times on the monotonic clock, corrected for jumps
+// of the wall clock. longest is the limit of the backoff.
+//
+// A retry that is further away than any backoff is due now. If a retry is overdue by more than any backoff,
+// the clock has jumped forward or the indexer was stopped, and that time does not count towards giving up.
+func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.Trouble {
+	if t.Next.IsZero() {
+		return t
+	}
+	if t.Next.Sub(now).Abs() > 2*longest { // the factor covers the jitter
+		t.Since = now.Add(-t.Next.Sub(t.Since))
+		t.Next = now
+	}
+	t.Since = wait.Past(t.Since, now)
+	t.Next = wait.Rebase(t.Next, now)
+	return t
+}
+
 // hopeless decides whether an ad whose entries do not come is rejected: the
 // publisher has answered, and not with them, for so long.
 func hopeless(t store.Trouble, k kind, now time.Time, giveUpAfter time.Duration) bool {

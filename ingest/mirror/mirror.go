@@ -105,7 +105,7 @@ type Mirror struct {
 	files   files
 	spool   *spool                         // nil: read only
 	missing *lru.Cache[cid.Cid, time.Time] // ads that were missing, and when
-	rested  atomic.Int64                   // Unix nanoseconds; no file is read before
+	rested  atomic.Pointer[time.Time]      // no file is read before; nil if the mirror was never down
 	now     func() time.Time
 	closed  atomic.Bool
 }
@@ -242,13 +242,16 @@ func isDown(err error) bool {
 	return errors.Is(err, objects.ErrStalled) || errors.As(err, &request) || errors.As(err, &status) && status.Status == http.StatusServiceUnavailable
 }
 
-// rests says whether the mirror was down a moment ago.
-func (m *Mirror) rests() bool { return m.now().UnixNano() < m.rested.Load() }
+// rests reports whether reads are paused because the mirror was down recently.
+func (m *Mirror) rests() bool {
+	until := m.rested.Load()
+	return until != nil && m.now().Before(*until)
+}
 
 // rest notes that the mirror is down, as a try that began at start has shown.
 func (m *Mirror) rest(start time.Time) {
 	now := m.now()
-	m.rested.Store(now.Add(max(leastRest, restFactor*now.Sub(start))).UnixNano())
+	m.rested.Store(new(now.Add(max(leastRest, restFactor*now.Sub(start)))))
 }
 
 // removeQuietly removes a file of ours whose content no longer matters.

@@ -9,6 +9,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/signpost-index/signpost/internal/clocktest"
 )
 
 func TestWhatIsWrittenIsRead(t *testing.T) {
@@ -162,4 +164,15 @@ func TestALargeAdIsReadBeyondTheWindow(t *testing.T) {
 		write(t, m, blocks)
 		expect(t, m, blocks)
 	})
+}
+
+func TestThePauseAfterAFailureEndsAfterTheClockWasSetBack(t *testing.T) {
+	m := open(t, Config{URL: t.TempDir()})
+	now := time.Now()
+	m.now = func() time.Time { return now }
+	blocks := adOf(1, 1)
+	write(t, m, blocks)
+	m.rest(now)
+	now = clocktest.Jump(t, now, -24*time.Hour).Add(leastRest)
+	expect(t, m, blocks)
 }
