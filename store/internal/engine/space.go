@@ -45,25 +45,32 @@ type space struct {
 	reserve uint64 // 0: no watch
 	log     *slog.Logger
 	gauge   prometheus.Gauge
+	now     func() time.Time
 
-	budget atomic.Int64          // bytes that may be put before the next look
-	due    atomic.Int64          // time of the next look, Unix nanoseconds
-	low    atomic.Pointer[error] // nil: there was room at the last look
+	budget atomic.Int64              // bytes that may be put before the next look
+	due    atomic.Pointer[time.Time] // time of the next measurement; nil means now
+	low    atomic.Pointer[error]     // nil: there was room at the last look
 
 	mu sync.Mutex // one look at a time
 }
 
 func newSpace(cfg Config, gauge prometheus.Gauge) *space {
-	return &space{fs: cfg.FS, dir: cfg.Dir, reserve: uint64(max(cfg.ReserveBytes, 0)), log: cfg.Logger, gauge: gauge}
+	return &space{fs: cfg.FS, dir: cfg.Dir, reserve: uint64(max(cfg.ReserveBytes, 0)), log: cfg.Logger, gauge: gauge, now: time.Now}
 }
 
 // Admit decides whether n more bytes of content may be put: nil, or an error
 // that wraps ErrNoSpace.
 func (w *space) Admit(n int) error {
-	if w.reserve > 0 && (w.budget.Add(-int64(n)) < 0 || time.Now().UnixNano() >= w.due.Load()) {
+	if w.reserve > 0 && (w.budget.Add(-int64(n)) < 0 || w.isDue()) {
 		w.measure()
 	}
 	return w.err()
+}
+
+// isDue reports whether the last measurement is outdated.
+func (w *space) isDue() bool {
+	due := w.due.Load()
+	return due == nil || !w.now().Before(*due)
 }
 
 // err is nil if the store may take content, according to the last look.
@@ -79,7 +86,7 @@ func (w *space) enough() uint64 { return w.reserve + w.reserve/spaceSlack }
 
 // remeasure is err after a fresh look.
 func (w *space) remeasure() error {
-	w.due.Store(0)
+	w.due.Store(nil)
 	return w.Admit(0)
 }
 
@@ -88,12 +95,12 @@ func (w *space) remeasure() error {
 func (w *space) measure() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.budget.Load() >= 0 && time.Now().UnixNano() < w.due.Load() {
+	if w.budget.Load() >= 0 && !w.isDue() {
 		return // another call has just measured
 	}
 	usage, err := w.fs.GetDiskUsage(w.dir)
 	w.budget.Store(int64(w.reserve / spaceParts))
-	w.due.Store(time.Now().Add(spaceEvery).UnixNano())
+	w.due.Store(new(w.now().Add(spaceEvery)))
 	if err == nil {
 		w.note(usage.AvailBytes)
 	}

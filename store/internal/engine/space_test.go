@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/signpost-index/signpost/internal/clocktest"
 )
 
 // TestRoomThatComesBackIsNoticed without a Put meanwhile.
@@ -79,4 +81,21 @@ func TestReserveFollowsMemory(t *testing.T) {
 // leave has a disk say how much is free.
 func leave(fs *vfs.MemFS, free uint64) {
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})
+}
+
+func TestFreeSpaceIsMeasuredAfterTheClockWasSetBack(t *testing.T) {
+	fs := vfs.NewMem()
+	cfg := Config{FS: fs, Dir: "data", ReserveBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+	w := newSpace(cfg, prometheus.NewGauge(prometheus.GaugeOpts{}))
+	now := time.Now()
+	w.now = func() time.Time { return now }
+	leave(fs, 0)
+	if err := w.Admit(1); !errors.Is(err, ErrNoSpace) {
+		t.Fatalf("on a full disk: %v, want %v", err, ErrNoSpace)
+	}
+	leave(fs, 1<<21)
+	now = clocktest.Jump(t, now, -24*time.Hour).Add(spaceEvery)
+	if err := w.Admit(1); err != nil {
+		t.Errorf("twice the reserve is free: %v", err)
+	}
 }

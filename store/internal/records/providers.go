@@ -114,7 +114,11 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 	if err != nil {
 		return err
 	}
-	if !ok || !w.LastAdTime.After(p.LastAdTime) {
+	newer, err := supersedes(t, p, at, w)
+	if err != nil {
+		return err
+	}
+	if !ok || newer {
 		w.Last.Publisher, w.Last.Pos = p.Publisher, at
 		w.LastAd, w.LastAdTime = p.LastAd, p.LastAdTime
 		if len(p.Addrs) > 0 {
@@ -149,6 +153,38 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 		}
 	}
 	return nil
+}
+
+// clockTolerance is how far in the future another indexer's time may be and still be trusted.
+const clockTolerance = time.Minute
+
+// supersedes reports whether another indexer's entry p, valid at a position of its publisher's chain (0 if
+// unknown), replaces this store's entry. The order of the chain decides where it is known, because the
+// times come from different clocks.
+func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (bool, error) {
+	if own.Last.Publisher == p.Publisher && own.Last.Pos > 0 && p.LastAd.Defined() && p.LastAd != own.LastAd {
+		ad, known, err := engine.GetRow(t.Batch, t.State.KeySecret.LedgerKey(p.LastAd), rows.Decode[rows.Ledger])
+		if err != nil {
+			return false, err
+		}
+		if known {
+			publisher, err := t.State.Peers.Name(t.Batch, ad.Publisher)
+			if err != nil {
+				return false, err
+			}
+			if publisher == p.Publisher && ad.Pos > 0 && ad.Pos != own.Last.Pos {
+				return ad.Pos > own.Last.Pos, nil
+			}
+		}
+		if at > own.Last.Pos {
+			return true, nil
+		}
+	}
+	latest := time.Now().Add(clockTolerance)
+	if own.LastAd.Defined() && p.LastAdTime.After(latest) && !own.LastAdTime.After(latest) {
+		return false, nil
+	}
+	return !own.LastAdTime.After(p.LastAdTime), nil
 }
 
 // Provider returns an entry of the registry; false if there is none.

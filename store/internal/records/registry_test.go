@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
@@ -195,5 +196,41 @@ func TestProviderViewIsWhatItsPartsSay(t *testing.T) {
 	storetest.Write(t, s, chain, records.Effect{Kind: records.EffectNone, Verdict: rows.Applied, Provider: &records.ProviderUpdate{Extended: set}})
 	if v := view(); v.Chain == nil || len(v.Chain.Providers) != 1 || !v.Contextual {
 		t.Errorf("%+v", v)
+	}
+}
+
+// TestRegisterProviderFollowsTheChainWhenClocksDiffer: a copy from another indexer brings its entry for the provider.
+func TestRegisterProviderFollowsTheChainWhenClocksDiffer(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	now := time.Now()
+	for name, test := range map[string]struct {
+		copied      int // index of the copied entry's ad, or -1 for an ad that this store does not know; its own entry is from ad 1
+		own, theirs time.Time
+		want        string
+	}{
+		"older ad, their clock is ahead":  {0, now.Add(-2 * time.Hour), now.Add(-time.Hour), "/dns/own"},
+		"newer ad, their clock is behind": {2, now, now.Add(-time.Hour), "/dns/theirs"},
+		"newer ad, our clock was ahead":   {2, now.Add(year), now, "/dns/theirs"},
+		"unknown ad, dated in the future": {-1, now, now.Add(year), "/dns/own"},
+		"unknown ad, with correct clocks": {-1, now.Add(-time.Hour), now, "/dns/theirs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := storetest.Open(t, vfs.NewMem())
+			c := storetest.NewChain("pub", "prov")
+			ads := []records.Ad{c.Next("a", "m"), c.Next("b", "m"), c.Next("c", "m")}
+			storetest.Write(t, s, ads[0], storetest.Content)
+			update := records.ProviderUpdate{Addrs: []string{"/dns/own"}, Time: test.own}
+			storetest.Write(t, s, ads[1], storetest.Updating(storetest.Content, update))
+			storetest.Write(t, s, ads[2], storetest.Content)
+			given := records.Provider{ID: "prov", Addrs: []string{"/dns/theirs"}, LastAdTime: test.theirs, Publisher: "pub"}
+			given.LastAd = storetest.CID(1)
+			if test.copied >= 0 {
+				given.LastAd = ads[test.copied].Ad
+			}
+			storetest.Must(t, records.On(s).RegisterProvider(given))
+			if p, _, err := records.On(s).Provider("prov"); err != nil || !slices.Equal(p.Addrs, []string{test.want}) {
+				t.Errorf("addresses %v, error %v, want %s", p.Addrs, err, test.want)
+			}
+		})
 	}
 }
