@@ -579,3 +579,36 @@ func TestACopyReplacesTheVerdictOfASkippedAd(t *testing.T) {
 		t.Errorf("verdict of the copied advertisement: %v, %v; want applied", state.Verdict, err)
 	}
 }
+
+// TestABackfillOfAnotherBranchDoesNotClaimTheOldOne copies the middle of a chain. The indexer with its
+// start is down and the publisher restarts its chain, so the rest of the backfill fetches another branch.
+// A range that ends where the first indexer's does would let frontends answer 404 without that indexer.
+func TestABackfillOfAnotherBranchDoesNotClaimTheOldOne(t *testing.T) {
+	t.Parallel()
+	nodes, a := inOnePool(t, 3), newAuthor(t)
+	ids := []peer.ID{a.info.ID}
+	a.own(nodes[0])
+	a.publish("start", "metadata")
+	a.index(nodes[0])
+	endOfStart := a.head
+	offers, err := nodes[0].roleClient().Close(t.Context(), ids)
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := nodes[1].roleClient().TakeOver(t.Context(), admin.TakeOver{From: nodes[0].ix.id, Offers: offers})
+	wantAll(t, out, err)
+	a.publish("middle", "metadata")
+	a.index(nodes[1])
+	nodes[0].stop()
+	a.head = cid.Undef
+	a.publish("of the new chain", "metadata")
+
+	nodes[1].move(nodes[2], ids...)
+	a.index(nodes[2])
+	nodes[2].whole(ids...)
+	for _, r := range nodes[2].roles().Publishers[0].Ranges {
+		if r.To == endOfStart.String() {
+			t.Errorf("the indexer reports the range %+v, whose content it never got", r)
+		}
+	}
+}

@@ -205,18 +205,22 @@ func settleRevisit(t *state.Tx, pub peer.ID) error {
 	return t.SetRevisit(pub, left)
 }
 
-// filled notes that the chain was fetched down to its first ad. If the top of the backfill was not applied on
-// the way, the publisher may have left its branch. Then neither ranges nor ledger may name the top, or other
-// parts would believe that this store has the content of the indexer before.
+// filled records that the chain was fetched down to its first advertisement. If the top of the backfill was
+// not applied on the way, the publisher may have left its branch. Then neither the ranges nor the ledger may
+// name the top, or other components would believe that this store has the content of the previous owner.
 func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 	entry, known, err := LedgerEntry(t, a.Publisher, top)
 	if err != nil {
 		return err
 	}
-	if known && (entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen) && !top.Equals(t.Progress(a.Publisher).Mark.Ad) {
+	// The top has no entry if a part of the backfill was copied, and the top is where that part began.
+	notApplied := !known || entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen
+	if notApplied && !top.Equals(t.Progress(a.Publisher).Mark.Ad) {
 		a.Ranges = slices.Clone(a.Run())
 		a.Ranges[0].From = cid.Undef
-		err = t.Delete(t.State.KeySecret.LedgerKey(top))
+		if known {
+			err = t.Delete(t.State.KeySecret.LedgerKey(top))
+		}
 	}
 	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
 }
