@@ -77,7 +77,8 @@ func (c *checkpoints) make(id string) (admin.Checkpoint, error) {
 	}
 	point := admin.Checkpoint{
 		ID: id, Dir: filepath.Join(c.dir, id), DataDir: c.ix.cfg.DataDir, LeaseSeconds: c.lease.Seconds(), Time: time.Now().UTC(),
-		Node: c.ix.id, Format: store.FormatNumber, Secret: store.SecretID(c.ix.storeSecret), Postings: stats.Postings, Records: stats.Records,
+		Node: c.ix.id, Format: store.FormatNumber, Secret: store.SecretID(c.ix.storeSecret),
+		Postings: stats.Postings, Records: stats.Records,
 	}
 	for _, dir := range []*string{&point.Dir, &point.DataDir} {
 		if *dir, err = filepath.Abs(*dir); err != nil {

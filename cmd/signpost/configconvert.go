@@ -63,7 +63,8 @@ func (conv *conversion) convertIndexer() {
 		conv.settings[flagAssignedOnly] = true
 	}
 	if !cfg.Discovery.FilterIPs {
-		conv.note("Discovery.FilterIPs", "it is false, but Signpost ignores private and loopback addresses unless you set %s", flagAllowPrivate)
+		conv.note("Discovery.FilterIPs",
+			"it is false, but Signpost ignores private and loopback addresses unless you set %s", flagAllowPrivate)
 	}
 	conv.indexerPolicy()
 
@@ -120,7 +121,8 @@ func (conv *conversion) gossip(setting, addr string) {
 	if bootstrap := conv.from.Bootstrap; bootstrap.MinimumPeers != 0 {
 		peers = bootstrap.Peers.Addrs
 		if !bootstrap.Peers.Given {
-			conv.note("Bootstrap.Peers", "it is absent, so storetheindex used its built-in peers; Signpost has none, so set %s", flagGossipPeer)
+			conv.note("Bootstrap.Peers",
+				"it is absent, so storetheindex used its built-in peers; Signpost has none, so set %s", flagGossipPeer)
 		}
 	}
 	if peers = withoutRepeats(slices.Concat(peers, conv.from.Peering.Peers)); len(peers) > 0 {
@@ -156,7 +158,8 @@ func (conv *conversion) indexerPolicy() {
 	policy := conv.from.Discovery.Policy
 	rules := storedRules(policy)
 	if policy.Publish && !rules.Publish {
-		conv.note("Discovery.Policy.Publish", "storetheindex let any publisher publish for other providers; set %s if you need that", flagAnyPublisher)
+		conv.note("Discovery.Policy.Publish",
+			"storetheindex let any publisher publish for other providers; set %s if you need that", flagAnyPublisher)
 	}
 	if isDefaultPolicy(rules) {
 		return
@@ -214,7 +217,8 @@ func (conv *conversion) mirror() {
 		conv.note(setting, "Signpost reads only one mirror: %s, not %s", urls[0], strings.Join(urls[1:], " or "))
 	}
 	if m.Write || strings.HasSuffix(m.LocalMode, "write") {
-		conv.note(setting, "Signpost does not write to the mirror of storetheindex; to write one, set %s to another directory or bucket", flagMirror)
+		conv.note(setting,
+			"Signpost does not write to the mirror of storetheindex; to write one, set %s to another directory or bucket", flagMirror)
 	}
 }
 

@@ -34,7 +34,8 @@ func frontendCommand() *cli.Command {
 			"you need. doc/manual/clients.md says how programs ask it.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` for lookups"),
-			stringFlag(flagPool, "", "pool `FILE` with a line find=URL for each indexer, read again when it changes (this or --assigner is required)"),
+			stringFlag(flagPool, "",
+				"pool `FILE` with a line find=URL for each indexer, read again when it changes (this or --assigner is required)"),
 			stringFlag(flagAssigner, "", "`URL` of the assigner that names the pool's indexers; they add to those of --pool"),
 			resolverFlag(),
 			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret: with it the frontend asks only indexers that may have a key; made if missing"),

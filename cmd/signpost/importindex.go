@@ -100,7 +100,8 @@ func (im *indexImport) fill() (err error) {
 	}
 	if im.Done == nil {
 		r := &imported{}
-		for _, step := range []func(*imported) error{im.checkSpace, im.register, im.advertisements, im.records, im.multihashes, im.compare} {
+		steps := []func(*imported) error{im.checkSpace, im.register, im.advertisements, im.records, im.multihashes, im.compare}
+		for _, step := range steps {
 			if err := step(r); err != nil {
 				return err
 			}

@@ -79,7 +79,8 @@ func indexerCommand() *cli.Command {
 				Usage: "at most `COUNT` new advertisements an hour, averaged, to take from each publisher; 0 for no limit"},
 			stringFlag(flagPublisherByte, "0", "at most `BYTES` an hour, averaged, to fetch from each publisher; 0 for no limit"),
 			durationFlag(flagFetchTimeout, ipnisync.DefaultMaxTimeout,
-				"longest `TIME` to wait for a slow publisher's response; the timeout starts at 20s and triples with each retry up to this limit"),
+				"longest `TIME` to wait for a slow publisher's response; "+
+					"the timeout starts at 20s and triples with each retry up to this limit"),
 			stringFlag(flagMirror, "", "`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each applied advertisement with its entries"),
 			stringFlag(flagMirrorFrom, "", "`URL` of such a copy, or of another indexer's --listen-mirror, which the indexer reads before it asks the publisher"),
 			stringFlag(flagListenMirror, none, "`ADDR` where other indexers, storetheindex too, can read --mirror over HTTP, or none"),

@@ -325,7 +325,8 @@ func (t *teller) added(path string, added publish.Added, elapsed time.Duration) 
 	if len(roots) > 0 {
 		root = "root " + strings.Join(roots, " ") + ", "
 	}
-	t.event("added", fields, "%s %s: %s%s, %v", verb, path, root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
+	t.event("added", fields, "%s %s: %s%s, %v",
+		verb, path, root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
 }
 
 // list tells of each content, and which indexes have it.

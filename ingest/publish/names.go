@@ -196,7 +196,8 @@ func (s *state) byName(name string) (*content, error) {
 	case 1:
 		return s.contents[found[0]], nil
 	}
-	return nil, fmt.Errorf("%w has this root: contexts %s and %s", ErrAmbiguous, ContextText([]byte(found[0])), ContextText([]byte(found[1])))
+	return nil, fmt.Errorf("%w has this root: contexts %s and %s",
+		ErrAmbiguous, ContextText([]byte(found[0])), ContextText([]byte(found[1])))
 }
 
 // ContextText is how a context ID is written for people, and for Remove: base64.

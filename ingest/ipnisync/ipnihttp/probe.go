@@ -205,7 +205,8 @@ func (p *probe) block(ctx context.Context, pub *Publisher, what string, c cid.Ci
 	case errors.Is(err, ErrNotFound):
 		p.fail(missing, "the chain names %s %s, but it is not served (404)", what, c)
 	case errors.Is(err, ErrTimeout), errors.Is(err, ErrStalled):
-		p.fail(ProblemStalled, "the publisher serves its head, but is too slow with the %s: %v; indexers retry with longer timeouts, up to %v",
+		p.fail(ProblemStalled,
+			"the publisher serves its head, but is too slow with the %s: %v; indexers retry with longer timeouts, up to %v",
 			what, err, pub.peer.blockTimeout.limit)
 	case err != nil:
 		p.failed(what+" "+c.String(), pub.current(), err)

@@ -99,7 +99,7 @@ var plainTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq
 // checkTags rejects tags such as !env or !include in n and below it, which other programs evaluate.
 func (f *File) checkTags(n *yaml.Node) (errs []error) {
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(plainTags, n.Tag) {
-		errs = append(errs, fmt.Errorf("%s: the YAML tag %s is not supported; write the value itself, in quotes if it begins with !",
+		errs = append(errs, fmt.Errorf("%s: the YAML tag %s is not supported; write the value itself, in quotes if it begins with an exclamation mark",
 			f.at(n.Line), n.Tag))
 	}
 	for _, child := range n.Content {
