@@ -81,7 +81,10 @@ func newCopier(ix *Indexer) *copier {
 		MayPublish: func(publisher, provider peer.ID) bool { return ix.policy.Load().mayPublish(publisher, provider) },
 		Save:       func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}
-	c.served = &copies.Handler{Store: ix.store, Self: ix.id, Token: token, Offers: c.offers, CurrentFor: ix.restored.currentFor, Log: ix.log}
+	c.served = &copies.Handler{
+		Store: ix.store, Self: ix.id, Token: token,
+		Offers: c.offers, CurrentFor: ix.restored.currentFor, Log: ix.log,
+	}
 	c.setMap(ix.readPoolMap())
 	ix.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Part that is done of the copy of content from another indexer, 0 to 1; 0 if there is none under way."}, func() float64 {

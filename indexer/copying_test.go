@@ -175,14 +175,20 @@ func (n *node) wantFound(want map[string]string, contexts ...string) {
 // move has a node take publishers over from another one, with all of their content.
 func (from *node) move(to *node, ids ...peer.ID) {
 	from.t.Helper()
+	from.handOff(to, ids...)
+	out, err := to.roleClient().Backfill(from.t.Context(), ids)
+	wantAll(from.t, out, err)
+}
+
+// handOff makes a node the owner of another one's publishers. Their older content stays where it is.
+func (from *node) handOff(to *node, ids ...peer.ID) {
+	from.t.Helper()
 	ctx := from.t.Context()
 	offers, err := from.roleClient().Close(ctx, ids)
 	if err != nil {
 		from.t.Fatal(err)
 	}
 	out, err := to.roleClient().TakeOver(ctx, admin.TakeOver{From: from.ix.id, Offers: offers})
-	wantAll(from.t, out, err)
-	out, err = to.roleClient().Backfill(ctx, ids)
 	wantAll(from.t, out, err)
 }
 
@@ -591,20 +597,18 @@ func TestABackfillOfAnotherBranchDoesNotClaimTheOldOne(t *testing.T) {
 	a.publish("start", "metadata")
 	a.index(nodes[0])
 	endOfStart := a.head
-	offers, err := nodes[0].roleClient().Close(t.Context(), ids)
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := nodes[1].roleClient().TakeOver(t.Context(), admin.TakeOver{From: nodes[0].ix.id, Offers: offers})
-	wantAll(t, out, err)
+	nodes[0].handOff(nodes[1], ids...)
 	a.publish("middle", "metadata")
 	a.index(nodes[1])
 	nodes[0].stop()
+	nodes[1].handOff(nodes[2], ids...)
 	a.head = cid.Undef
 	a.publish("of the new chain", "metadata")
-
-	nodes[1].move(nodes[2], ids...)
 	a.index(nodes[2])
+	nodes[2].eventually("the sync has ended", func() bool { return len(nodes[2].ix.ingester.Syncing()) == 0 })
+
+	out, err := nodes[2].roleClient().Backfill(t.Context(), ids)
+	wantAll(t, out, err)
 	nodes[2].whole(ids...)
 	for _, r := range nodes[2].roles().Publishers[0].Ranges {
 		if r.To == endOfStart.String() {
