@@ -19,8 +19,12 @@ import (
 // of the reference implementation.
 const sendTimeout = time.Minute
 
-// maxAnswerBytes is how much of an answer is read: enough for an error text.
-const maxAnswerBytes = 1 << 10
+const (
+	// maxAnswerBytes is how much of an error response is read.
+	maxAnswerBytes = 1 << 10
+	// maxProbeBytes bounds the result of a probe, which describes up to 16 addresses.
+	maxProbeBytes = 256 << 10
+)
 
 // userAgent names this program to receivers.
 const userAgent = "signpost"
@@ -126,8 +130,14 @@ func (s *Sender) send(ctx context.Context, baseURL string, a Announce, probe boo
 		return nil, fmt.Errorf("announce: %w", err) // names method and URL itself
 	}
 	defer resp.Body.Close()
-	// Read so that the connection can be used again. That the text may be cut
-	// short does not matter.
+	if probe && resp.StatusCode == http.StatusOK {
+		result, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxProbeBytes))
+		if err != nil {
+			return nil, fmt.Errorf("read the probe result of %s: %w", u.Redacted(), err)
+		}
+		return result, nil
+	}
+	// Reading the body lets the connection be reused. An error text may be truncated.
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	switch resp.StatusCode {
 	case http.StatusOK:
