@@ -177,6 +177,10 @@ func init() {
 			return ""
 		})},
 		{"lose-assigner", 1, none, func(w *world, _ []string) string {
+			// A new assigner learns of added members from the pool map, so it needs one listed indexer.
+			if !w.hasListedIndexer() {
+				return "-"
+			}
 			w.assigner.kill()
 			for _, name := range []string{"intents", "journal", "intents.charts", "intents.states", "intents.tasks"} {
 				if err := os.RemoveAll(filepath.Join(w.dir, name)); err != nil {

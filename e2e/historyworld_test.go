@@ -252,6 +252,17 @@ func (w *world) listed() []string {
 	return strings.Split(strings.TrimSpace(string(text)), "\n")[1:] // after a comment
 }
 
+// hasListedIndexer reports whether the pool file names an indexer that can keep a pool map and still exists.
+func (w *world) hasListedIndexer() bool {
+	lines := strings.Join(w.listed(), "\n")
+	for _, ix := range w.members {
+		if !ix.lost && !ix.removed && !ix.reference && strings.Contains(lines, ix.Admin) {
+			return true
+		}
+	}
+	return false
+}
+
 // rewritePool has the operator take out of the pool file what has left the pool, unless no line
 // would be left.
 func (w *world) rewritePool() {
