@@ -6,11 +6,11 @@ import "slices"
 type Severity string
 
 const (
-	// Info wants no hand, but explains what is seen.
+	// Info needs no action, but explains what an operator sees.
 	Info Severity = "info"
-	// Warning wants a look within a day: nothing is lost yet.
+	// Warning needs attention within a day. Nothing is lost yet.
 	Warning Severity = "warning"
-	// Critical wants a person now.
+	// Critical needs attention immediately.
 	Critical Severity = "critical"
 )
 
@@ -72,71 +72,71 @@ const (
 type Definition struct {
 	Code     Code
 	Severity Severity
-	Roles    string // whose condition it is
+	Roles    string // the daemons that report it
 	Meaning  string // one line, without a full stop
-	Remedy   string // the same
+	Remedy   string // one line, without a full stop
 }
 
 // definitions are all codes, in the order in which they are shown.
 var definitions = []Definition{
-	{DiskFilling, Warning, "indexer", "a tenth of the disk or less than a day is left until the indexer freezes",
-		"make room, or give the pool another indexer: signpost pool add"},
-	{Frozen, Warning, "indexer", "the indexer takes no new content",
-		"give the pool room; then signpost unfreeze"},
-	{DiskUnmeasured, Warning, "indexer", "disk usage cannot be measured, or a freeze cannot be written",
-		"read the log for the directory, and look at its file system"},
-	{NoSpace, Critical, "indexer", "less than --disk-reserve is free, and no content is taken",
-		"make room on the file system of the store; the indexer goes on by itself"},
-	{StoreFailed, Critical, "indexer", "a write failed; lookups go on, and nothing is stored",
-		"look at the disk; the indexer tries again by itself every 30 seconds"},
-	{StoreDamaged, Critical, "indexer", "postings may be missing, and lookups that find nothing there fail",
-		"do what the detail says, or replace a failing disk, then signpost store reindex and mark-whole"},
-	{StoreSlow, Warning, "indexer", "commits wait for longer than 5 seconds until they are on disk",
-		"find out what else keeps the disk busy, or give the store a faster one"},
-	{PublisherGap, Warning, "indexer", "chains of publishers break off at an advertisement that cannot be had",
-		"ask the publisher for it, or give it up: signpost ad skip"},
-	{PublisherLagging, Warning, "indexer", "publishers have had advertisements waiting for half an hour",
-		"signpost status --publisher ID says what its server answered"},
-	{PublishersUnreachable, Warning, "indexer", "more than half of the publishers tried lately were not reached",
-		"look at the indexer's network and DNS first"},
-	{PublisherUnfetched, Info, "indexer, assigner", "publishers could never be fetched; those that were announced are tried for a day",
-		"signpost status --publisher ID says why; on a private network start the indexer with --allow-private"},
-	{MirrorFailing, Warning, "indexer", "a mirror could not be written or read within the last ten minutes",
-		"look at what --mirror and --mirror-from name"},
-	{GossipAlone, Info, "indexer, assigner", "nobody on gossip is connected, and announces come by HTTP only",
-		"name a peer with --gossip-peer, or switch gossip off with --listen-p2p none"},
-	{AnnouncesDropped, Warning, "indexer, assigner", "announces were dropped or refused for want of room within the last ten minutes",
-		"look at what is slow: the indexers of the pool, or this daemon's disk"},
-	{DenylistStale, Warning, "indexer, frontend", "the denylist in force is not that of the file",
+	{DiskFilling, Warning, "indexer", "the indexer will freeze within a day, or after another tenth of its disk is used",
+		"free disk space, or add an indexer with signpost pool add"},
+	{Frozen, Warning, "indexer", "the indexer is frozen and ingests no new content",
+		"add an indexer, or free disk space and run signpost unfreeze"},
+	{DiskUnmeasured, Warning, "indexer", "disk usage cannot be measured, or the frozen state cannot be saved",
+		"check the file system of the directory that the detail names"},
+	{NoSpace, Critical, "indexer", "free disk space is below --disk-reserve, so ingestion has stopped",
+		"free space on the store's file system; the indexer resumes automatically"},
+	{StoreFailed, Critical, "indexer", "a write failed; lookups continue, but nothing is stored",
+		"check the disk; the indexer retries every 30 seconds"},
+	{StoreDamaged, Critical, "indexer", "index entries may be missing, so lookups that find nothing fail",
+		"follow the detail, or replace the failing disk and run signpost store reindex and mark-whole"},
+	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",
+		"find out what else is using the disk, or move the store to a faster one"},
+	{PublisherGap, Warning, "indexer", "a publisher's chain has a gap: an advertisement cannot be fetched",
+		"ask the publisher to serve it, or skip it with signpost ad skip"},
+	{PublisherLagging, Warning, "indexer", "a publisher's advertisements have been pending for half an hour",
+		"run signpost status --publisher ID to see its server's response"},
+	{PublishersUnreachable, Warning, "indexer", "more than half of the recently contacted publishers are unreachable",
+		"check the indexer's network and DNS first"},
+	{PublisherUnfetched, Info, "indexer, assigner", "some publishers have never been fetched; announced ones are retried for a day",
+		"run signpost status --publisher ID for the cause; on a private network, start the indexer with --allow-private"},
+	{MirrorFailing, Warning, "indexer", "a mirror could not be written or read in the last ten minutes",
+		"check the locations in --mirror and --mirror-from"},
+	{GossipAlone, Info, "indexer, assigner", "no gossip peer is connected, so announces arrive by HTTP only",
+		"add a peer with --gossip-peer, or disable gossip with --listen-p2p none"},
+	{AnnouncesDropped, Warning, "indexer, assigner", "announces were dropped or refused in the last ten minutes",
+		"check for slow, frozen or unresponsive indexers, and check this daemon's disk"},
+	{DenylistStale, Warning, "indexer, frontend", "the denylist file cannot be loaded, so the previous list is still in effect",
 		"correct the line that the log names"},
-	{DenylistShrunk, Warning, "indexer, frontend", "the file of the denylist has lost most of its entries, and the list before is in force",
-		"restore the file, or accept the shorter list with the line that the detail names"},
-	{BackendDown, Warning, "frontend", "an indexer does not answer, and lookups may lack what it has",
-		"start it again; one that is gone for good: signpost pool remove, which frontends with --assigner follow"},
-	{NoQuorum, Critical, "frontend", "half of the indexers or more do not answer, and lookups may lack what they have",
-		"look at the network between frontend and indexers, then at the indexers"},
-	{FilterWrong, Critical, "frontend", "an indexer had a key that this frontend did not know of, so lookups may have said \"not found\" wrongly",
-		"none is needed for lookups: the frontend reads all keys of that indexer anew; report the fault with the frontend's log"},
-	{FilterFailed, Warning, "frontend", "the keys of an indexer cannot be read, and the indexer is asked in every lookup",
-		"do what the detail says: it is mostly --index-secret, --tls-ca or --filter-memory; --filter-dir keeps keys on disk"},
-	{FilterBehind, Info, "frontend", "indexers are asked in every lookup, as their keys are not followed",
-		"start indexers that are down, and wait until the keys of all are read; an indexer with --no-filter, or of storetheindex, is always asked"},
-	{AssignerSilent, Warning, "frontend", "the assigner does not say who is in the pool, and what was known before is used",
-		"look at the assigner and at --assigner"},
-	{ClockSkew, Warning, "frontend", "the clocks of this machine and the assigner's differ by more than 30 seconds",
-		"have both machines keep time by NTP"},
-	{PoolNodeSilent, Warning, "assigner", "indexers of the pool cannot be read",
-		"do what the detail says of each, or start it again; signpost pool remove is for one that is gone for good"},
-	{PoolFileStale, Warning, "assigner, frontend", "the pool in force is not that of the pool file, which has an error",
-		"correct the line that the detail names; the file is read again by itself"},
-	{AssignerNoRoom, Critical, "assigner", "publishers have no indexer that takes their content, and none can take them",
-		"free a publisher that is bound to an indexer, or add one: signpost pool add"},
-	{JournalFailed, Critical, "assigner", "the journal of announces cannot be written",
-		"look at the disk of --journal"},
-	{DrainStuck, Warning, "assigner", "a drained indexer has content that no other can take",
-		"add an indexer, or end the drain: signpost pool undrain"},
-	{StandingBy, Info, "assigner", "this assigner stands by for another",
-		"none is needed while the other one answers"},
+	{DenylistShrunk, Warning, "indexer, frontend", "the denylist file has lost most of its entries, so the previous list is still in effect",
+		"restore the file, or confirm the shorter list with the line that the detail names"},
+	{BackendDown, Warning, "frontend", "an indexer is not responding, so lookups may be incomplete",
+		"restart it; if it is permanently gone, run signpost pool remove, which frontends with --assigner follow"},
+	{NoQuorum, Critical, "frontend", "at least half of the indexers are not responding, so lookups may be incomplete",
+		"check the network between the frontend and the indexers, then the indexers"},
+	{FilterWrong, Critical, "frontend", "the frontend lacked a fingerprint of an indexer, so lookups may have wrongly returned \"not found\"",
+		"report the bug with the frontend's log; the frontend reloads that indexer's fingerprints automatically"},
+	{FilterFailed, Warning, "frontend", "an indexer's fingerprints cannot be loaded, so every lookup queries it",
+		"follow the detail; the usual causes are --index-secret, --tls-ca, and too little --filter-memory without --filter-dir"},
+	{FilterBehind, Info, "frontend", "every lookup queries some indexers, because their fingerprints are not up to date",
+		"start indexers that are down and wait for their fingerprints; storetheindex and --no-filter indexers are always queried"},
+	{AssignerSilent, Warning, "frontend", "the assigner is not responding, so the frontend uses the last known member list",
+		"check the assigner and the URL in --assigner"},
+	{ClockSkew, Warning, "frontend", "the clocks of this machine and the assigner differ by more than 30 seconds",
+		"synchronize both clocks with NTP"},
+	{PoolNodeSilent, Warning, "assigner", "the assigner cannot use some indexers",
+		"follow the detail for each indexer, or restart it; if it is permanently gone, run signpost pool remove"},
+	{PoolFileStale, Warning, "assigner, frontend", "the pool file has an error, so the previous member list is still in effect",
+		"correct the line that the detail names; the file is reloaded automatically"},
+	{AssignerNoRoom, Critical, "assigner", "no indexer can ingest the new content of some publishers",
+		"add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"},
+	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
+		"check the disk of --journal"},
+	{DrainStuck, Warning, "assigner", "a drain cannot finish, because no other indexer can accept the content",
+		"add an indexer, or cancel the drain with signpost pool undrain"},
+	{StandingBy, Info, "assigner", "this assigner is on standby for another one",
+		"no action is needed while the other assigner responds"},
 }
 
 // Definitions returns all codes.

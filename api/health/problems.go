@@ -9,28 +9,60 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Problem is one cause of trouble. The pool page, signpost health and the dashboard count problems.
+// Problem is a group of conditions with one cause. The pool page, signpost health and the dashboard count problems.
 type Problem struct {
-	Condition             // the worst of At, since the earliest
-	At        []Condition // also those of other codes that follow from it
+	Condition             // the cause, with the highest severity and the earliest start in At
+	At        []Condition // all conditions of the group, including the effects, which have other codes
 }
 
-// follows maps a code to the codes that can cause it.
-var follows = map[Code][]Code{NoQuorum: {PoolNodeSilent}, BackendDown: {PoolNodeSilent, NoQuorum}}
+// follows maps a code to the codes that can cause it. It must not contain a cycle.
+var follows = map[Code][]Code{
+	NoQuorum:         {PoolNodeSilent},
+	BackendDown:      {PoolNodeSilent, NoQuorum},
+	NoSpace:          {Frozen},
+	AssignerNoRoom:   {Frozen, PoolNodeSilent},
+	AnnouncesDropped: {AssignerNoRoom},
+	DrainStuck:       {AssignerNoRoom},
+}
 
-// Problems puts together the conditions of any daemons that have one cause, the worst first.
+// depth returns the length of the longest chain of causes that leads to code.
+func depth(code Code) int {
+	longest := 0
+	for _, cause := range follows[code] {
+		longest = max(longest, 1+depth(cause))
+	}
+	return longest
+}
+
+// includes reports whether c is another instance of p's cause, or an effect of a condition in p.
+func (p Problem) includes(c Condition) bool {
+	if p.Code == c.Code {
+		return c.Code != PoolNodeSilent || p.Remedy == c.Remedy // indexers are unusable for different reasons
+	}
+	if p.Severity == Info {
+		return false
+	}
+	return slices.ContainsFunc(p.At, func(cause Condition) bool {
+		if c.Code == NoSpace && c.From != cause.From { // another indexer's disk
+			return false
+		}
+		return slices.Contains(follows[c.Code], cause.Code)
+	})
+}
+
+// Problems groups the conditions of any number of daemons by cause, and returns the worst problem first.
 func Problems(conditions []Condition) (all []Problem) {
 	conditions = ReportOf(slices.Clone(conditions)).Conditions
-	slices.SortStableFunc(conditions, func(x, y Condition) int { return len(follows[x.Code]) - len(follows[y.Code]) })
+	slices.SortStableFunc(conditions, func(x, y Condition) int { return depth(x.Code) - depth(y.Code) })
 	for _, c := range conditions {
-		n := slices.IndexFunc(all, func(p Problem) bool { // indexers are silent for different reasons
-			return p.Code == c.Code && (c.Code != PoolNodeSilent || p.Remedy == c.Remedy) || p.Severity != Info && slices.Contains(follows[c.Code], p.Code)
-		})
+		n := slices.IndexFunc(all, func(p Problem) bool { return p.includes(c) })
 		if n < 0 {
-			n, all = len(all), append(all, Problem{Condition: c})
+			n = len(all)
+			all = append(all, Problem{Condition: c})
 		}
 		p := &all[n]
-		if p.At = append(p.At, c); c.Severity.rank() > p.Severity.rank() {
+		p.At = append(p.At, c)
+		if c.Severity.rank() > p.Severity.rank() {
 			p.Severity = c.Severity
 		}
 		if !c.Since.IsZero() && c.Since.Before(p.Since) {

@@ -11,13 +11,17 @@ func TestOneCauseIsOneProblem(t *testing.T) {
 	of := func(code Code) Condition { return code.Since(time.Now()) }
 	starting, refusing := of(PoolNodeSilent), of(PoolNodeSilent)
 	starting.Severity, starting.Remedy, refusing.Remedy = Info, "wait", "give it a token"
+	otherDisk := of(NoSpace)
+	otherDisk.From = "another indexer"
 	for _, c := range []struct {
 		conditions   []Condition
 		tally, codes string
 	}{
 		{nil, "", ""},
 		{[]Condition{of(GossipAlone)}, "", "gossip-alone"},
-		{[]Condition{of(Frozen), of(DiskFilling), of(Frozen), of(NoSpace)}, "1 critical, 2 warnings", "no-space disk-filling frozen"},
+		{[]Condition{of(Frozen), of(DiskFilling), of(Frozen), otherDisk}, "1 critical, 2 warnings", "no-space disk-filling frozen"},
+		{[]Condition{of(AnnouncesDropped), of(AssignerNoRoom), of(NoSpace), of(Frozen), of(Frozen)}, "1 critical", "frozen"},
+		{[]Condition{of(AnnouncesDropped), of(Frozen)}, "2 warnings", "frozen announces-dropped"},
 		{[]Condition{of(BackendDown), of(BackendDown), of(PoolNodeSilent)}, "1 warning", "pool-node-silent"},
 		{[]Condition{of(BackendDown), of(NoQuorum), of(PoolNodeSilent)}, "1 critical", "pool-node-silent"},
 		{[]Condition{of(BackendDown), of(NoQuorum)}, "1 critical", "no-quorum"},

@@ -23,8 +23,8 @@ groups:
         annotations:
           code: disk-filling
           doc: doc/reference/health.md#disk-filling
-          summary: "a tenth of the disk or less than a day is left until the indexer freezes"
-          remedy: "make room, or give the pool another indexer: signpost pool add"
+          summary: "the indexer will freeze within a day, or after another tenth of its disk is used"
+          remedy: "free disk space, or add an indexer with signpost pool add"
       - alert: SignpostFrozen
         expr: signpost_health_condition{code="frozen"} == 1
         for: 2m
@@ -32,8 +32,8 @@ groups:
         annotations:
           code: frozen
           doc: doc/reference/health.md#frozen
-          summary: "the indexer takes no new content"
-          remedy: "give the pool room; then signpost unfreeze"
+          summary: "the indexer is frozen and ingests no new content"
+          remedy: "add an indexer, or free disk space and run signpost unfreeze"
       - alert: SignpostDiskUnmeasured
         expr: signpost_health_condition{code="disk-unmeasured"} == 1
         for: 2m
@@ -41,8 +41,8 @@ groups:
         annotations:
           code: disk-unmeasured
           doc: doc/reference/health.md#disk-unmeasured
-          summary: "disk usage cannot be measured, or a freeze cannot be written"
-          remedy: "read the log for the directory, and look at its file system"
+          summary: "disk usage cannot be measured, or the frozen state cannot be saved"
+          remedy: "check the file system of the directory that the detail names"
       - alert: SignpostNoSpace
         expr: signpost_health_condition{code="no-space"} == 1
         for: 1m
@@ -50,8 +50,8 @@ groups:
         annotations:
           code: no-space
           doc: doc/reference/health.md#no-space
-          summary: "less than --disk-reserve is free, and no content is taken"
-          remedy: "make room on the file system of the store; the indexer goes on by itself"
+          summary: "free disk space is below --disk-reserve, so ingestion has stopped"
+          remedy: "free space on the store's file system; the indexer resumes automatically"
       - alert: SignpostStoreFailed
         expr: signpost_health_condition{code="store-failed"} == 1
         for: 1m
@@ -59,8 +59,8 @@ groups:
         annotations:
           code: store-failed
           doc: doc/reference/health.md#store-failed
-          summary: "a write failed; lookups go on, and nothing is stored"
-          remedy: "look at the disk; the indexer tries again by itself every 30 seconds"
+          summary: "a write failed; lookups continue, but nothing is stored"
+          remedy: "check the disk; the indexer retries every 30 seconds"
       - alert: SignpostStoreDamaged
         expr: signpost_health_condition{code="store-damaged"} == 1
         for: 1m
@@ -68,8 +68,8 @@ groups:
         annotations:
           code: store-damaged
           doc: doc/reference/health.md#store-damaged
-          summary: "postings may be missing, and lookups that find nothing there fail"
-          remedy: "do what the detail says, or replace a failing disk, then signpost store reindex and mark-whole"
+          summary: "index entries may be missing, so lookups that find nothing fail"
+          remedy: "follow the detail, or replace the failing disk and run signpost store reindex and mark-whole"
       - alert: SignpostStoreSlow
         expr: signpost_health_condition{code="store-slow"} == 1
         for: 2m
@@ -77,8 +77,8 @@ groups:
         annotations:
           code: store-slow
           doc: doc/reference/health.md#store-slow
-          summary: "commits wait for longer than 5 seconds until they are on disk"
-          remedy: "find out what else keeps the disk busy, or give the store a faster one"
+          summary: "commits take more than 5 seconds to reach the disk"
+          remedy: "find out what else is using the disk, or move the store to a faster one"
       - alert: SignpostPublisherGap
         expr: signpost_health_condition{code="publisher-gap"} == 1
         for: 2m
@@ -86,8 +86,8 @@ groups:
         annotations:
           code: publisher-gap
           doc: doc/reference/health.md#publisher-gap
-          summary: "chains of publishers break off at an advertisement that cannot be had"
-          remedy: "ask the publisher for it, or give it up: signpost ad skip"
+          summary: "a publisher's chain has a gap: an advertisement cannot be fetched"
+          remedy: "ask the publisher to serve it, or skip it with signpost ad skip"
       - alert: SignpostPublisherLagging
         expr: signpost_health_condition{code="publisher-lagging"} == 1
         for: 2m
@@ -95,8 +95,8 @@ groups:
         annotations:
           code: publisher-lagging
           doc: doc/reference/health.md#publisher-lagging
-          summary: "publishers have had advertisements waiting for half an hour"
-          remedy: "signpost status --publisher ID says what its server answered"
+          summary: "a publisher's advertisements have been pending for half an hour"
+          remedy: "run signpost status --publisher ID to see its server's response"
       - alert: SignpostPublishersUnreachable
         expr: signpost_health_condition{code="publishers-unreachable"} == 1
         for: 2m
@@ -104,8 +104,8 @@ groups:
         annotations:
           code: publishers-unreachable
           doc: doc/reference/health.md#publishers-unreachable
-          summary: "more than half of the publishers tried lately were not reached"
-          remedy: "look at the indexer's network and DNS first"
+          summary: "more than half of the recently contacted publishers are unreachable"
+          remedy: "check the indexer's network and DNS first"
       - alert: SignpostMirrorFailing
         expr: signpost_health_condition{code="mirror-failing"} == 1
         for: 2m
@@ -113,8 +113,8 @@ groups:
         annotations:
           code: mirror-failing
           doc: doc/reference/health.md#mirror-failing
-          summary: "a mirror could not be written or read within the last ten minutes"
-          remedy: "look at what --mirror and --mirror-from name"
+          summary: "a mirror could not be written or read in the last ten minutes"
+          remedy: "check the locations in --mirror and --mirror-from"
       - alert: SignpostAnnouncesDropped
         expr: signpost_health_condition{code="announces-dropped"} == 1
         for: 2m
@@ -122,8 +122,8 @@ groups:
         annotations:
           code: announces-dropped
           doc: doc/reference/health.md#announces-dropped
-          summary: "announces were dropped or refused for want of room within the last ten minutes"
-          remedy: "look at what is slow: the indexers of the pool, or this daemon's disk"
+          summary: "announces were dropped or refused in the last ten minutes"
+          remedy: "check for slow, frozen or unresponsive indexers, and check this daemon's disk"
       - alert: SignpostDenylistStale
         expr: signpost_health_condition{code="denylist-stale"} == 1
         for: 2m
@@ -131,7 +131,7 @@ groups:
         annotations:
           code: denylist-stale
           doc: doc/reference/health.md#denylist-stale
-          summary: "the denylist in force is not that of the file"
+          summary: "the denylist file cannot be loaded, so the previous list is still in effect"
           remedy: "correct the line that the log names"
       - alert: SignpostDenylistShrunk
         expr: signpost_health_condition{code="denylist-shrunk"} == 1
@@ -140,8 +140,8 @@ groups:
         annotations:
           code: denylist-shrunk
           doc: doc/reference/health.md#denylist-shrunk
-          summary: "the file of the denylist has lost most of its entries, and the list before is in force"
-          remedy: "restore the file, or accept the shorter list with the line that the detail names"
+          summary: "the denylist file has lost most of its entries, so the previous list is still in effect"
+          remedy: "restore the file, or confirm the shorter list with the line that the detail names"
       - alert: SignpostBackendDown
         expr: signpost_health_condition{code="backend-down"} == 1
         for: 2m
@@ -149,8 +149,8 @@ groups:
         annotations:
           code: backend-down
           doc: doc/reference/health.md#backend-down
-          summary: "an indexer does not answer, and lookups may lack what it has"
-          remedy: "start it again; one that is gone for good: signpost pool remove, which frontends with --assigner follow"
+          summary: "an indexer is not responding, so lookups may be incomplete"
+          remedy: "restart it; if it is permanently gone, run signpost pool remove, which frontends with --assigner follow"
       - alert: SignpostNoQuorum
         expr: signpost_health_condition{code="no-quorum"} == 1
         for: 1m
@@ -158,8 +158,8 @@ groups:
         annotations:
           code: no-quorum
           doc: doc/reference/health.md#no-quorum
-          summary: "half of the indexers or more do not answer, and lookups may lack what they have"
-          remedy: "look at the network between frontend and indexers, then at the indexers"
+          summary: "at least half of the indexers are not responding, so lookups may be incomplete"
+          remedy: "check the network between the frontend and the indexers, then the indexers"
       - alert: SignpostFilterWrong
         expr: signpost_health_condition{code="filter-wrong"} == 1
         for: 1m
@@ -167,8 +167,8 @@ groups:
         annotations:
           code: filter-wrong
           doc: doc/reference/health.md#filter-wrong
-          summary: "an indexer had a key that this frontend did not know of, so lookups may have said \"not found\" wrongly"
-          remedy: "none is needed for lookups: the frontend reads all keys of that indexer anew; report the fault with the frontend's log"
+          summary: "the frontend lacked a fingerprint of an indexer, so lookups may have wrongly returned \"not found\""
+          remedy: "report the bug with the frontend's log; the frontend reloads that indexer's fingerprints automatically"
       - alert: SignpostFilterFailed
         expr: signpost_health_condition{code="filter-failed"} == 1
         for: 2m
@@ -176,8 +176,8 @@ groups:
         annotations:
           code: filter-failed
           doc: doc/reference/health.md#filter-failed
-          summary: "the keys of an indexer cannot be read, and the indexer is asked in every lookup"
-          remedy: "do what the detail says: it is mostly --index-secret, --tls-ca or --filter-memory; --filter-dir keeps keys on disk"
+          summary: "an indexer's fingerprints cannot be loaded, so every lookup queries it"
+          remedy: "follow the detail; the usual causes are --index-secret, --tls-ca, and too little --filter-memory without --filter-dir"
       - alert: SignpostAssignerSilent
         expr: signpost_health_condition{code="assigner-silent"} == 1
         for: 2m
@@ -185,8 +185,8 @@ groups:
         annotations:
           code: assigner-silent
           doc: doc/reference/health.md#assigner-silent
-          summary: "the assigner does not say who is in the pool, and what was known before is used"
-          remedy: "look at the assigner and at --assigner"
+          summary: "the assigner is not responding, so the frontend uses the last known member list"
+          remedy: "check the assigner and the URL in --assigner"
       - alert: SignpostClockSkew
         expr: signpost_health_condition{code="clock-skew"} == 1
         for: 2m
@@ -194,8 +194,8 @@ groups:
         annotations:
           code: clock-skew
           doc: doc/reference/health.md#clock-skew
-          summary: "the clocks of this machine and the assigner's differ by more than 30 seconds"
-          remedy: "have both machines keep time by NTP"
+          summary: "the clocks of this machine and the assigner differ by more than 30 seconds"
+          remedy: "synchronize both clocks with NTP"
       - alert: SignpostPoolNodeSilent
         expr: signpost_health_condition{code="pool-node-silent"} == 1
         for: 2m
@@ -203,8 +203,8 @@ groups:
         annotations:
           code: pool-node-silent
           doc: doc/reference/health.md#pool-node-silent
-          summary: "indexers of the pool cannot be read"
-          remedy: "do what the detail says of each, or start it again; signpost pool remove is for one that is gone for good"
+          summary: "the assigner cannot use some indexers"
+          remedy: "follow the detail for each indexer, or restart it; if it is permanently gone, run signpost pool remove"
       - alert: SignpostPoolFileStale
         expr: signpost_health_condition{code="pool-file-stale"} == 1
         for: 2m
@@ -212,8 +212,8 @@ groups:
         annotations:
           code: pool-file-stale
           doc: doc/reference/health.md#pool-file-stale
-          summary: "the pool in force is not that of the pool file, which has an error"
-          remedy: "correct the line that the detail names; the file is read again by itself"
+          summary: "the pool file has an error, so the previous member list is still in effect"
+          remedy: "correct the line that the detail names; the file is reloaded automatically"
       - alert: SignpostAssignerNoRoom
         expr: signpost_health_condition{code="assigner-no-room"} == 1
         for: 1m
@@ -221,8 +221,8 @@ groups:
         annotations:
           code: assigner-no-room
           doc: doc/reference/health.md#assigner-no-room
-          summary: "publishers have no indexer that takes their content, and none can take them"
-          remedy: "free a publisher that is bound to an indexer, or add one: signpost pool add"
+          summary: "no indexer can ingest the new content of some publishers"
+          remedy: "add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m
@@ -230,8 +230,8 @@ groups:
         annotations:
           code: journal-failed
           doc: doc/reference/health.md#journal-failed
-          summary: "the journal of announces cannot be written"
-          remedy: "look at the disk of --journal"
+          summary: "the announce journal cannot be written"
+          remedy: "check the disk of --journal"
       - alert: SignpostDrainStuck
         expr: signpost_health_condition{code="drain-stuck"} == 1
         for: 2m
@@ -239,8 +239,8 @@ groups:
         annotations:
           code: drain-stuck
           doc: doc/reference/health.md#drain-stuck
-          summary: "a drained indexer has content that no other can take"
-          remedy: "add an indexer, or end the drain: signpost pool undrain"
+          summary: "a drain cannot finish, because no other indexer can accept the content"
+          remedy: "add an indexer, or cancel the drain with signpost pool undrain"
       # What only others can say.
       - alert: SignpostDown
         expr: up{job=~"signpost.*"} == 0
@@ -248,8 +248,8 @@ groups:
         labels: {severity: critical}
         annotations:
           doc: doc/reference/health.md#what-to-do-when
-          summary: "a daemon does not answer Prometheus"
-          remedy: "start it again; its log says why it ended"
+          summary: "Prometheus cannot scrape a daemon"
+          remedy: "restart it; its log says why it stopped"
       # What clients see.
       - alert: SignpostLookupsUndecided
         expr: increase(signpost_find_undecided_total[5m]) > 0
@@ -258,8 +258,8 @@ groups:
         annotations:
           code: backend-down
           doc: doc/reference/health.md#backend-down
-          summary: "lookups are answered 503, as indexers that may know did not answer"
-          remedy: "start these indexers again, or take them out of the pool"
+          summary: "lookups return 503, because indexers that may have the content did not respond"
+          remedy: "restart these indexers, or remove them from the pool"
       - alert: SignpostLookupsPartial
         expr: increase(signpost_find_partial_total[5m]) > 0
         for: 2m
@@ -267,8 +267,8 @@ groups:
         annotations:
           code: backend-down
           doc: doc/reference/health.md#backend-down
-          summary: "lookups are answered without what some indexers know"
-          remedy: "start these indexers again, or take them out of the pool"
+          summary: "lookups return partial results, because some indexers did not respond"
+          remedy: "restart these indexers, or remove them from the pool"
       - alert: SignpostLookupsFail
         expr: increase(signpost_find_failed_total[5m]) > 0
         for: 1m
@@ -276,5 +276,5 @@ groups:
         annotations:
           code: store-damaged
           doc: doc/reference/health.md#store-damaged
-          summary: "lookups are answered 500 or cut off, as this node fails"
-          remedy: "read its log; signpost store check reads everything"
+          summary: "lookups return 500 or are truncated, because this daemon is failing"
+          remedy: "read its log, and verify the store with signpost store check"
