@@ -5,22 +5,21 @@ import (
 	"unsafe"
 )
 
-// slabEntries is the number of entries in a slab: small, as each partition
-// leaves half a slab unused.
+// slabEntries is the number of entries in a slab. It is small because each partition wastes half a slab on average.
 const slabEntries = 32
 
-// arena is the memory of one memtable, used again for the next one. It is mapped, so that the collector
-// neither scans it nor counts it as a reason to let the heap grow.
+// arena is the memory of a memtable, and is reused by later memtables. It is allocated with mmap, so that the
+// garbage collector neither scans it nor counts it toward the heap target.
 type arena struct {
 	slabs []slab
-	prev  []uint32 // of each slab, the slab before it in its partition; 0 none
+	prev  []uint32 // for each slab, the previous slab of its partition, or 0
 	ids   []atomic.Pointer[idChunk]
 	free  func()
 }
 
-// slab holds entries of one partition, in the order they came. An entry is 64
-// low bits of the hash in low, and in high the bits of the top 16 that the
-// partition does not say, then the number of the ID.
+// slab holds entries of one partition in insertion order. For entry i, low[i] is the low 64 bits of the hash.
+// high[i] is those of the top 16 bits that the partition does not imply, followed by the ID's number (see
+// memtable.number).
 type slab struct {
 	low  [slabEntries]uint64
 	high [slabEntries]uint32
@@ -30,7 +29,7 @@ const idChunkSize = 1 << 12
 
 type idChunk [idChunkSize]uint64
 
-// newArena makes room for entries in slabs. Slab 0 is not used.
+// newArena allocates an arena with the given number of slabs. Slab 0 is reserved to mean "none".
 func newArena(slabs int) (*arena, error) {
 	const slabBytes = int(unsafe.Sizeof(slab{}))
 	size := slabs * (slabBytes + 4)

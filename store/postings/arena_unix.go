@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mapMemory takes zeroed memory from the system, which counts only once it is
-// written to.
+// mapMemory returns zeroed anonymous memory and a function that unmaps it. Pages become resident only when written.
 func mapMemory(size int) ([]byte, func(), error) {
 	mem, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {

@@ -5,14 +5,14 @@ import (
 	"math/bits"
 )
 
-// bitWriter appends bits to buf, the lowest bit of a byte first.
+// bitWriter appends bits to buf, filling each byte from its least significant bit.
 type bitWriter struct {
 	buf []byte
 	acc uint64
 	n   uint // bits in acc, < 64
 }
 
-// write appends the low n bits of v; v has no others. n ≤ 64.
+// write appends the low n bits of v. n must be at most 64, and the higher bits of v must be zero.
 func (w *bitWriter) write(v uint64, n uint) {
 	w.acc |= v << (w.n & 63)
 	if w.n+n < 64 {
@@ -24,7 +24,7 @@ func (w *bitWriter) write(v uint64, n uint) {
 	w.n += n - 64
 }
 
-// rice appends v with k low bits.
+// rice appends the Rice code of v with parameter k.
 func (w *bitWriter) rice(v uint64, k uint) {
 	q := v >> k
 	low := v & (1<<k - 1)
@@ -40,14 +40,14 @@ func (w *bitWriter) rice(v uint64, k uint) {
 	w.write(low, k)
 }
 
-// gamma appends v ≥ 1 in Elias's gamma code.
+// gamma appends the Elias gamma code of v, which must be at least 1.
 func (w *bitWriter) gamma(v uint64) {
 	n := uint(bits.Len64(v))
 	w.write(1<<(n-1), n)
 	w.write(v&^(1<<(n-1)), n-1)
 }
 
-// finish pads to a whole byte.
+// finish pads the output with zeros to a byte boundary and returns it.
 func (w *bitWriter) finish() []byte {
 	for ; w.n > 8; w.n -= 8 {
 		w.buf = append(w.buf, byte(w.acc))
@@ -60,14 +60,13 @@ func (w *bitWriter) finish() []byte {
 	return w.buf
 }
 
-// bitReader reads what bitWriter wrote. Beyond the end it reads zeros; over()
-// tells.
+// bitReader reads the output of a bitWriter. Reads past the end return zeros, and over reports that this happened.
 type bitReader struct {
 	buf []byte
-	off uint // bits
+	off uint // read offset in bits
 }
 
-// peek returns the next 64 bits.
+// peek returns the next 64 bits without consuming them.
 func (r *bitReader) peek() uint64 {
 	p, shift := r.off>>3, r.off&7
 	if p+9 <= uint(len(r.buf)) {
@@ -92,7 +91,7 @@ func (r *bitReader) read(n uint) uint64 {
 	return v
 }
 
-// unary reads zeros up to a one and returns their number.
+// unary consumes bits up to and including the next one bit, and returns the number of zeros before it.
 func (r *bitReader) unary() uint64 {
 	w := r.peek()
 	if w != 0 {
@@ -131,10 +130,10 @@ func (r *bitReader) gamma() uint64 {
 	return r.read(n) | 1<<n
 }
 
-// over: something was read that is not there.
+// over reports whether the reader has read past the end.
 func (r *bitReader) over() bool { return r.off > uint(len(r.buf))*8 }
 
-// left is the number of bits not yet read.
+// left returns the number of unread bits.
 func (r *bitReader) left() uint64 {
 	if r.over() {
 		return 0
@@ -142,14 +141,14 @@ func (r *bitReader) left() uint64 {
 	return uint64(len(r.buf))*8 - uint64(r.off)
 }
 
-// atEnd: all bytes were read, none missed, and the padding is zero.
+// atEnd reports whether exactly the whole buffer has been read, apart from zero padding in the last byte.
 func (r *bitReader) atEnd() bool {
 	return !r.over() && r.left() < 8 && r.peek() == 0
 }
 
-// riceParam is the best number of low bits for the gaps of n values spread
-// evenly over [0, 2^width): the k with the mean gap at most 2^k / 0.48, from
-// the golden ratio rule for geometric gaps.
+// riceParam returns the optimal Rice parameter for the gaps between n values that are uniformly distributed over
+// [0, 2^width). By the golden ratio rule for geometric distributions, that is the k for which the mean gap is at
+// most 2^k / 0.48.
 func riceParam(width uint, n uint64) uint {
 	t := n*2 + (n*5+63)/64 // n / 0.4812, rounded up
 	e := uint(bits.Len64(t - 1))

@@ -23,18 +23,19 @@ func (p posting) compare(q posting) int {
 	return cmp.Compare(p.id, q.id)
 }
 
-// sorter keeps the buffers of sort. It is not safe for concurrent use.
+// sorter holds reusable buffers for sort. It is not safe for concurrent use.
 type sorter struct {
 	places []uint32
 	out    []posting
 }
 
-// crowded is how many postings may share a place of sort before insertion is too slow for them.
+// crowded is the largest number of postings in one bin of sort for which insertion sort is fast enough.
 const crowded = 32
 
-// sort returns ps in order and without repetitions, valid until the next call. Suffixes are below 2^width.
-// Hashes are evenly spread, so the first bits of a suffix tell its place, give or take a few. That takes a
-// third of the time of a sort by comparisons.
+// sort returns ps sorted and deduplicated. The result is valid until the next call. Suffixes must be below 2^width.
+//
+// Because hashes are uniformly distributed, a counting sort on the leading bits puts every posting close to its
+// final index, and an insertion sort finishes the job. This takes a third of the time of a comparison sort.
 func (s *sorter) sort(ps []posting, width uint) []posting {
 	placeBits := min(uint(bits.Len(uint(len(ps))))+1, 16)
 	shift, most := width-placeBits, uint32(0)
@@ -63,15 +64,15 @@ func (s *sorter) sort(ps []posting, width uint) []posting {
 	return slices.Compact(out)
 }
 
-// skipFrom is the number of IDs of one hash from which their length is
-// written before them, for readers that look for another hash.
+// skipFrom is the number of IDs from which an ID list is prefixed with its length in bits, so that a reader looking
+// for another hash can skip it.
 const skipFrom = 64
 
-// encoder keeps the buffers of encode. It is not safe for concurrent use.
+// encoder holds reusable buffers for encode. It is not safe for concurrent use.
 type encoder struct{ extra []byte }
 
-// encode appends the bucket of ps, sorted and without repetition, to dst.
-// Suffixes are below 2^width. No postings are no bytes.
+// encode appends the encoded bucket for ps to dst. ps must be sorted and free of duplicates, and its suffixes must
+// be below 2^width. An empty bucket is encoded as zero bytes.
 func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	if len(ps) == 0 {
 		return dst
@@ -94,8 +95,7 @@ func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	return append(dst, extra...)
 }
 
-// survey counts the hashes with one and with several IDs and finds the span
-// of the IDs.
+// survey returns the number of hashes with one ID, the number with several, and the smallest and largest ID.
 func survey(ps []posting) (unique, shared int, base, top uint64) {
 	base = ps[0].id
 	for i, p := range ps {
@@ -117,7 +117,7 @@ func encodeUnique(dst []byte, ps []posting, n int, width uint, base uint64, idBi
 	}
 	w := bitWriter{buf: dst}
 	k := riceParam(width, uint64(n))
-	next := uint64(0) // the least suffix that may come
+	next := uint64(0) // the smallest possible next suffix
 	for i, p := range ps {
 		if n < len(ps) && (i > 0 && ps[i-1].suffix == p.suffix || i+1 < len(ps) && ps[i+1].suffix == p.suffix) {
 			continue
@@ -167,20 +167,19 @@ func encodeIDs(w *bitWriter, ps []posting, base uint64, idBits uint) {
 	}
 }
 
-// header is the beginning of a bucket, parsed.
+// header is the parsed header of a bucket.
 type header struct {
 	unique uint64
 	shared uint64
 	base   uint64
 	idBits uint
 	ones   []byte // stream of hashes with one ID
-	extra  []byte // stream of hashes with several
+	extra  []byte // stream of hashes with several IDs
 }
 
 func corrupt(what string) error { return fmt.Errorf("%w: bucket: %s", ErrCorrupt, what) }
 
-// parse reads the header of a bucket that is not empty and checks that what
-// it announces can be there.
+// parse reads the header of a non-empty bucket and checks that its counts and lengths fit the size of the bucket.
 func parse(b []byte) (h header, err error) {
 	var extra uint64
 	n, b, ok := uvarint(b)
@@ -204,7 +203,7 @@ func parse(b []byte) (h header, err error) {
 	}
 	cut := uint64(len(b)) - extra
 	h.ones, h.extra = b[:cut], b[cut:]
-	// An entry has a bit at least.
+	// Every entry takes at least one bit.
 	if h.unique > cut*8 || h.shared > extra*8 || h.unique+h.shared == 0 {
 		return h, corrupt("count")
 	}
@@ -219,8 +218,8 @@ func uvarint(b []byte) (uint64, []byte, bool) {
 	return v, b[n:], true
 }
 
-// decode appends the postings of bucket b to dst, sorted. scratch is a buffer
-// it may use and returns grown.
+// decode appends the postings of bucket b to dst in sorted order. It may use scratch as a temporary buffer, which
+// it returns as buf for reuse.
 func decode(dst []posting, b []byte, width uint, scratch []posting) (out, buf []posting, err error) {
 	if len(b) == 0 {
 		return dst, scratch, nil
@@ -301,8 +300,8 @@ func (h *header) decodeShared(dst []posting, width uint) ([]posting, error) {
 	return dst, nil
 }
 
-// listHeader reads what stands before the IDs of a shared hash: their number
-// and, for long lists, their length in bits.
+// listHeader reads the header of a shared hash's ID list. It returns the number of IDs, their Rice parameter, and
+// the length of the list in bits, which is 0 for lists shorter than skipFrom.
 func (h *header) listHeader(r *bitReader) (n uint64, k uint, size uint64, ok bool) {
 	n = r.gamma() + 1
 	if n == 0 || n > r.left() {
@@ -317,14 +316,14 @@ func (h *header) listHeader(r *bitReader) (n uint64, k uint, size uint64, ok boo
 	return n, riceParam(h.idBits, n), size, true
 }
 
-// filter says which IDs a lookup wants: those alive, at most limit of them.
+// filter restricts a lookup to live IDs, and to at most limit of them.
 type filter struct {
 	alive func(id uint64) bool
-	limit int // above 0
+	limit int // must be positive
 }
 
-// add appends the ID if it is wanted. It tells whether more are: n IDs were
-// there before.
+// add appends id to dst if it is alive, and reports whether there is room for more IDs. The first n elements of dst
+// do not count toward the limit.
 func (f *filter) add(dst []uint64, id uint64, n int) ([]uint64, bool) {
 	if f.alive(id) {
 		dst = append(dst, id)
@@ -332,9 +331,8 @@ func (f *filter) add(dst []uint64, id uint64, n int) ([]uint64, bool) {
 	return dst, len(dst)-n < f.limit
 }
 
-// find appends the IDs of one suffix in bucket b to dst, ascending, the lowest
-// that are wanted. It reads up to the place where the suffix stands or would
-// stand, and passes long lists of other hashes by their length.
+// find appends to dst the live IDs of suffix in bucket b, in ascending order and up to want's limit. It stops
+// decoding once it has passed the suffix, and skips the long ID lists of other hashes.
 func find(dst []uint64, b []byte, width uint, suffix uint64, want *filter) ([]uint64, error) {
 	if len(b) == 0 {
 		return dst, nil
@@ -365,7 +363,7 @@ func find(dst []uint64, b []byte, width uint, suffix uint64, want *filter) ([]ui
 	return dst, err
 }
 
-// findUnique finds a hash that has one ID.
+// findUnique searches the stream of hashes that have one ID.
 func (h *header) findUnique(r *bitReader, width uint, suffix uint64) (id uint64, ok bool) {
 	k := riceParam(width, h.unique)
 	next := uint64(0)
@@ -440,5 +438,5 @@ func mergeRuns(dst, a, b []posting) []posting {
 	return append(dst, b...)
 }
 
-// suffixMask is the largest suffix of a width up to 64.
+// suffixMask returns the largest suffix of the given width, which is at most 64.
 func suffixMask(width uint) uint64 { return 1<<width - 1 }

@@ -14,25 +14,27 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Where a bucket or a page cannot be read, Salvage settles all else of its region, and the meta row notes which hashes
-// may have lost postings.
+// This file handles corruption. The goal is to keep all readable data and never to report lost postings as a plain
+// miss. Salvage rewrites the readable part of each affected region into new pages. The same ingestion records in
+// the meta row which pieces of the hash space may have lost postings, and misses in those pieces return ErrLost.
 
-// Damage is a part of a file that cannot be read.
+// Damage describes an unreadable part of a file.
 type Damage struct {
-	Table string // name of the file in the directory of the buckets, if it is known
-	// First to Last, both included, are the hashes that may have had postings where it is damaged.
+	Table string // file name within the buckets directory, if known
+	// First and Last are the inclusive bounds of the hashes that may have had postings in the unreadable part.
 	First, Last Hash
-	None        bool  // no hash had
-	Err         error // an ErrCorrupt
+	None        bool  // true if no postings are affected
+	Err         error // wraps ErrCorrupt
 }
 
-// losses are what could not be read.
+// losses collects the corruption found during a scan.
 type losses struct {
-	pieces pieces // of which postings are missing
+	pieces pieces // the pieces with missing postings
 	found  []Damage
 }
 
-// add notes that a file with postings of a piece is damaged.
+// add records that postings of a piece are unreadable in the named file. Adjacent pieces of a file share one
+// Damage.
 func (l *losses) add(piece uint64, table string, err error) {
 	l.pieces.add(piece)
 	i := slices.IndexFunc(l.found, func(d Damage) bool {
@@ -47,7 +49,7 @@ func (l *losses) add(piece uint64, table string, err error) {
 	}
 }
 
-// addPage notes what a page may have of a region.
+// addPage records as lost the pieces of region that a corrupt page may cover.
 func (l *losses) addPage(p *pages, number, region int, err error) {
 	first, last := p.starts[number], uint32(math.MaxUint32)
 	if number+1 < len(p.starts) {
@@ -60,14 +62,14 @@ func (l *losses) addPage(p *pages, number, region int, err error) {
 	}
 }
 
-// addFile notes a file if only its index is damaged.
+// addFile records a page file whose page index is corrupt, unless corrupt pages were already recorded for it.
 func (l *losses) addFile(p *pages) {
 	if p.broken != nil && !slices.ContainsFunc(l.found, func(d Damage) bool { return d.Table == p.name }) {
 		l.found = append(l.found, Damage{Table: p.name, None: true, Err: p.broken})
 	}
 }
 
-// missingTable finds the number of a table in Pebble's complaint that its file is missing.
+// missingTable extracts the table number from Pebble's error message for a missing file.
 var missingTable = regexp.MustCompile(`file (\d+) \(type sstable\) unknown`)
 
 // tableOf returns the name of the table that Pebble could not read.
@@ -85,8 +87,8 @@ func tableOf(err error) string {
 	return "unknown"
 }
 
-// Check reads all buckets and pages from disk, and calls fn for each part that is damaged. An error of fn ends
-// Check. It changes nothing, and everything goes on meanwhile.
+// Check reads all buckets and pages from disk and calls fn for each corrupt part. It stops if fn returns an error.
+// Check does not modify the index, and other operations can run concurrently.
 func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -111,16 +113,17 @@ func (x *Index) readRegion(ctx context.Context, region int, lost *losses) error 
 	return x.eachTop(uint16(region)<<8, lost, func(uint16, []posting) error { return ctx.Err() })
 }
 
-// forgetBlocks has all that is read next come from the files.
+// forgetBlocks empties the block cache, so that subsequent reads come from the files.
 func (x *Index) forgetBlocks() { x.opts.Cache.Reserve(int(x.opts.Cache.MaxSize()))() }
 
-// Salvage reads all buckets and pages from disk, and writes the regions anew that have damage. It returns what is lost
-// with that.
+// Salvage reads all buckets and pages from disk, rewrites the regions that contain corrupt data, and returns what
+// was lost.
 //
-// The index remembers the hashes that may have lost postings. A lookup of one of them that finds
-// nothing answers ErrLost, until MarkWhole; what is put from now on is found as usual.
+// The index records which hashes may have lost postings. Until MarkWhole is called, a lookup of such a hash returns
+// ErrLost if it finds nothing. Postings that are added later are found as usual.
 //
-// The index calls Salvage by itself when a compaction, a flush or a lookup meets damage.
+// Unless Config.LeaveDamage is set, the index calls Salvage automatically when a compaction, flush or lookup
+// encounters corruption.
 func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	if err := x.enter(); err != nil {
 		return nil, err
@@ -128,7 +131,8 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	defer x.leave()
 	var lost losses
 	x.forgetBlocks()
-	if err = x.noteLost(func(*pieces) {}); err == nil { // the meta row may be what is damaged
+	// Rewrite the meta row first, in case its own table is corrupt.
+	if err = x.noteLost(func(*pieces) {}); err == nil {
 		_, err = x.settleEach(ctx, &lost, func(region int, _ *regionMeta) (bool, error) {
 			var here losses
 			err := x.readRegion(ctx, region, &here)
@@ -148,7 +152,7 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	return found, nil
 }
 
-// noteLost writes a meta row that says otherwise what is lost.
+// noteLost applies change to the set of lost pieces and writes a new meta row.
 func (x *Index) noteLost(change func(lost *pieces)) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
@@ -160,8 +164,8 @@ func (x *Index) noteLost(change func(lost *pieces)) error {
 	return nil
 }
 
-// MarkLost notes that postings of any hash may be missing: a lookup that finds
-// nothing answers ErrLost, until MarkWhole.
+// MarkLost records that postings of any hash may be missing. Until MarkWhole is called, every lookup that finds
+// nothing returns ErrLost.
 func (x *Index) MarkLost() error {
 	if err := x.enter(); err != nil {
 		return err
@@ -174,8 +178,8 @@ func (x *Index) MarkLost() error {
 	})
 }
 
-// MarkWhole forgets what was lost. The caller has put everything again, or
-// lives with misses.
+// MarkWhole clears the record of lost postings, so that lookups no longer return ErrLost. Call it after adding all
+// postings again, or to accept the loss.
 func (x *Index) MarkWhole() error {
 	if err := x.enter(); err != nil {
 		return err
@@ -187,11 +191,10 @@ func (x *Index) MarkWhole() error {
 	return x.noteLost(func(lost *pieces) { *lost = pieces{} })
 }
 
-// salvageEvery is how often the index reads all files at most while it goes on meeting damage.
+// salvageEvery is the minimum interval between runs of salvageLoop, each of which reads all files.
 const salvageEvery = time.Minute
 
-// metDamage is called when something was met that cannot be read. It tells whether that is news:
-// false if a salvage is due already.
+// metDamage schedules a salvage. It returns false if one is already pending.
 func (x *Index) metDamage() bool {
 	select {
 	case x.damaged <- struct{}{}:
@@ -201,7 +204,7 @@ func (x *Index) metDamage() bool {
 	}
 }
 
-// salvageLoop salvages when damage is met, until flushing ends.
+// salvageLoop calls Salvage whenever metDamage has requested it. It runs until the index is halted.
 func (x *Index) salvageLoop() {
 	for {
 		select {

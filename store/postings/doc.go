@@ -1,49 +1,46 @@
-// Package postings keeps the pairs (hash of a multihash, record ID) of a node
-// near the least number of bytes they can be kept in, and finds the record IDs
-// of a hash.
+// Package postings implements the on-disk index from multihashes to record IDs. A posting is a pair of an 80-bit
+// keyed hash of a multihash and a record ID. The index stores postings in close to the minimum possible space, and
+// answers most lookups with a single read.
 //
-// # Promises
+// # Guarantees
 //
-//  1. A Put that returned is found by every Find that begins after it.
-//  2. After a crash or a loss of power the index opens with exactly every Put
-//     up to Flushed, and perhaps some of those above. Putting all above Flushed
-//     again, from the caller's log, changes nothing that is there.
-//  3. Nothing gets on disk before Config.BeforeIngest allowed it.
-//  4. A record ID that Config.Alive calls dead is never found. Its entries go
-//     when a compaction merges their bucket, and at the latest with Reclaim.
-//     IDs do not come back to life.
-//  5. Two multihashes have the same Hash with probability 2^-80, also if they
-//     are chosen without knowledge of the secret. So a multihash that is
-//     not there is found with probability N / 2^80: 8e-15 with 10^10 postings.
-//  6. What cannot be read from disk is never a miss: a lookup in a damaged
-//     bucket or page is ErrCorrupt. Salvage writes a damaged region anew with what
-//     can be read, and the index calls it when it meets damage (damage.go). The
-//     meta row says which hashes may have lost postings: a lookup of one of them
-//     that finds nothing is ErrLost until MarkWhole; one that finds something may
-//     find less than there was.
+//  1. Once Put has returned, every later Find sees its postings.
+//  2. After a crash or power loss, the index contains every Put up to Flushed, and possibly some later ones. Put is
+//     idempotent, so the caller can replay everything above Flushed from its own log.
+//  3. No Put becomes part of the index on disk before Config.BeforeIngest has allowed it.
+//  4. Lookups never return an ID that Config.Alive reports as dead. Its entries are deleted when a compaction
+//     merges their bucket, or at the latest by Reclaim. A dead ID never becomes alive again.
+//  5. Two multihashes have the same Hash with probability 2^-80, even if they were chosen by an attacker who does
+//     not know the secret. With N postings, the false-positive rate of a lookup is N / 2^80, which is 8e-15 for N =
+//     10^10.
+//  6. Corruption is never reported as a miss. A lookup in a corrupt bucket or page returns ErrCorrupt, and the
+//     index then calls Salvage to rewrite the readable part of the region (see damage.go). The meta row records
+//     which hashes may have lost postings. Until MarkWhole is called, a lookup of such a hash returns ErrLost if it
+//     finds nothing. If it finds something, the result may be incomplete.
 //
-// # From Put to the bottom level
+// # Write path
 //
 //	Put ─► memtable (active) ─► memtable (flushing) ─► tables ─► Ingest ─► level 0 … 6 ─► pages
-//	         lock-free reads      sorted, encoded       with the meta row    buckets      settled
+//	         lock-free reads      sorted, encoded       with the meta row    buckets
 //
-// A memtable is up to 2^14 partitions by the first bits of the hash, each a
-// chain of slabs in one arena without pointers. When it is full the other
-// takes over, and it becomes sorted tables that are ingested at once with the
-// row that says up to where everything is there. There is no log here and
-// nothing is ever written through Pebble's memtable. Puts wait when both
-// memtables are full, and flushes when level 0 is deep. While there are lookups,
-// all of them give way (pacer), as lookups want a processor at once, and
-// compactions keep level 0 flat. Without lookups flushes stay there until they are
-// settled, so that they are written once less.
+// A memtable has up to 2^14 partitions, selected by the leading bits of the hash. Each partition is a list of slabs
+// in a pointer-free arena. When the active memtable is full, a second one replaces it, and the full one is written
+// to sorted tables. Pebble ingests these atomically together with the meta row, which records the flushed position.
+// The index has no write-ahead log of its own, and never writes to Pebble's memtable.
+//
+// Puts block while both memtables are full, and flushes block while level 0 has too many sublevels. While lookups
+// are arriving, writers and compactions are throttled so that lookups get a CPU immediately (see pace.go), and
+// Pebble's compactions keep level 0 shallow. Without lookups, flushed tables stay in level 0 until they are
+// compacted into pages, which saves one rewrite.
 //
 // # Buckets
 //
-// The first bits of a hash are the key of its bucket, the others (the suffix)
-// are in the value: see bucketKey. How many go into the key, the width, is
-// said by the meta row for each of the 256 regions of equal first byte.
+// In Pebble, postings are grouped into buckets. The leading bits of a hash form the key of its bucket (see
+// bucketKey), and the remaining bits, called the suffix, are stored in the value. The number of bits in the key is
+// the width. The hash space is divided into 256 regions by the first byte, and the meta row stores the width of
+// each region.
 //
-// A value that is not empty:
+// A non-empty value has this layout:
 //
 //	+-----------------+--------+---------+ - - - - - - - + - - - - - - +
 //	| unique<<1 | has | base   | ID bits | shared        | bytes of    |
@@ -53,47 +50,47 @@
 //	| stream 1: unique hashes  | stream 2: shared hashes               |
 //	+--------------------------+---------------------------------------+
 //
-// The dashed ones are there only if there are shared hashes, those with more
-// than one ID. Streams are bits, lowest of a byte first, padded with zeros:
+// A unique hash has one ID, and a shared hash has several. The dashed fields are present only if there are shared
+// hashes. Both streams are bit streams that fill each byte from its least significant bit and are padded with
+// zeros:
 //
-//	stream 1, for each:  rice(suffix - one before - 1)  (ID - base) in ID bits
-//	stream 2, for each:  rice(suffix - one before - 1)  gamma(IDs - 1)
-//	                     [gamma(bits of the list), if 64 IDs or more]
-//	                     for each ID: rice(ID - one before - 1)
+//	stream 1, per hash:  rice(suffix - previous - 1)  (ID - base) in ID bits
+//	stream 2, per hash:  rice(suffix - previous - 1)  gamma(IDs - 1)
+//	                     [gamma(bits in the ID list), if there are 64 IDs or more]
+//	                     per ID: rice(ID - previous - 1)
 //
-// rice(v) is v>>k zeros, a one, and the k low bits of v, with the k that
-// riceParam finds for the number of values and the width they are spread over.
-// A hash thus costs 80 - log2(entries of the index) + 1.5 bits.
+// rice(v) is v>>k zeros, a one, and the low k bits of v. riceParam derives k from the number of values and their
+// range. A hash therefore takes 80 - log2(entries in the index) + 1.5 bits.
 //
-// Values are merged by union, less dead IDs. The merge knows no tombstones, so
-// it may be done at any level, in any order, any number of times.
+// The merge operator computes the union of its operands and drops dead IDs. There are no tombstones, so values can
+// be merged at any level, in any order, and any number of times.
 //
-// No value begins with 0x00. That is the mark of a query, a merge operand that
-// is never written: a lookup puts it over the bucket in a batch of its own, and
-// the merger looks for one hash in each operand instead of uniting all.
+// No stored value starts with 0x00. That byte marks a query, a merge operand that exists only in a lookup's private
+// batch. It makes the merge operator search each operand for one hash instead of computing the union (see
+// query.go).
 //
 // # Pages
 //
-// A lookup in buckets reads a block of each level. So a region is settled when its
-// buckets are full, or half of it is in buckets, or the index is at rest: all that it
-// has is written to a file of pages, in one ingest that takes the buckets away. Then a
-// lookup reads one page of 4 KiB. What finds the page is in memory: 4 bytes each, a
-// hundredth of a byte a posting. Regions share a file until they have millions of entries.
+// A lookup in buckets reads one block per level. To avoid that, a region is compacted into a page file when its
+// buckets are full and hold at least half as many entries as its pages, or when the index is idle (see settle.go).
+// A single ingestion installs the new file and deletes the buckets. A lookup then reads one 4 KiB page. The page
+// index is kept in memory, and takes 4 bytes per page, or 0.01 bytes per posting. Regions share a file until they
+// have millions of entries.
 //
 //	file:  pages | first 32 bits of the first hash of each page (4B each) | checksum of these (4B)
 //	page:  checksum (4B) | runs | zeros
 //	run:   first 32 bits of its first hash (4B) | suffix bits (1B) | length (2B) | value of a bucket
 //
-// Suffixes in a run are distances from the least hash that begins with its first 32 bits.
-// All hashes of a run have the same first 16 bits. Numbers are big-endian, checksums CRC-32C.
+// The suffixes in a run are offsets from the smallest hash that starts with the run's 32 bits. All hashes in a run
+// have the same first 16 bits. Numbers are big-endian, and checksums are CRC-32C.
 //
 // # Formats
 //
-// formatNumber is the largest number of the meta row; a larger one is refused
-// with nothing changed, as is another secret. The row has number 2 only while
-// something is lost. mergerName stands for the codec in Pebble.
+// The meta row starts with a format number. Open rejects a number above formatNumber, or a different secret,
+// without modifying the index. The row is written with the lowest number that can represent it: 3 if there are
+// pages, otherwise 2 if postings are lost, otherwise 1. Pebble identifies the bucket encoding by mergerName.
 //
 // # Errors
 //
-// ErrCorrupt, ErrLost, ErrClosed, ErrNewerFormat, ErrSecret, ErrPosition.
+// Callers can test for ErrCorrupt, ErrLost, ErrClosed, ErrNewerFormat, ErrSecret and ErrPosition.
 package postings

@@ -5,21 +5,20 @@ import (
 	"fmt"
 )
 
-// Sentinels a caller may test for with errors.Is.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrCorrupt: something read from disk is not what was written.
+	// ErrCorrupt means that data read from disk differs from what was written.
 	ErrCorrupt = errors.New("postings are corrupt")
-	// ErrLost, an ErrCorrupt: nothing was found, but what there was may have
-	// been where a table was damaged. It is said until MarkWhole.
+	// ErrLost means that a lookup found nothing, but the postings of the hash may have been lost to corruption.
+	// Such lookups keep failing until MarkWhole is called. ErrLost wraps ErrCorrupt.
 	ErrLost = fmt.Errorf("%w: lost to damage", ErrCorrupt)
-	// ErrClosed: the index was closed.
+	// ErrClosed means that the index was closed or halted.
 	ErrClosed = errors.New("index is closed")
-	// ErrNewerFormat: the directory was written by a newer program; nothing
-	// was changed.
+	// ErrNewerFormat means that the directory has a format that this binary does not support. The index is not
+	// modified.
 	ErrNewerFormat = errors.New("postings have a newer format")
-	// ErrSecret: the directory was written with another secret; nothing was
-	// changed.
+	// ErrSecret means that the directory was written with a different secret. The index is not modified.
 	ErrSecret = errors.New("postings were written with another secret")
-	// ErrPosition: a Put came with a position that was already passed.
+	// ErrPosition means that a Put's position is out of order.
 	ErrPosition = errors.New("position goes backwards")
 )

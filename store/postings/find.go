@@ -9,19 +9,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Find returns the record IDs of a hash that are alive, ascending. It sees
-// every Put that had returned when it began, and never writes or waits for a
-// writer.
+// Find returns the live record IDs of h in ascending order. It sees every Put that returned before Find was called.
+// It never writes, and never waits for a writer.
 func (x *Index) Find(h Hash) ([]uint64, error) { return x.AppendFind(nil, h, 0) }
 
-// AppendFind is Find that appends to dst, at most limit IDs, the lowest, if
-// limit is above 0.
+// AppendFind is like Find, but appends the IDs to dst. If limit is positive, it appends only the lowest limit IDs.
 func (x *Index) AppendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
 	x.pace.lookup()
 	return x.appendFind(dst, h, limit)
 }
 
-// Has tells whether Find has an ID for a hash. It is for writers: other work does not give way to it.
+// Has reports whether Find(h) would return id. It is meant for writers: unlike Find, it does not cause background
+// work to be throttled.
 func (x *Index) Has(h Hash, id uint64) (bool, error) {
 	ids, err := x.appendFind(nil, h, 0)
 	return slices.Contains(ids, id), err
@@ -45,8 +44,7 @@ func (x *Index) findInMemory(dst []uint64, h *Hash) []uint64 {
 	return dst[:begin+len(slices.DeleteFunc(dst[begin:], func(id uint64) bool { return !x.cfg.Alive(id) }))]
 }
 
-// acquire returns the view of now, whose memtables stay what they are until
-// release.
+// acquire returns the current view. Its memtables are not recycled until release is called.
 func (x *Index) acquire() *view {
 	for {
 		v := x.view.Load()
@@ -57,7 +55,7 @@ func (x *Index) acquire() *view {
 		if x.view.Load() == v {
 			return v
 		}
-		v.release() // it may be in reuse
+		v.release() // the view changed, so its arenas may already have been reused
 	}
 }
 
@@ -68,12 +66,13 @@ func (v *view) release() {
 	}
 }
 
-// region returns what is known of a region, in the present meta row. Its pages stay open until release.
+// region returns the state of a region and the newest meta row, which contains it. The region's page file stays
+// open until release is called.
 func (x *Index) region(number int) (*regionMeta, *meta) {
 	for {
 		m := x.next.Load()
 		r := &m.regions[number]
-		if r.pages == nil || r.pages.use.TryRLock() { // else there are newer ones
+		if r.pages == nil || r.pages.use.TryRLock() { // fails if the file was replaced; then retry
 			return r, m
 		}
 	}
@@ -85,8 +84,8 @@ func (r *regionMeta) release() {
 	}
 }
 
-// findOnDisk unites what buckets and pages say of a hash with what memory has, from begin on. If the region was settled
-// meanwhile, postings may have been in neither, and all begins again.
+// findOnDisk merges the IDs of h from buckets and pages with the memtable results in dst[begin:]. If the region is
+// compacted into pages during the read, the read may miss postings in both places, so it is retried.
 func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead readAhead) (_ []uint64, err error) {
 	want := filter{x.cfg.Alive, limit}
 	if limit <= 0 {
@@ -119,7 +118,7 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead re
 	}
 }
 
-// findAt appends what is in the bucket of a hash at a width.
+// findAt appends the IDs of h from its bucket at the given width.
 func (x *Index) findAt(dst []uint64, h *Hash, width uint, limit int) ([]uint64, error) {
 	r := x.borrow()
 	defer x.give(r)
@@ -133,7 +132,7 @@ func (x *Index) findAt(dst []uint64, h *Hash, width uint, limit int) ([]uint64, 
 	return appendAnswer(dst, value), closer.Close()
 }
 
-// damage makes an error of Pebble about what is on disk an ErrCorrupt.
+// damage wraps Pebble's corruption errors in ErrCorrupt, and returns other errors unchanged.
 func damage(err error) error {
 	if isDamage(err) && !errors.Is(err, ErrCorrupt) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
@@ -141,13 +140,12 @@ func damage(err error) error {
 	return err
 }
 
-// isDamage tells whether reading again would not help.
+// isDamage reports whether err indicates corrupt or missing data, so that retrying the read would not help.
 func isDamage(err error) bool {
 	return errors.Is(err, ErrCorrupt) || database.IsDamage(err)
 }
 
-// merge sorts what was found from begin on and leaves out repetitions and what
-// is above the limit.
+// merge sorts and deduplicates dst[begin:], and truncates it to limit IDs if limit is positive.
 func merge(dst []uint64, begin, limit int) []uint64 {
 	found := dst[begin:]
 	if len(found) > 1 {

@@ -6,12 +6,11 @@ import (
 	"slices"
 )
 
-// FindBatch is Find for many hashes: the i-th answer is that of hs[i], with at
-// most limit IDs each if limit is above 0. It reads in the order of keys.
+// FindBatch is like Find for many hashes, which it reads in key order. answers[i] holds the IDs of hs[i], at most
+// limit of them if limit is positive.
 //
-// If all that is wrong is that some of the buckets are damaged, the answers of
-// the other hashes are right and come with the error, an ErrCorrupt. Those
-// with IDs are right in any case.
+// If some hashes cannot be read because of corruption, FindBatch returns the answers for the others together with
+// an error that wraps ErrCorrupt. Every non-empty answer is then valid. After any other error, answers is nil.
 func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged error) {
 	x.pace.lookup()
 	if err := x.enter(); err != nil {
@@ -34,15 +33,17 @@ func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged err
 	return answers, damaged
 }
 
-// readAhead is what a bucket said of a hash. It holds as long as the region has these pages.
+// readAhead is the result of reading a hash's bucket in advance. It is valid as long as the region's page file is
+// still the one in the beside field.
 type readAhead struct {
 	read   bool
 	beside *pages
 	ids    []uint64
 }
 
-// readBuckets reads the buckets of hashes with one iterator, which spares a search of each table for each hash. A bucket takes
-// one query. Further hashes of a bucket stay unread, as all do from an error on: findOnDisk asks for these, and meets the error.
+// readBuckets reads the buckets of hs with a single iterator, which avoids searching every table again for each
+// hash. A bucket can hold only one query, so further hashes in the same bucket are left unread. After an error, so
+// are all remaining hashes. findOnDisk reads those individually and reports any error.
 func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
 	r, m, ahead := x.borrow(), x.next.Load(), make([]readAhead, len(hs))
 	defer x.give(r)

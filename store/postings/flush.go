@@ -9,25 +9,25 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// maxSublevels is the depth of level 0 at which flushes wait for compaction:
-// each sublevel is one more place a lookup reads. It is deepSublevels while there are no lookups.
+// Flushes wait for compaction when level 0 has maxSublevels sublevels, because each sublevel costs a lookup one
+// more read. While there are no lookups, the limit is deepSublevels.
 const (
 	maxSublevels  = 8
 	deepSublevels = 64
 )
 
-// flushing is one memtable on its way to the buckets.
+// flushing describes the flush of one memtable.
 type flushing struct {
 	m    *memtable
-	mark uint64        // all Puts up to here are in m or in the buckets
+	mark uint64        // all Puts up to this position are in m or on disk
 	top  uint64        // the largest position in m
-	load uint64        // all Loads up to this one are in m or in the buckets
+	load uint64        // all Loads up to this sequence number are in m or on disk
 	done chan struct{} // closed when err is set
 	err  error
 }
 
-// turn makes the active memtable the one to be flushed, when the one before is
-// done. The caller holds putting.
+// turn rotates the memtables: it waits for the previous flush, installs an empty active memtable and starts
+// flushing the old one. The caller must hold x.putting.
 func (x *Index) turn(ctx context.Context, mark, top uint64) error {
 	if err := x.settle(ctx); err != nil {
 		return err
@@ -41,8 +41,8 @@ func (x *Index) turn(ctx context.Context, mark, top uint64) error {
 	return nil
 }
 
-// settle waits until no memtable is being flushed. It begins a flush that failed
-// again.
+// settle waits for the most recent flush and returns its error. If that flush had already failed, settle retries
+// it.
 func (x *Index) settle(ctx context.Context) error {
 	x.mu.Lock()
 	f := x.flush
@@ -70,8 +70,7 @@ func (f *flushing) failed() bool {
 	}
 }
 
-// startFlush flushes a memtable in the background, and gives its arena back. The
-// caller holds mu.
+// startFlush flushes f.m in the background and then recycles its arena. The caller must hold x.mu.
 func (x *Index) startFlush(f *flushing) *flushing {
 	f.done, x.flush = make(chan struct{}), f
 	if x.halted.Err() != nil {
@@ -83,7 +82,7 @@ func (x *Index) startFlush(f *flushing) *flushing {
 		defer close(f.done)
 		f.err = x.write(f)
 		if isDamage(f.err) && !x.cfg.LeaveDamage {
-			if _, err := x.Salvage(x.halted); err == nil { // Puts wait meanwhile
+			if _, err := x.Salvage(x.halted); err == nil { // Puts block during the salvage
 				f.err = x.write(f)
 			}
 		}
@@ -99,8 +98,8 @@ func (x *Index) startFlush(f *flushing) *flushing {
 	return f
 }
 
-// write writes a memtable as tables of buckets and ingests them, together with
-// the mark that says so.
+// write encodes a memtable as tables of buckets, and ingests them atomically with a meta row that records the new
+// flushed position.
 func (x *Index) write(f *flushing) error {
 	start := time.Now()
 	if err := x.waitForCompaction(); err != nil {
@@ -129,8 +128,9 @@ func (x *Index) write(f *flushing) error {
 	return nil
 }
 
-// waitForCompaction waits while level 0 is deep. It may become deeper while no compaction runs: Pebble (v2.1.7)
-// puts off for minutes what one could not read once (problemSpans), and allows more of them only after a flush.
+// waitForCompaction blocks while level 0 has too many sublevels. The higher limit also applies while no compaction
+// is running. Pebble v2.1.7 postpones compactions of a key range for minutes after a read error (problemSpans), and
+// re-evaluates the allowed concurrency only after a flush.
 func (x *Index) waitForCompaction() error {
 	start := time.Now()
 	defer func() { x.metrics.throttled.Add(time.Since(start).Seconds()) }()
@@ -143,7 +143,7 @@ func (x *Index) waitForCompaction() error {
 			return nil
 		}
 		if m.Compact.NumInProgress == 0 {
-			// Pebble does not look again by itself at what it put off, but does so when a snapshot ends.
+			// Pebble does not reconsider postponed compactions on its own, but closing a snapshot makes it do so.
 			if err := x.db.NewSnapshot().Close(); err != nil {
 				return err
 			}
@@ -156,13 +156,12 @@ func (x *Index) waitForCompaction() error {
 	}
 }
 
-// ingest makes tables and a meta row part of the database, all or nothing,
-// durable on return. The caller holds ingesting.
+// ingest atomically and durably adds the tables and the meta row m to the database. The caller must hold
+// x.ingesting.
 //
-// Pebble (v2.1.7, ingest.go) makes the tables part of the database a moment before
-// lookups see what is in them. A compaction in between would merge old entries with
-// new ones, and lookups would miss the old ones too. The snapshot has compactions
-// keep them.
+// Pebble v2.1.7 (ingest.go) adds the tables to the database slightly before their contents become visible to reads.
+// A compaction in that window would merge old entries with new ones, and so hide the old ones from lookups too.
+// Holding a snapshot forces compactions to preserve the old entries.
 func (x *Index) ingest(t *tables, m *meta) error {
 	paths, err := t.finish(m)
 	if err != nil {
@@ -179,8 +178,8 @@ func (x *Index) ingest(t *tables, m *meta) error {
 	return errors.Join(err, before.Close())
 }
 
-// addMemtable writes the buckets of a memtable at the widths of its regions
-// and counts the entries there.
+// addMemtable writes the postings of m as buckets, using each region's width, and adds them to the entry counts in
+// next.
 func (t *tables) addMemtable(m *memtable, next *meta) error {
 	return m.eachTop(func(top uint16, ps []posting) error {
 		r := &next.regions[top>>8]
@@ -199,7 +198,7 @@ func (t *tables) addMemtable(m *memtable, next *meta) error {
 	})
 }
 
-// readMeta returns the meta row, nil if there is none yet.
+// readMeta returns the meta row, or nil if the database has none yet.
 func readMeta(r pebble.Reader) (*meta, error) {
 	b, closer, err := r.Get(metaKey)
 	if errors.Is(err, pebble.ErrNotFound) {

@@ -11,18 +11,18 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// HashBits is the length of a Hash.
+// HashBits is the length of a Hash in bits.
 const HashBits = 80
 
-// Hash is what the index knows of a multihash: the first 80 bits of
-// SipHash-2-4-128 of its bytes under the secret. Digests in advertisements are
-// never verified, so an unkeyed truncation could be collided on purpose.
+// Hash identifies a multihash in the index. It is the first 80 bits of the multihash's SipHash-2-4-128, keyed with
+// the Secret. The key is necessary because digests in advertisements are never verified: if the index simply
+// truncated them, an attacker could create collisions.
 type Hash [HashBits / 8]byte
 
-// Secret keys the hashes. Indexes with different secrets cannot read each other.
+// Secret is the key of the hash function. Indexes with different secrets cannot read each other's data.
 type Secret [16]byte
 
-// HashOf hashes a whole multihash. It does not allocate.
+// HashOf returns the keyed hash of all bytes of mh. It does not allocate.
 func (s *Secret) HashOf(mh multihash.Multihash) (h Hash) {
 	a, b := keyset.Hash128(binary.LittleEndian.Uint64(s[:8]), binary.LittleEndian.Uint64(s[8:]), mh)
 	binary.LittleEndian.PutUint64(h[:8], a)
@@ -40,7 +40,7 @@ func (s *Secret) HashAll(dst []Hash, mhs []multihash.Multihash) []Hash {
 	return dst
 }
 
-// HashBytes returns hashes as bytes, one after the other, without copying.
+// HashBytes returns the concatenated bytes of hs. The result shares memory with hs.
 func HashBytes(hs []Hash) []byte {
 	if len(hs) == 0 {
 		return nil
@@ -48,33 +48,33 @@ func HashBytes(hs []Hash) []byte {
 	return unsafe.Slice(&hs[0][0], len(hs)*len(hs[0]))
 }
 
-// fingerprint tells secrets apart without telling them.
+// fingerprint returns a value that identifies the secret without revealing it.
 func (s *Secret) fingerprint() uint64 {
 	a, b := keyset.Hash128(binary.LittleEndian.Uint64(s[:8]), binary.LittleEndian.Uint64(s[8:]), []byte("signpost postings fingerprint"))
 	return a ^ b
 }
 
-// top are the first 16 bits of the hash, low the other 64.
+// top returns the first 16 bits of the hash, and low the remaining 64.
 func (h *Hash) top() uint16 { return binary.BigEndian.Uint16(h[:2]) }
 func (h *Hash) low() uint64 { return binary.BigEndian.Uint64(h[2:]) }
 
 func (h Hash) compare(g Hash) int { return bytes.Compare(h[:], g[:]) }
 
-// hashAt is the first hash with a prefix.
+// hashAt returns the smallest hash with the given 64-bit prefix.
 func hashAt(prefix uint64) (h Hash) {
 	binary.BigEndian.PutUint64(h[:8], prefix)
 	return h
 }
 
-// hashOf is the reverse of top and low.
+// hashOf is the inverse of top and low.
 func hashOf(top uint16, low uint64) (h Hash) {
 	binary.BigEndian.PutUint16(h[:2], top)
 	binary.BigEndian.PutUint64(h[2:], low)
 	return h
 }
 
-// region is the part of the hash space the hash is in.
+// region returns the number of the region that contains h.
 func (h *Hash) region() int { return int(h[0]) }
 
-// Prefix are the first 64 bits of the hash.
+// Prefix returns the first 64 bits of the hash.
 func (h *Hash) Prefix() uint64 { return binary.BigEndian.Uint64(h[:8]) }

@@ -18,41 +18,39 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Config says where the index lives and what it may use.
+// Config specifies the location of an index and the resources that it may use.
 type Config struct {
-	Dir    string // required; nothing else may be in it
-	FS     vfs.FS // nil: the disk
-	Secret Secret // keys the hashes; the index refuses a directory of another
-	// MemoryBytes is shared by two memtables and the block cache, a quarter
-	// each; the rest is for flushes and compactions. Default
-	// DefaultMemoryBytes.
+	Dir    string // required; must contain nothing but the index
+	FS     vfs.FS // nil means the operating system's file system
+	Secret Secret // the hash key; Open rejects an index that was written with another secret
+	// MemoryBytes is the memory budget. The two memtables and the block cache each get a quarter, and the rest is
+	// for flushes and compactions. The default is DefaultMemoryBytes.
 	MemoryBytes int64
-	// Alive tells compactions and lookups which record IDs still mean
-	// something. Once false for an ID it must stay false, and it must be true
-	// for an ID from before its first Put. It is called from many goroutines
-	// at once, for every entry a compaction passes, and must not call the
-	// index. Nil: all are alive.
+	// Alive reports whether a record ID is still in use. Lookups and compactions drop the IDs for which it returns
+	// false. It must return true for an ID before the ID's first Put, and once it has returned false it must keep
+	// doing so. It is called concurrently, for every entry that a compaction reads, and must not call the index. If
+	// it is nil, all IDs are alive.
 	Alive func(id uint64) bool
-	// BeforeIngest is called before postings up to a position get on disk, and
-	// must return only when the caller's log is durable up to there. Nil:
-	// nothing to wait for.
+	// BeforeIngest, if not nil, is called before the postings up to position pos are added to the index on disk. It
+	// must not return until the caller's log is durable up to pos.
 	BeforeIngest func(pos uint64) error
-	// Processors is how many there are, of whose time puts and compactions leave
-	// half to lookups while there are some; 0: what the runtime says.
+	// Processors is the number of CPUs. While lookups are running, puts and compactions use at most half of the CPU
+	// time. If it is 0, the number is taken from the Go runtime.
 	Processors int
-	Logger     *slog.Logger          // nil: discard
-	Registerer prometheus.Registerer // nil: no metrics
+	Logger     *slog.Logger          // nil discards log messages
+	Registerer prometheus.Registerer // nil disables metrics
 
-	fill uint64 // see bucketFill; tests lower it
-	// LeaveDamage has damage stay until Salvage is called. An index at rest is then left as it is.
+	fill uint64 // bucketFill, or a lower value in tests
+	// LeaveDamage disables automatic repair, so corrupt data stays until Salvage is called. It also disables the
+	// compaction of an idle index.
 	LeaveDamage bool
-	// Salvaged is called when Salvage has taken damage away.
+	// Salvaged is called after Salvage has removed corrupt data.
 	//
-	// Deprecated: use Salvage, which returns the same. Nothing has to be opened anew after it.
+	// Deprecated: use Salvage, which returns the same information. Nothing has to be reopened after it.
 	Salvaged func(cause error)
 }
 
-// Defaults of Config.
+// The default and the limits of Config.MemoryBytes.
 const (
 	DefaultMemoryBytes = 256 << 20
 
@@ -78,16 +76,20 @@ func (c Config) withDefaults() Config {
 
 func allAlive(uint64) bool { return true }
 
-// view is what lookups see beside the database. What leaves a view is in the
-// database before.
+// view is the set of memtables that lookups read in addition to the database. A memtable is removed from the view
+// only after its postings are in the database.
 type view struct{ active, flushing *memtable }
 
 // Index is an open index. It is safe for concurrent use.
 //
-// Locks, in the order they are taken: life (held for reading by every method,
-// for writing by Close), putting (one Put, or one turn of memtables, at a
-// time), mu (which flush is the last), ingesting (one change of buckets at a
-// time). Lookups take only life.
+// Locks are acquired in this order:
+//
+//  1. life, held for reading during each method and for writing by Close.
+//  2. putting, which serializes Puts and memtable rotations.
+//  3. mu, which guards the most recent flush.
+//  4. ingesting, which serializes changes to the data on disk.
+//
+// Lookups acquire only life.
 type Index struct {
 	cfg     Config
 	opts    *pebble.Options
@@ -99,34 +101,34 @@ type Index struct {
 	closed bool
 
 	view    atomic.Pointer[view]
-	meta    atomic.Pointer[meta] // of the buckets; replaced under ingesting
-	next    atomic.Pointer[meta] // of the ingest under way, else that of the buckets
+	meta    atomic.Pointer[meta] // describes the data on disk; replaced while holding ingesting
+	next    atomic.Pointer[meta] // the meta row being ingested; otherwise equal to meta
 	readers sync.Pool            // of *reader
 
-	putting  sync.Mutex // guards the next block
+	putting  sync.Mutex // guards the fields in this block
 	lastPos  uint64     // position of the last Put
-	torn     bool       // the last Put failed and is not in the memtables as a whole
-	sealed   uint64     // no Put may come at or below
-	loads    uint64     // calls of Load that have returned
-	spare    *arena     // nil while a memtable is flushed
+	torn     bool       // the last Put failed and is only partly in the memtables
+	sealed   uint64     // Puts at or below this position are rejected
+	loads    uint64     // number of Load calls that have succeeded
+	spare    *arena     // nil while a memtable is being flushed
 	partBits uint
 
 	mu    sync.Mutex
-	flush *flushing // the last one; nil: none yet
+	flush *flushing // the most recent flush, or nil before the first
 
-	loaded    atomic.Uint64 // calls of Load whose postings are all in durable buckets
+	loaded    atomic.Uint64 // number of Load calls whose postings are all durable
 	ingesting sync.Mutex
 	nextFile  uint64
 	lastPages uint64
 
-	damaged chan struct{} // holds one if damage was met
+	damaged chan struct{} // holds a value while a salvage is pending
 	halted  context.Context
 	halt    context.CancelFunc
-	running sync.WaitGroup // a flush, salvageLoop and settleLoop
+	running sync.WaitGroup // tracks the current flush, salvageLoop and settleLoop
 }
 
-// Open opens the index in cfg.Dir, or makes one. Puts above Flushed are not
-// in it and have to be repeated from the caller's log.
+// Open opens the index in cfg.Dir, creating it if necessary. The caller must replay from its log all Puts at
+// positions above Flushed.
 func Open(cfg Config) (_ *Index, err error) {
 	x := &Index{cfg: cfg.withDefaults(), pace: newPacer(cfg.Processors), damaged: make(chan struct{}, 1)}
 	x.metrics = newCounts(x)
@@ -154,7 +156,7 @@ func Open(cfg Config) (_ *Index, err error) {
 func (x *Index) dbDir() string     { return x.cfg.FS.PathJoin(x.cfg.Dir, "buckets") }
 func (x *Index) ingestDir() string { return x.cfg.FS.PathJoin(x.cfg.Dir, "ingest") }
 
-// makeDirs makes the directories and clears what a crash left to be ingested.
+// makeDirs creates the directories and deletes tables that a crash left in the ingest directory.
 func (x *Index) makeDirs() error {
 	fs := x.cfg.FS
 	if err := fs.RemoveAll(x.ingestDir()); err != nil {
@@ -165,11 +167,11 @@ func (x *Index) makeDirs() error {
 			return fmt.Errorf("make %s: %w", dir, err)
 		}
 	}
-	// The directory's own entry too: all is lost with it.
+	// Sync the parent too: losing its directory entry would lose the whole index.
 	return errors.Join(database.SyncDir(fs, x.cfg.Dir), database.SyncDir(fs, fs.PathDir(x.cfg.Dir)))
 }
 
-// prepare reads or makes the meta row and the first memtable.
+// prepare reads or creates the meta row, opens the page files, registers the metrics and allocates the memtables.
 func (x *Index) prepare() error {
 	m, err := readMeta(x.db)
 	if err != nil {
@@ -212,11 +214,11 @@ func (x *Index) prepare() error {
 	return nil
 }
 
-// Close waits for a flush under way and closes the database. It does not
-// flush: what is above Flushed is in the caller's log. Closing twice is fine.
+// Close waits for a running flush and closes the database. It does not flush the active memtable, because
+// everything above Flushed is in the caller's log. Close is idempotent.
 func (x *Index) Close() error {
 	x.halt()
-	x.mu.Lock() // no flush begins any more
+	x.mu.Lock() // prevents new flushes from starting
 	x.running.Wait()
 	x.mu.Unlock()
 	x.life.Lock()
@@ -257,11 +259,11 @@ func (x *Index) closeDB() error {
 	return err
 }
 
-// Halt ends flushing for good: Puts and Flushes that wait for it, and later
-// ones that would, give ErrClosed. Lookups go on until Close.
+// Halt stops flushing permanently. Puts and Flushes that are waiting for a flush, or that need one later, return
+// ErrClosed. Lookups keep working until Close.
 func (x *Index) Halt() { x.halt() }
 
-// enter holds off Close until leave.
+// enter blocks Close until leave is called. It returns ErrClosed if the index is already closed.
 func (x *Index) enter() error {
 	x.life.RLock()
 	if x.closed {
@@ -273,7 +275,7 @@ func (x *Index) enter() error {
 
 func (x *Index) leave() { x.life.RUnlock() }
 
-// HashOf hashes a whole multihash under the index's secret.
+// HashOf returns the hash of a multihash, keyed with the index's secret.
 func (x *Index) HashOf(mh multihash.Multihash) Hash { return x.cfg.Secret.HashOf(mh) }
 
 // HashAll appends the hashes of mhs to dst.
@@ -286,17 +288,17 @@ func (x *Index) HashAll(dst []Hash, mhs []multihash.Multihash) []Hash {
 	return dst
 }
 
-// Flushed is the position up to which, inclusive, every Put is in durable
-// buckets. The caller's log is needed only above it.
+// Flushed returns the position up to and including which every Put is durable in the index. The caller needs to
+// keep its log only above this position.
 func (x *Index) Flushed() uint64 { return x.meta.Load().flushed }
 
-// Put adds postings of one record. pos is the place of this Put in the
-// caller's log: above Flushed and what Flush sealed, and never lower than that
-// of the Put before. Several Puts may share a position.
+// Put adds a posting for record id to each hash in hs. pos is the position of this Put in the caller's log. It must
+// be greater than Flushed and than any position sealed by Flush, and not less than the position of the previous
+// Put. Several Puts may share a position.
 //
-// Put waits while both memtables are full. It takes no Turn: the caller does, for all of
-// its work. Put fails if flushing fails; then the same Put has to be repeated before any
-// other, or the index closed.
+// Put blocks while both memtables are full. It does not take a Turn; the caller should take one for all of its
+// work. Put fails if a flush fails. The caller must then either repeat the same Put before any other, or close the
+// index.
 func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -326,10 +328,9 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	}
 }
 
-// Load adds postings that are in no log, and returns the number of the call. They are found at once,
-// and are durable when Loaded has reached that number. Before that a crash may take some or all away.
-// Load waits while both memtables are full, and takes a Turn. After an error the caller can
-// repeat the call.
+// Load adds postings that are not in the caller's log, and returns the sequence number of the call. The postings
+// are visible immediately, and are durable once Loaded reaches that number. Until then, a crash may lose any of
+// them. Load takes a Turn, and blocks while both memtables are full. The call can be retried after an error.
 func (x *Index) Load(ps []Posting) (number uint64, err error) {
 	if err := x.enter(); err != nil {
 		return 0, err
@@ -350,7 +351,7 @@ func (x *Index) Load(ps []Posting) (number uint64, err error) {
 	return x.loads, nil
 }
 
-// load adds a piece, so that Puts have their turn between two, and returns what is left.
+// load adds up to n postings and returns the remaining ones. Working in small batches lets Puts run in between.
 func (x *Index) load(ps []Posting, n int) ([]Posting, error) {
 	x.putting.Lock()
 	defer x.putting.Unlock()
@@ -361,7 +362,7 @@ func (x *Index) load(ps []Posting, n int) ([]Posting, error) {
 	return ps[taken:], x.turn(context.Background(), max(x.lastPos, 1)-1, x.lastPos)
 }
 
-// Loaded is the number of the last call of Load that is durable, with all before.
+// Loaded returns the highest sequence number n for which the Load calls 1 to n are all durable.
 func (x *Index) Loaded() uint64 { return x.loaded.Load() }
 
 func (x *Index) begin(pos uint64) error {
@@ -375,9 +376,8 @@ func (x *Index) begin(pos uint64) error {
 	return nil
 }
 
-// Flush makes everything put so far durable in buckets and returns when it
-// is: Flushed is then the last position put. No Put may follow at that
-// position.
+// Flush blocks until everything added so far is durable in the index. Flushed then returns the position of the last
+// Put. That position is sealed: later Puts must use a higher one.
 func (x *Index) Flush(ctx context.Context) error {
 	if err := x.enter(); err != nil {
 		return err

@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// Key prefixes. Buckets and the rest do not share a key range, so Pebble never
-// looks at the one for the other.
+// Key prefixes. Buckets and the meta row have disjoint key ranges, so Pebble never reads one to find the other.
 const (
 	prefixMeta   = 0x00
 	prefixBucket = 0x01
@@ -18,18 +17,17 @@ const (
 	maxWidth = 40
 )
 
-// metaKey holds the one row beside the buckets.
+// metaKey is the key of the meta row, the only row that is not a bucket.
 var metaKey = []byte{prefixMeta}
 
-// bucketKey writes the key of the bucket at a width that hash h is in.
+// bucketKey appends to dst the key of the bucket that contains h at the given width.
 //
 //	+------+--------+-------+---------------------------------------+
-//	| 0x01 | region | width | bits 8 … width of the hash, left in   |
-//	| (1B) |  (1B)  | (1B)  | as few bytes as hold them             |
+//	| 0x01 | region | width | bits 8 … width of the hash,           |
+//	| (1B) |  (1B)  | (1B)  | left-aligned in the fewest bytes      |
 //	+------+--------+-------+---------------------------------------+
 //
-// The width comes before the bits so that a split is one range delete of the
-// keys with the old width.
+// The width precedes the bits, so the buckets of a region at one width form a contiguous key range.
 func bucketKey(dst []byte, h *Hash, width uint) []byte {
 	rest := binary.BigEndian.Uint64(h[1:9]) &^ (1<<(72-width) - 1)
 	dst = append(dst, prefixBucket, h[0], byte(width))
@@ -40,10 +38,10 @@ func bucketKey(dst []byte, h *Hash, width uint) []byte {
 	return dst
 }
 
-// suffixOf is the part of the hash that its bucket's key does not say.
+// suffixOf returns the bits of h that are not part of its bucket key.
 func suffixOf(h *Hash, width uint) uint64 { return h.low() & suffixMask(HashBits-width) }
 
-// keySuffixWidth is the number of bits of the suffixes in the bucket at key.
+// keySuffixWidth validates a bucket key and returns the number of bits in that bucket's suffixes.
 func keySuffixWidth(key []byte) (uint, error) {
 	if len(key) < 3 || key[0] != prefixBucket {
 		return 0, fmt.Errorf("%w: merge at key %x", ErrCorrupt, key)
@@ -55,41 +53,41 @@ func keySuffixWidth(key []byte) (uint, error) {
 	return HashBits - width, nil
 }
 
-// meta is the row at metaKey. It rides in every ingest, so it is always about
-// exactly the buckets that are there.
+// meta is the row at metaKey. It is part of every ingestion, so it always describes exactly the data on disk.
 type meta struct {
 	fingerprint uint64
-	flushed     uint64 // everything put at or below is in the buckets
+	flushed     uint64 // every Put at or below this position is on disk
 	regions     [regions]regionMeta
-	lost        pieces // of the hash space, where postings may be missing
+	lost        pieces // the parts of the hash space where postings may be missing
 }
 
 type regionMeta struct {
 	width uint
-	// entries were put since the region was last counted: repetitions and
-	// dead ones are in it.
+	// entries is the number of entries in pages plus those flushed since. It includes duplicates and dead entries.
 	entries uint64
-	settled uint64 // those of entries that are in pages
-	pages   *pages // nil: none are
+	settled uint64 // how many of the entries are in pages
+	pages   *pages // nil if the region has no pages
 }
 
 func (r *regionMeta) unsettled() uint64 { return r.entries - r.settled }
 
-// formatNumber of the keys and values.
+// formatNumber is the newest supported format of keys and values. The meta row uses the lowest number that fits.
 //
 //	1  buckets of Rice-coded runs, 256 regions
 //	2  the meta row has lost spans; written only if there are some
 //	3  some regions are in pages
 const formatNumber = 3
 
-// +--------+-------------+---------+--------------------------------+ - - - - - - - - - - - - - - - - - - - +
-// | format | fingerprint | flushed | 256 × ( width | entries )      | spans | spans × ( gap | last - first  |
-// | uvarint| (8B, LE)    | uvarint |         (1B)    uvarint        | uvarint          uvarint  uvarint )   |
-// +--------+-------------+---------+--------------------------------+ - - - - - - - - - - - - - - - - - - - +
+// encode returns the meta row in this layout:
 //
-// The dashed part is there from format 2 on. A gap is the distance from the
-// end of the span before, or from zero, to the first of the span. From format 3
-// on there follow 256 × (number of the pages, settled entries), as uvarints.
+//	+--------+-------------+---------+--------------------------------+ - - - - - - - - - - - - - - - - - - - +
+//	| format | fingerprint | flushed | 256 × ( width | entries )      | spans | spans × ( gap | last - first  |
+//	| uvarint| (8B, LE)    | uvarint |         (1B)    uvarint        | uvarint          uvarint  uvarint )   |
+//	+--------+-------------+---------+--------------------------------+ - - - - - - - - - - - - - - - - - - - +
+//
+// The dashed part lists the lost spans and is present from format 2 on. A gap is the distance from the end of the
+// previous span, or from zero, to the start of this one. From format 3 on, 256 pairs of uvarints follow: the number
+// of the region's page file (0 for none) and the number of its entries that are in pages.
 func (m *meta) encode() []byte {
 	format := uint64(1)
 	if m.lost != (pieces{}) {
@@ -172,7 +170,7 @@ func decodeMeta(b []byte) (*meta, error) {
 	return m, nil
 }
 
-// miss is the error, if any, of a lookup that found nothing for h.
+// miss returns the error for a lookup of h that found nothing: ErrLost if postings of h may be lost, otherwise nil.
 func (m *meta) miss(h *Hash) error {
 	if m.lost.has(h.Prefix() >> pieceShift) {
 		return ErrLost

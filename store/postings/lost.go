@@ -5,14 +5,15 @@ import (
 	"math/bits"
 )
 
-// The hash space has 2,048 pieces. Hashes of one piece have the same first pieceBits bits.
+// Losses are tracked per piece. The hash space is divided into 2,048 pieces by the first pieceBits bits of the
+// hash.
 const (
 	pieceBits  = 11
 	pieceCount = 1 << pieceBits
 	pieceShift = 64 - pieceBits
 )
 
-// pieces is a set of pieces.
+// pieces is a bitset with one bit per piece.
 type pieces [pieceCount / 64]uint64
 
 func (p *pieces) add(n uint64)      { p[n/64] |= 1 << (n % 64) }
@@ -24,7 +25,7 @@ func (p *pieces) unite(q *pieces) {
 	}
 }
 
-// share is the part of the hash space that is in the set, 0 to 1.
+// share returns the fraction of the hash space that the set covers, from 0 to 1.
 func (p *pieces) share() float64 {
 	n := 0
 	for _, w := range p {
@@ -38,10 +39,10 @@ func (p *pieces) inRegion(region int) bool {
 	return p[region*perRegion/64]>>(region*perRegion%64)&(1<<perRegion-1) != 0
 }
 
-// span is the hashes whose first 64 bits are in [first, last].
+// span is the range of hashes whose first 64 bits are in [first, last].
 type span struct{ first, last uint64 }
 
-// spans returns the set in order, as spans that do not touch.
+// spans returns the set as sorted, non-adjacent spans.
 func (p *pieces) spans() (ss []span) {
 	for n := uint64(0); n < pieceCount; n++ {
 		if !p.has(n) {
@@ -68,8 +69,8 @@ func (p *pieces) encode(b []byte) []byte {
 	return b
 }
 
-// decode adds all pieces of which the spans in b have a part: earlier releases wrote spans
-// that begin and end anywhere.
+// decode adds every piece that overlaps a span encoded in b. The format allows spans that are not aligned to
+// pieces.
 func (p *pieces) decode(b []byte) (rest []byte, ok bool) {
 	n, b, ok := uvarint(b)
 	for end := uint64(0); ok && n > 0; n-- {

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Compact settles all that is in buckets, so that a lookup reads one page, and
-// drops the dead there. It writes the whole index once, or less.
+// Compact moves all buckets into pages, so that a lookup reads a single page, and drops the dead entries of the
+// regions that it rewrites. It rewrites the index at most once.
 func (x *Index) Compact(ctx context.Context) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -23,11 +23,10 @@ func (x *Index) Compact(ctx context.Context) error {
 	return nil
 }
 
-// Reclaim rewrites all regions without dead entries and repetitions, some at a
-// time, and returns how many entries it dropped. After it has returned no
-// error nothing is left of IDs that were dead, and flushed, when it began. It
-// may be stopped through ctx at any time and begun again; what it did stays.
-// The number is not used any more.
+// Reclaim rewrites all regions, a few at a time, without dead and duplicate entries. It returns the number of
+// entries dropped. If it succeeds, no entry remains that was both flushed and dead when it started. It can be
+// canceled through ctx at any time and called again; regions already rewritten stay so. The second argument is
+// ignored.
 func (x *Index) Reclaim(ctx context.Context, _ float64) (dropped uint64, err error) {
 	if err := x.enter(); err != nil {
 		return 0, err
@@ -40,9 +39,9 @@ func (x *Index) Reclaim(ctx context.Context, _ float64) (dropped uint64, err err
 	return dropped, nil
 }
 
-// Checkpoint writes a consistent copy of the durable buckets to dir, which
-// must not exist; its parent must. Open opens the copy, whose Flushed says
-// what is in it. Files are linked where the file system can.
+// Checkpoint writes a consistent copy of the durable part of the index to dir. The parent of dir must exist, and
+// dir must not. The copy can be opened with Open, and its Flushed position tells which Puts it contains. Files are
+// hard-linked if the file system supports it.
 func (x *Index) Checkpoint(dir string) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -51,7 +50,7 @@ func (x *Index) Checkpoint(dir string) error {
 	if err := x.cfg.FS.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make %s: %w", dir, err)
 	}
-	x.ingesting.Lock() // else pages that the copy names could go
+	x.ingesting.Lock() // keeps the page files that the copy refers to from being deleted
 	defer x.ingesting.Unlock()
 	to := x.cfg.FS.PathJoin(dir, "buckets")
 	err := x.db.Checkpoint(to)

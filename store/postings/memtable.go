@@ -6,26 +6,28 @@ import (
 	"sync/atomic"
 )
 
-// memtable takes postings in until they are flushed. One writer at a time;
-// readers take no lock: an entry is published by the atomic store of its
-// partition's head.
+// memtable buffers postings until they are flushed. It is partitioned by the leading bits of the hash, and each
+// partition is a linked list of slabs, newest first.
+//
+// There is one writer at a time. Readers take no lock: the writer publishes entries by atomically storing the head
+// of their partition.
 type memtable struct {
 	*arena
 	partBits uint
-	parts    []atomic.Uint64 // slab of the newest entries << 32 | number of entries
-	heads    []uint64        // the same, as the writer has it
+	parts    []atomic.Uint64 // published head of each partition: newest slab << 32 | number of entries
+	heads    []uint64        // the writer's copy of parts, including unpublished entries
 	used     uint32          // slabs in use
 	entries  int
-	base     uint64 // the first ID that is its distance from base; 0: none was put yet
-	nIDs     uint32 // of other IDs, which have numbers
-	touched  uint64 // keeps the compiler from dropping reads in eachTop
+	base     uint64 // the ID that number 0 stands for (see number); 0 before the first put
+	nIDs     uint32 // number of IDs stored in arena.ids
+	touched  uint64 // keeps the compiler from eliminating the prefetch reads in eachTop
 	readers  atomic.Int64
-	hashes   [putBatch]Hash // of a batch to be written
+	hashes   [putBatch]Hash // buffer for the batch being written
 	numbers  [putBatch]uint32
 }
 
-// shapeOf finds the number of partitions for an arena of so many bytes: up to
-// 2^14, with some hundred entries each when full.
+// shapeOf returns the number of partition bits and of slabs for an arena of the given size. There are at most 2^14
+// partitions, each with a hundred or more entries when the memtable is full.
 func shapeOf(bytes int64) (partBits uint, slabs int) {
 	entries := max(bytes/12, 2048)
 	partBits = min(14, max(4, uint(bits.Len64(uint64(entries/256)))))
@@ -36,7 +38,7 @@ func newMemtable(a *arena, partBits uint) *memtable {
 	return &memtable{arena: a, partBits: partBits, parts: make([]atomic.Uint64, 1<<partBits), heads: make([]uint64, 1<<partBits), used: 1}
 }
 
-// put adds postings until there is no room and returns how many it took.
+// put adds postings until the memtable is full, and returns the number added.
 func (m *memtable) put(id uint64, hs []Hash) int {
 	number, ok := m.number(id)
 	taken := 0
@@ -52,7 +54,7 @@ func (m *memtable) put(id uint64, hs []Hash) int {
 	return taken
 }
 
-// load is put for postings of many IDs.
+// load is like put, but each posting has its own ID.
 func (m *memtable) load(ps []Posting) int {
 	taken := 0
 	for ok := true; ok && taken < len(ps); {
@@ -70,12 +72,12 @@ func (m *memtable) load(ps []Posting) int {
 	return taken
 }
 
-// putBatch is the number of entries written before they are published. An
-// atomic store waits for all stores before it, which mostly miss the caches,
-// so one after each entry would have them wait for one another.
+// putBatch is the number of entries that are written before they are published. An atomic store waits for all
+// earlier stores, which are mostly cache misses, so publishing after each entry would serialize those misses.
 const putBatch = 1024
 
-// write adds a batch, whose IDs have m.numbers, until there is no room, and returns how many it took.
+// write adds and publishes a batch until the memtable is full, and returns the number of entries added. The ID
+// numbers of the batch must be in m.numbers.
 func (m *memtable) write(hs []Hash) int {
 	n := m.fill(hs)
 	shift := 16 - m.partBits
@@ -87,7 +89,7 @@ func (m *memtable) write(hs []Hash) int {
 	return n
 }
 
-// fill writes entries where no reader looks yet.
+// fill writes entries without publishing them, and returns the number written.
 func (m *memtable) fill(hs []Hash) int {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
@@ -111,8 +113,9 @@ func (m *memtable) fill(hs []Hash) int {
 	return len(hs)
 }
 
-// number returns the small number that stands for the ID in this memtable: mostly its distance from
-// base. Half of the numbers are left for others.
+// number returns the compact number that represents id in this memtable. The lower half of the number range encodes
+// IDs as offsets from base, which is the common case. The upper half indexes arena.ids, which holds all other IDs.
+// The boolean is false if the memtable has run out of numbers.
 func (m *memtable) number(id uint64) (uint32, bool) {
 	near := m.nearIDs()
 	if m.base == 0 {
@@ -150,7 +153,7 @@ func (m *memtable) id(number uint32) uint64 {
 	return m.base + uint64(number)
 }
 
-// find appends the IDs of h to dst, in no order, repetitions included.
+// find appends the IDs of h to dst. They are unsorted and may contain duplicates.
 func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
@@ -175,14 +178,16 @@ func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 	return dst
 }
 
-// eachTop calls fn with the postings whose hashes have the same first 16 bits, as Index.eachTop does.
+// eachTop groups the postings by the first 16 bits of their hash, and calls fn for each non-empty group in order.
+// See Index.eachTop.
 func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
 	tops, order := make([][]posting, 1<<shift), sorter{}
 	for part := range m.parts {
 		head := m.parts[part].Load()
-		// Read a word of each cache line first. These misses overlap; those of the next loop would not.
+		// Prefetch by reading one word of each cache line. The CPU can overlap these misses, but not those of the
+		// next loop.
 		for at := uint32(head >> 32); at != 0; at = m.prev[at] {
 			s := &m.slabs[at]
 			m.touched += s.low[0] + s.low[8] + s.low[16] + s.low[24] + uint64(s.high[0]+s.high[16])
@@ -208,8 +213,8 @@ func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
 	return nil
 }
 
-// drain waits for the readers that still look at a retired memtable. They
-// hold it for microseconds and new ones do not come.
+// drain waits until a retired memtable has no readers. Spinning is acceptable because readers hold a memtable for
+// microseconds and no new ones arrive.
 func (m *memtable) drain() {
 	for m.readers.Load() > 0 {
 		runtime.Gosched()

@@ -8,13 +8,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// mergerName is kept by Pebble in the database; it changes with the codec.
+// mergerName is recorded in the Pebble database. It must change whenever the bucket encoding changes.
 const mergerName = "signpost.postings.1"
 
-// newMerger makes the merge operator of buckets: union, less what alive says
-// is dead. Union takes operands in any order and any number of times. An ID
-// that is dead stays dead, so its entries may be dropped at any level, and
-// buckets need no tombstones. A lookup gets its answer through it too: query.
+// newMerger returns the merge operator for buckets. It computes the union of its operands and drops dead IDs. Union
+// is commutative and idempotent, so operands can be merged in any order and more than once. Dead IDs stay dead, so
+// their entries can be dropped at any level without tombstones. The operator also answers lookups; see queryMark.
 func newMerger(alive func(id uint64) bool) *pebble.Merger {
 	pool := &sync.Pool{New: func() any { return new(union) }}
 	finders := &sync.Pool{New: func() any { return new(finder) }}
@@ -38,13 +37,13 @@ func newMerger(alive func(id uint64) bool) *pebble.Merger {
 	}
 }
 
-// union is one merge of operands under way. It is its own io.Closer.
+// union holds the state of one merge of buckets. It is also the io.Closer for its result.
 type union struct {
 	pool    *sync.Pool
 	alive   func(id uint64) bool
 	width   uint
 	raw     []byte    // the first operand, and later the result
-	all     []posting // of the operands after the first, one after the other
+	all     []posting // concatenated postings of the other operands
 	scratch []posting
 	order   sorter
 	enc     encoder
@@ -59,11 +58,10 @@ func (u *union) MergeOlder(value []byte) (err error) {
 	return err
 }
 
-// Finish implements pebble.ValueMerger. A bucket whose entries are all dead
-// becomes an empty value. It is not deleted, which pebble.DeletableValueMerger
-// would allow: in Pebble v2.1.7 (internal/compact/iterator.go, no issue yet)
-// a compaction panics when that happens to a key with several operands in the
-// middle of a table ("skip=true, but iterator is at iterPosNext").
+// Finish implements pebble.ValueMerger. A bucket whose entries are all dead becomes an empty value. Deleting it
+// through pebble.DeletableValueMerger is unsafe: in Pebble v2.1.7 (internal/compact/iterator.go), a compaction
+// panics with "skip=true, but iterator is at iterPosNext" if the deleted key has several operands and is in the
+// middle of a table. There is no upstream issue for this.
 func (u *union) Finish(bool) (_ []byte, _ io.Closer, err error) {
 	united := len(u.all) > 0
 	if u.all, u.scratch, err = decode(u.all, u.raw, u.width, u.scratch); err != nil {
@@ -75,13 +73,13 @@ func (u *union) Finish(bool) (_ []byte, _ io.Closer, err error) {
 	return u.raw, u, nil
 }
 
-// Close implements io.Closer: the result is no longer used.
+// Close implements io.Closer. Pebble calls it when it no longer needs the result.
 func (u *union) Close() error {
 	u.pool.Put(u)
 	return nil
 }
 
-// living removes the dead from ps in place.
+// living removes the postings with dead IDs from ps, in place.
 func living(ps []posting, alive func(id uint64) bool) []posting {
 	return slices.DeleteFunc(ps, func(p posting) bool { return !alive(p.id) })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 )
 
-// counts are the metrics of one index.
+// counts holds the metrics of an index.
 type counts struct {
 	flushed          prometheus.Counter `metric:"signpost_postings_flushed_total" help:"Postings written from memory to disk."`
 	flushErrors      prometheus.Counter `metric:"signpost_postings_flush_errors_total" help:"Failed writes of the index to disk, which are tried again. If it grows, the disk fails."`
@@ -16,7 +16,7 @@ type counts struct {
 	backgroundErrors prometheus.Counter `metric:"signpost_postings_background_errors_total" help:"Failed background work of the index's database. If it grows, the disk fails."`
 	salvages         prometheus.Counter `metric:"signpost_postings_salvages_total" help:"Times that damaged parts of the index were taken away. Above 0: damage on disk has cost postings, see signpost_postings_lost_ratio."`
 
-	*prometheus.Registry // of all, so that they are registered together
+	*prometheus.Registry // contains all metrics, so that they can be registered as one collector
 }
 
 func newCounts(x *Index) *counts {
@@ -29,7 +29,7 @@ func newCounts(x *Index) *counts {
 	return m
 }
 
-// DiskBytes returns the bytes of the index on disk; 0 when closed.
+// DiskBytes returns the size of the index on disk, or 0 if the index is closed.
 func (x *Index) DiskBytes() uint64 {
 	if x.enter() != nil {
 		return 0
@@ -46,5 +46,5 @@ func (x *Index) diskBytes(m *pebble.Metrics) uint64 {
 	return bytes
 }
 
-// LostShare is the part of the hash space, 0 to 1, where postings were lost.
+// LostShare returns the fraction of the hash space, from 0 to 1, in which postings were lost.
 func (x *Index) LostShare() float64 { return x.meta.Load().lost.share() }

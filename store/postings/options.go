@@ -10,55 +10,52 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// PebbleVersion is the format version of the databases that this package and
-// package store write. To raise it is a decision of its own, not part of an
-// update of Pebble: a program whose Pebble does not know the version cannot open
-// the directory, so the operator cannot go back to it (doc/manual/upgrade.md).
+// PebbleVersion is the Pebble format version of the databases that this package and package store write. Raising it
+// is a deliberate decision, separate from upgrading the Pebble library: a binary whose Pebble does not know the
+// version cannot open the directory, so operators could no longer downgrade (see doc/manual/upgrade.md).
 const PebbleVersion = pebble.FormatValueSeparation
 
-// Bounds of a table that a flush writes.
+// Bounds for the target size of a table written by a flush.
 const (
 	minTableBytes = 2 << 20
 	maxTableBytes = 8 << 20
 )
 
-// pebbleOptions fits Pebble to buckets: only ingested, read by key or in key
-// order, incompressible. A bucket key is in every level, so filters cannot
-// help.
+// pebbleOptions tunes Pebble for buckets, which are written only by ingestion, are read by key or in key order, and
+// do not compress. Bloom filters are disabled because every bucket key occurs in every level.
 //
-// Beside lookups, three flushes are merged down at a time, more than which
-// lookups would feel, as each is one more place to read. The first level is as
-// large as that allows: two thirds of the memory to a flush's sixth, in bytes on
-// disk.
+// While lookups are running, level 0 is compacted after three flushes. More would slow lookups noticeably, because
+// each flush adds a sublevel to read. The base level is sized to match: it holds two thirds of MemoryBytes, and one
+// flush takes about a sixth of MemoryBytes on disk.
 func (x *Index) pebbleOptions() *pebble.Options {
 	opts := &pebble.Options{
-		FS:                         x.cfg.FS,
-		FormatMajorVersion:         PebbleVersion,
-		Merger:                     newMerger(x.cfg.Alive),
-		Logger:                     database.Logger{Log: x.cfg.Logger},
-		EventListener:              x.eventListener(),
-		CacheSize:                  x.cfg.MemoryBytes / 4,
-		DisableWAL:                 true,    // nothing is ever written but by Ingest
-		MemTableSize:               1 << 20, // for the same reason
-		L0CompactionThreshold:      6,       // Pebble counts each sublevel twice
-		L0StopWritesThreshold:      1000,    // Ingest does not stop there; waitForCompaction does
-		LBaseMaxBytes:              max(8<<20, x.cfg.MemoryBytes/3*2),
-		MaxOpenFiles:               int(min(4096, max(128, x.cfg.MemoryBytes>>16))), // some 16 KiB each
-		DisableConsistencyCheck:    true,                                            // a lost file is like a damaged one
+		FS:                    x.cfg.FS,
+		FormatMajorVersion:    PebbleVersion,
+		Merger:                newMerger(x.cfg.Alive),
+		Logger:                database.Logger{Log: x.cfg.Logger},
+		EventListener:         x.eventListener(),
+		CacheSize:             x.cfg.MemoryBytes / 4,
+		DisableWAL:            true,    // all writes are ingestions
+		MemTableSize:          1 << 20, // unused, for the same reason
+		L0CompactionThreshold: 6,       // Pebble counts each sublevel twice
+		L0StopWritesThreshold: 1000,    // ingestion ignores this; see waitForCompaction
+		LBaseMaxBytes:         max(8<<20, x.cfg.MemoryBytes/3*2),
+		// Each open file uses about 16 KiB of memory.
+		MaxOpenFiles: int(min(4096, max(128, x.cfg.MemoryBytes>>16))),
+		// A missing file is handled like a corrupt one, instead of failing Open.
+		DisableConsistencyCheck:    true,
 		CompactionConcurrencyRange: func() (int, int) { return x.compactions(), 2 },
 	}
 	opts.Experimental.L0CompactionConcurrency, opts.Experimental.CompactionDebtConcurrency = deepSublevels/2, math.MaxInt64
 	opts.Experimental.ReadSamplingMultiplier = -1
-	// The meta row stays in a table of its own: damage among the buckets does
-	// not keep the index from being opened.
+	// Keep the meta row in its own table, so that a corrupt table of buckets cannot prevent the index from opening.
 	opts.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
 		if len(start) > 0 && start[0] >= prefixBucket {
 			return pebble.SpanPolicy{}, nil, nil
 		}
 		return pebble.SpanPolicy{}, []byte{prefixBucket}, nil
 	}
-	// A table is small against a flush, so that a compaction takes little more
-	// than it has to.
+	// Tables are small relative to a flush, so that a compaction rewrites little more than necessary.
 	tableBytes := min(max(minTableBytes, x.cfg.MemoryBytes/384), maxTableBytes)
 	for i := range opts.TargetFileSizes {
 		opts.TargetFileSizes[i] = tableBytes << min(i, 3)
@@ -73,8 +70,9 @@ func (x *Index) pebbleOptions() *pebble.Options {
 	return opts
 }
 
-// compactions is how many may run at a time, but for one more where level 0 is deep. Without lookups that is none:
-// settling merges flushes too, and writes them once for all.
+// compactions returns the number of concurrent compactions allowed. Pebble may add one more when level 0 is deep.
+// Without lookups the number is zero, because compacting into pages also merges the flushes and writes them only
+// once.
 func (x *Index) compactions() int {
 	if x.pace.alone() {
 		return 0
@@ -97,7 +95,7 @@ func (x *Index) eventListener() *pebble.EventListener {
 }
 
 func (x *Index) sawDamage(err error) {
-	if x.metDamage() { // else every lookup in a damaged bucket would say so
+	if x.metDamage() { // do not log for every lookup in a corrupt bucket
 		x.cfg.Logger.Error("postings file is damaged, all are read to find what is lost", "err", err)
 	}
 }

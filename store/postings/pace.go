@@ -9,38 +9,41 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A lookup that finds all processors busy waits for several time slices of the kernel, and Go looks at
-// the network only when one of its threads is idle. So while lookups come, heavy work (ingest, flushes,
-// compactions, scans) takes turns on half of the processors. Without lookups no work waits.
+// This file keeps background work from delaying lookups.
+//
+// When all CPUs are busy, a lookup waits for several kernel time slices, and the Go runtime polls the network
+// promptly only if one of its threads is idle. While lookups are arriving, CPU-heavy work (applying advertisements,
+// flushes, compactions and scans) is therefore limited to half of the CPUs. A worker must hold a Turn, which is a
+// slot in a semaphore, and gives it up every few milliseconds. Without lookups, nothing is throttled.
+
 const (
-	// paceMemory is how long after a lookup the next one is expected.
+	// paceMemory is how long throttling continues after the last lookup.
 	paceMemory = 100 * time.Millisecond
-	// turnLasts is how long a worker keeps its turn over small pieces of work.
+	// turnLasts is how long a worker keeps its turn across consecutive small units of work.
 	turnLasts = 2 * time.Millisecond
-	// turnLease ends the turn of a worker that waits, for the disk or for another worker. So a turn
-	// cannot cause a deadlock.
+	// turnLease is the time after which a turn expires. It releases the turn of a worker that is blocked on the
+	// disk or on another worker, so turns cannot cause a deadlock.
 	turnLease = 10 * time.Millisecond
-	// putPiece is how many postings are hashed or added between two yields, in about 0.1 ms.
+	// putPiece is the number of postings hashed or added between two yields, about 0.1 ms of work.
 	putPiece = 1 << 11
 )
 
-// pacer makes work give way to lookups. It is safe for concurrent use.
+// pacer throttles background work while lookups are arriving. It is safe for concurrent use.
 type pacer struct {
-	taken chan struct{} // has one element for each turn
-	rests bool          // there is one processor, which rests after each turn for as long as the turn took
+	taken chan struct{} // semaphore with one element per turn in use
+	rests bool          // set on a single CPU: each turn is followed by a pause of equal length
 
-	seen atomic.Bool // a lookup came since lastLookup looked
+	seen atomic.Bool // whether a lookup has arrived since the last call of lastLookup
 
-	// Times are time.Durations since began.
+	// last and nextYield are time.Durations since began.
 	began     time.Time
-	last      atomic.Int64 // when lastLookup saw a lookup
+	last      atomic.Int64 // when lastLookup last noticed a lookup
 	nextYield atomic.Int64
-	paused    atomic.Int64 // summed over workers
+	paused    atomic.Int64 // total time that workers have waited for turns
 }
 
-// newPacer makes a pacer for so many processors; 0: as many as there are, or
-// GOMAXPROCS if that is less. GOMAXPROCS may be more, which brings lookups a
-// thread of their own, but no more time.
+// newPacer returns a pacer for procs CPUs. If procs is 0, it uses the smaller of the CPU count and GOMAXPROCS. A
+// GOMAXPROCS above the CPU count gives lookups a spare thread, but no extra CPU time.
 func newPacer(procs int) *pacer {
 	if procs <= 0 {
 		procs = min(runtime.NumCPU(), runtime.GOMAXPROCS(0))
@@ -48,14 +51,15 @@ func newPacer(procs int) *pacer {
 	return &pacer{taken: make(chan struct{}, max(procs/2, 1)), rests: procs == 1, began: time.Now().Add(-time.Hour)}
 }
 
-// lookup is called by each lookup.
+// lookup records that a lookup has arrived.
 func (p *pacer) lookup() {
 	if !p.seen.Load() {
 		p.seen.Store(true)
 	}
 }
 
-// lastLookup is how long ago a lookup came. Lookups do not read the clock, so it may be longer ago.
+// lastLookup returns the time since the last lookup. Lookups only set a flag, to avoid reading the clock, so the
+// result may be less than the true time.
 func (p *pacer) lastLookup() time.Duration {
 	now := time.Since(p.began)
 	if p.seen.Load() {
@@ -65,8 +69,9 @@ func (p *pacer) lastLookup() time.Duration {
 	return now - time.Duration(p.last.Load())
 }
 
-// yield lets a lookup run that the kernel has queued behind this worker. A busy neighbour would use each
-// yield up, so workers then run for as long as the yield took.
+// yield gives the CPU to any lookup that the kernel has queued behind this worker. On a busy machine, other
+// processes could take the CPU at every yield and starve the workers. After a yield, workers therefore run for at
+// least as long as it took before they yield again.
 func (p *pacer) yield() {
 	began := time.Since(p.began)
 	if int64(began) >= p.nextYield.Load() && p.lastLookup() < paceMemory {
@@ -75,25 +80,26 @@ func (p *pacer) yield() {
 	}
 }
 
-// alone tells whether no lookup has come for a while.
+// alone reports whether there has been no lookup for quietTime.
 func (p *pacer) alone() bool { return p.lastLookup() > quietTime }
 
-// pausedSeconds is the time that work waited for turns.
+// pausedSeconds returns the total time that workers have waited for turns.
 func (p *pacer) pausedSeconds() float64 { return time.Duration(p.paused.Load()).Seconds() }
 
-// Turn is a worker's permission to use a processor while lookups come. It belongs to one goroutine at a
-// time. The zero Turn never waits.
+// Turn is a worker's permission to use a CPU while lookups are arriving. It is not safe for concurrent use. The
+// zero Turn never blocks.
 type Turn struct {
 	p     *pacer
-	lease *time.Timer // nil: the worker has no turn
+	lease *time.Timer // nil if the turn is not held
 	since time.Time
 }
 
-// Turn returns the Turn of a new worker.
+// Turn returns a Turn for a new worker. The turn is not held until Take is called.
 func (x *Index) Turn() Turn { return Turn{p: x.pace} }
 
-// Take is called before each piece of work, of a few milliseconds at most. While lookups come, it waits
-// for the workers that asked earlier. The caller must hold no lock that a lookup waits for.
+// Take acquires or renews the turn. Call it before each unit of work, which should last at most a few milliseconds.
+// While lookups are arriving, it queues behind the workers that asked earlier. The caller must not hold any lock
+// that lookups need.
 func (t *Turn) Take() {
 	if t.lease != nil && time.Since(t.since) < turnLasts {
 		t.p.yield()
@@ -110,7 +116,7 @@ func (t *Turn) Take() {
 	p.paused.Add(int64(t.since.Sub(asked)))
 }
 
-// End is called when the work ends, and before the worker waits for something else.
+// End releases the turn. Call it when the work is finished, and before blocking on anything else.
 func (t *Turn) End() {
 	if t.lease != nil && t.lease.Stop() {
 		if t.p.rests {
@@ -122,8 +128,8 @@ func (t *Turn) End() {
 	t.lease = nil
 }
 
-// pacedFS has the writer of each table and of each file of pages take turns. Flushes, compactions and
-// settling all end there, and lookups never.
+// pacedFS makes writers of tables and page files take a Turn. This throttles flushes and all compactions, but never
+// lookups, which do not write.
 type pacedFS struct {
 	vfs.FS
 	pace *pacer
@@ -141,7 +147,8 @@ func (fs pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 // Unwrap implements vfs.FS.
 func (fs pacedFS) Unwrap() vfs.FS { return fs.FS }
 
-// pacedFile keeps its turn between two writes, as the writer then makes the next bytes.
+// pacedFile is a file whose writes take a Turn. It keeps the turn between writes, because that is when the writer
+// computes its next output.
 type pacedFile struct {
 	vfs.File
 	turn Turn
@@ -153,7 +160,7 @@ func (f *pacedFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-// SyncData implements vfs.File. It is called when the file is whole.
+// SyncData implements vfs.File. It releases the turn, because it is called when the file is complete.
 func (f *pacedFile) SyncData() error {
 	f.turn.End()
 	return f.File.SyncData()

@@ -19,34 +19,37 @@ import (
 )
 
 const (
-	// pageBytes is what a lookup reads of a file of pages.
+	// pageBytes is the size of a page, the unit in which lookups read a page file.
 	pageBytes = 4 << 10
 	sumBytes  = 4
 	runHeader = 4 + 1 + 2
-	// A lookup decodes half of a run of up to runEntries. leastRoom in a page is worth one.
+	// runEntries is the usual maximum length of a run; a lookup decodes half a run on average. leastRoom is the
+	// number of free bytes that a page needs for another run to be added.
 	runEntries = 128
 	leastRoom  = 128
-	// aheadPages are asked for at a time by a scan. The system reads nothing ahead, as files are opened for lookups.
+	// aheadPages is the number of pages that a scan prefetches at a time. The kernel does no readahead, because the
+	// files are opened for random reads.
 	aheadPages = 32
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// pages is a file of settled postings. See the package comment.
+// pages is a page file. The package comment describes its format.
 type pages struct {
-	use    sync.RWMutex // held by readers; locked for good when the file is closed
+	use    sync.RWMutex // read-locked by readers; write-locked permanently by close
 	name   string
 	number uint64
-	file   vfs.File // nil: it does not open
+	file   vfs.File // nil if the file could not be opened
 	cache  rawio.Cache
 	bytes  uint64
-	starts []uint32 // what the first hash of each page begins with
-	broken error    // why the file does not open, or starts are not those at its end
+	starts []uint32 // the first 32 bits of the first hash in each page
+	broken error    // set if the file is missing or its page index is corrupt
 }
 
 func pagesName(number uint64) string { return fmt.Sprintf("pages-%06d.sst", number) }
 
-// open opens the file for lookups. Damage costs only the pages that have it.
+// open opens the file for lookups. If the page index is corrupt, open rebuilds it in memory, so that corruption
+// affects only the pages that contain it.
 func (p *pages) open(fs vfs.FS, dir string) error {
 	err := p.readStarts(fs, dir)
 	if !isDamage(err) {
@@ -60,7 +63,7 @@ func (p *pages) open(fs vfs.FS, dir string) error {
 	return p.findStarts()
 }
 
-// count is how many pages the file has, if it is whole.
+// count returns the number of pages according to the file size, and whether the size is valid for a page file.
 func (p *pages) count() (n int, whole bool) {
 	n = (int(p.bytes) - sumBytes) / (pageBytes + 4)
 	return n, int(p.bytes) == n*(pageBytes+4)+sumBytes
@@ -95,8 +98,8 @@ func (p *pages) readStarts(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// findStarts reads the pages for what the end of the file does not tell. One that cannot be read, or is missing at the
-// end, counts as one that begins where the page before does.
+// findStarts rebuilds starts by reading every page, for a file whose page index is unusable. A page that is corrupt
+// or truncated gets the same start as the previous page.
 func (p *pages) findStarts() error {
 	count, whole := p.count()
 	if !whole {
@@ -115,7 +118,7 @@ func (p *pages) findStarts() error {
 	return nil
 }
 
-// close waits for readers, and lets no more in.
+// close waits for current readers, locks out future ones, and closes the file.
 func (p *pages) close() error {
 	p.use.Lock()
 	if p.file == nil {
@@ -128,7 +131,7 @@ type page [pageBytes]byte
 
 var pagePool = sync.Pool{New: func() any { return new(page) }}
 
-// read returns the runs of a page.
+// read reads a page into to, verifies its checksum and returns its encoded runs.
 func (p *pages) read(to *page, number int) ([]byte, error) {
 	if p.file == nil {
 		return nil, p.broken
@@ -152,14 +155,16 @@ func (p *pages) read(to *page, number int) ([]byte, error) {
 	return to[sumBytes:], nil
 }
 
-// run is a bucket of a page. Its suffixes, of width bits, are distances from the first hash that begins with start.
+// run is a bucket within a page. Its suffixes have width bits, and are offsets from the smallest hash whose first
+// 32 bits are start.
 type run struct {
 	start  uint32
 	width  uint
 	bucket []byte
 }
 
-// nextRun cuts the first run off a page; one without a bucket ends the page.
+// nextRun decodes the first run in b and returns the remaining bytes. At the end of the page, the run's bucket is
+// nil.
 func nextRun(b []byte) (r run, rest []byte, err error) {
 	if len(b) < runHeader {
 		return r, nil, nil
@@ -174,12 +179,12 @@ func nextRun(b []byte) (r run, rest []byte, err error) {
 	return run{binary.BigEndian.Uint32(b), uint(b[4]), b[runHeader : runHeader+n]}, b[runHeader+n:], nil
 }
 
-// before returns the last page that begins before all hashes with these first bits; -1: none.
+// before returns the last page whose first hash has a 32-bit prefix less than start, or -1 if there is none.
 func (p *pages) before(start uint32) int {
 	return sort.Search(len(p.starts), func(i int) bool { return p.starts[i] >= start }) - 1
 }
 
-// find appends the IDs of a hash that are wanted. It reads one page, but for a hash with very many IDs.
+// find appends to dst the IDs of h that pass want. It reads a single page unless the hash has very many IDs.
 func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error) {
 	begin, start := len(dst), uint32(h.Prefix()>>32)
 	begins := func(n int) bool { return n < len(p.starts) && p.starts[n] == start }
@@ -207,20 +212,20 @@ func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error)
 	return dst, nil
 }
 
-// pagesWriter writes pages. Postings come in the order of their hashes.
+// pagesWriter writes a page file. Postings must be added in hash order.
 type pagesWriter struct {
 	x     *Index
 	p     *pages
 	file  vfs.File
 	out   *bufio.Writer
 	page  []byte
-	each  float64 // bytes that a posting takes
+	each  float64 // estimated encoded bytes per posting
 	run   []posting
 	value []byte
 	enc   encoder
 }
 
-// newPages begins a file of pages. The caller holds ingesting.
+// newPages creates a page file. The caller must hold x.ingesting.
 func (x *Index) newPages() (*pagesWriter, error) {
 	x.lastPages++
 	w := &pagesWriter{x: x, p: &pages{name: pagesName(x.lastPages), number: x.lastPages}, page: make([]byte, sumBytes, pageBytes), each: 9}
@@ -228,12 +233,14 @@ func (x *Index) newPages() (*pagesWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: 1 << 20}) // the disk works while pages are made
+	// Sync in the background, so that disk writes overlap with encoding.
+	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: 1 << 20})
 	w.out = bufio.NewWriterSize(w.file, 16*pageBytes)
 	return w, nil
 }
 
-// add adds all postings whose hashes begin with top. Their suffixes have the other 64 bits.
+// add writes ps, which must be all postings whose first 16 hash bits are top. Their suffixes hold the other 64
+// bits.
 func (w *pagesWriter) add(top uint16, ps []posting) error {
 	for len(ps) > 0 {
 		n := w.fit(top, ps)
@@ -247,8 +254,9 @@ func (w *pagesWriter) add(top uint16, ps []posting) error {
 	return nil
 }
 
-// inBackground returns add for another goroutine to call, while the caller reads what comes next, and added, which
-// waits for it. If lookups leave only one processor, the caller adds.
+// inBackground returns a function add that runs w.add on another goroutine, so that the caller can read the next
+// postings in parallel. The function added waits for that goroutine and returns the first error. If lookups leave
+// only one CPU for background work, add runs synchronously instead.
 func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added func() error) {
 	if cap(w.x.pace.taken) == 1 && !w.x.pace.alone() {
 		var err error
@@ -280,8 +288,9 @@ func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added 
 	return add, func() error { close(calls); return <-ended }
 }
 
-// fit adds a run of the first postings to the page, as many as have room, and returns how many. Hashes with the
-// same 32 bits are in one page, or in several that begin with them.
+// fit encodes as many leading postings of ps as fit into one run of the current page, and returns their number.
+// Postings with the same 32-bit hash prefix stay in one page. If they exceed a page, they are spread over
+// consecutive pages that all start with that prefix.
 func (w *pagesWriter) fit(top uint16, ps []posting) int {
 	room, fresh := pageBytes-len(w.page)-runHeader, len(w.page) == sumBytes
 	if room < leastRoom {
@@ -317,7 +326,8 @@ func (w *pagesWriter) fit(top uint16, ps []posting) int {
 	}
 }
 
-// whole32 returns how many of the first n postings there are without those whose 32 bits the next has too.
+// whole32 returns the largest length up to n at which ps can be cut without separating postings that have the same
+// 32-bit hash prefix.
 func whole32(ps []posting, n int) int {
 	for n = min(n, len(ps)); n > 0 && n < len(ps) && ps[n-1].suffix>>48 == ps[n].suffix>>48; {
 		n--
@@ -325,7 +335,7 @@ func whole32(ps []posting, n int) int {
 	return n
 }
 
-// write writes the page and begins the next.
+// write writes the current page and starts a new one.
 func (w *pagesWriter) write() error {
 	n := len(w.page)
 	w.page = w.page[:pageBytes]
@@ -337,7 +347,7 @@ func (w *pagesWriter) write() error {
 	return err
 }
 
-// finish has the pages durable and open.
+// finish writes the page index, syncs the file and opens it for reading.
 func (w *pagesWriter) finish() error {
 	var err error
 	if len(w.page) > sumBytes {

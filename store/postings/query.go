@@ -11,22 +11,21 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// A query is a merge operand that is in no table: a lookup puts it over its
-// bucket in a batch that is never committed, and reads the bucket through the
-// batch. The merger then gets the query first and the operands of the bucket
-// after it, from the newest to the oldest, and looks into each where it lies,
-// instead of decoding all, uniting them and encoding the union for one hash.
+// A query is a special merge operand that lets a lookup search a bucket without merging it. The lookup writes the
+// query to the bucket's key in a batch that is never committed, and reads the key through that batch. The merger
+// receives the query first and then the bucket's operands, newest first. It searches each operand in place, which
+// is cheaper than decoding them all and encoding their union.
 //
 //	+------+--------+--------+--------+
 //	| 0x00 | token  | limit  | suffix |
 //	| (1B) |  (8B)  |  (8B)  |  (8B)  |
 //	+------+--------+--------+--------+
 //
-// No bucket begins with 0x00. The token is new with every process, so that a
-// query that got on disk somehow is not taken for one.
+// No bucket starts with 0x00. The token is random per process, so a query that somehow reached the disk is reported
+// as corruption instead of being executed.
 //
-// The answer is the IDs (8B each), alive and at most limit, the lowest of each
-// operand, unsorted. Numbers are little-endian.
+// The result is an unsorted list of live IDs, 8 bytes each. It contains the lowest IDs of each operand, at most
+// limit per operand. All numbers are little-endian.
 const (
 	queryMark  = 0x00
 	queryBytes = 1 + 8 + 8 + 8
@@ -34,7 +33,7 @@ const (
 
 var queryToken = rand.Uint64()
 
-// isQuery tells queries and buckets apart.
+// isQuery reports whether value is a query rather than a bucket.
 func isQuery(value []byte) bool { return len(value) > 0 && value[0] == queryMark }
 
 func appendQuery(dst []byte, limit int, suffix uint64) []byte {
@@ -47,7 +46,7 @@ func appendQuery(dst []byte, limit int, suffix uint64) []byte {
 	return binary.LittleEndian.AppendUint64(dst, suffix)
 }
 
-// finder answers a query while Pebble merges. It is its own io.Closer.
+// finder is the pebble.ValueMerger that executes a query. It is also the io.Closer for its result.
 type finder struct {
 	pool   *sync.Pool
 	width  uint
@@ -57,7 +56,7 @@ type finder struct {
 	out    []byte
 }
 
-// begin parses a query. query is not kept.
+// begin initializes f from an encoded query, which it does not retain.
 func (f *finder) begin(query []byte, width uint, alive func(uint64) bool) error {
 	if len(query) != queryBytes || binary.LittleEndian.Uint64(query[1:]) != queryToken {
 		return fmt.Errorf("%w: a lookup among the buckets", ErrCorrupt)
@@ -74,8 +73,7 @@ func (f *finder) MergeOlder(value []byte) (err error) {
 	return err
 }
 
-// MergeNewer implements pebble.ValueMerger. Nothing is newer than a query but
-// what should not be there.
+// MergeNewer implements pebble.ValueMerger. A query is always the newest operand, so a call indicates corruption.
 func (f *finder) MergeNewer([]byte) error {
 	return fmt.Errorf("%w: a lookup among the buckets", ErrCorrupt)
 }
@@ -89,20 +87,20 @@ func (f *finder) Finish(bool) ([]byte, io.Closer, error) {
 	return f.out, f, nil
 }
 
-// Close implements io.Closer: the answer is no longer used.
+// Close implements io.Closer. Pebble calls it when it no longer needs the result.
 func (f *finder) Close() error {
 	f.pool.Put(f)
 	return nil
 }
 
-// reader is what a lookup needs to ask, kept between lookups.
+// reader holds the batch and buffers for a lookup. Readers are pooled.
 type reader struct {
 	batch *pebble.Batch // indexed, never committed
 	key   []byte
 	value []byte
 }
 
-// ask puts a query for a hash over its bucket. Afterwards r.key is the key of that bucket.
+// ask adds a query for h to the batch, and sets r.key to the key of h's bucket.
 func (r *reader) ask(h *Hash, width uint, limit int) error {
 	r.key = bucketKey(r.key[:0], h, width)
 	r.value = appendQuery(r.value[:0], limit, suffixOf(h, width))
@@ -116,9 +114,8 @@ func appendAnswer(dst []uint64, answer []byte) []uint64 {
 	return dst
 }
 
-// borrow returns a reader whose batch is empty, for give to take back. There
-// are as many as there are lookups at once; those not in use go with the
-// garbage.
+// borrow returns a reader with an empty batch. The caller returns it with give. The pool grows to the number of
+// concurrent lookups, and idle readers are garbage collected.
 func (x *Index) borrow() *reader {
 	if r, ok := x.readers.Get().(*reader); ok {
 		return r

@@ -7,10 +7,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Regions is how many parts the hash space has; a hash is in that of its first byte.
+// Regions is the number of regions in the hash space. The first byte of a hash is its region.
 const Regions = regions
 
-// Entries is about how many postings the buckets have, some twice.
+// Entries returns the approximate number of postings on disk, including duplicates and dead entries.
 func (x *Index) Entries() (n uint64) {
 	for _, r := range x.meta.Load().regions {
 		n += r.entries
@@ -18,22 +18,24 @@ func (x *Index) Entries() (n uint64) {
 	return n
 }
 
-// Posting is a hash with the ID of a record that it belongs to.
+// Posting associates a hash with the ID of a record that contains it.
 type Posting struct {
 	Hash Hash
 	ID   uint64
 }
 
-// scanEntries bounds the entries that one call of AppendFrom reads, to some ten milliseconds.
+// scanEntries limits the entries read by one call of AppendFrom, so that a call takes on the order of 10 ms.
 const scanEntries = 1 << 20
 
 // errEnough ends a scan early.
 var errEnough = errors.New("enough")
 
-// AppendFrom appends to dst the postings from a hash on of which want is true, in the order of hashes
-// and IDs, until there are limit, or a few more. They are alive and in the buckets: of all that was put
-// before the last Flush began, and maybe of more. The next call goes on at next, and dst may be empty
-// until then; the zero Hash: these were the last. ErrLost: postings may be missing there.
+// AppendFrom scans the index from hash from, and appends to dst the live postings whose IDs satisfy want, ordered
+// by hash and ID. It stops once dst has at least limit postings, and may stop earlier, even without appending any.
+// To continue, call it again with next. A zero next means that the scan is complete.
+//
+// The scan reads only postings on disk. These include everything added before the last completed Flush was called,
+// and possibly more. AppendFrom returns ErrLost if postings may be missing from the region.
 func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uint64) bool) (_ []Posting, next Hash, err error) {
 	if err := x.enter(); err != nil {
 		return dst, from, err
@@ -71,8 +73,8 @@ func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uin
 	return dst, next, nil
 }
 
-// Scan calls fn with the first 64 bits of the hash of each posting of a region, ascending, with
-// repetitions. It sees the postings that AppendFrom sees.
+// Scan calls fn with the 64-bit hash prefix of each posting in a region, in ascending order. A prefix is repeated
+// if it has several postings. Scan sees the same postings as AppendFrom.
 func (x *Index) Scan(region int, fn func(prefix uint64)) error {
 	return x.ScanFrom(uint64(region)<<56, func(prefix uint64) bool {
 		fn(prefix)
@@ -80,7 +82,8 @@ func (x *Index) Scan(region int, fn func(prefix uint64)) error {
 	})
 }
 
-// ScanFrom is Scan for those prefixes of a region that are from or more, until fn returns false.
+// ScanFrom is like Scan for the region that contains from, but starts at that prefix and stops when fn returns
+// false.
 func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	var ps []Posting
 	for at, region := hashAt(from), int(from>>56); at.region() == region; {
@@ -97,9 +100,11 @@ func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	return nil
 }
 
-// eachTop calls fn with the living postings of a region from a hash on, whether they are settled or not: at once with all
-// whose hashes have the same first 16 bits. The suffix of such a posting has the other 64. ps is valid during the call.
-// What cannot be read is an error, or, if lost is not nil, noted there and passed over.
+// eachTop iterates over the live postings of one region, from both buckets and pages. It calls fn once for each
+// 16-bit hash prefix, starting at from, with the postings that have this prefix. Their suffixes hold the other 64
+// bits, and ps is valid only during the call.
+//
+// If lost is nil, corrupt data causes an error. Otherwise it is recorded in lost and skipped.
 func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []posting) error) (err error) {
 	region := int(from >> 8)
 	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: []byte{prefixBucket, byte(region)}, UpperBound: []byte{prefixBucket, byte(region), maxWidth + 1}})
@@ -107,12 +112,13 @@ func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []post
 		return damage(err)
 	}
 	defer func() {
-		_ = it.Close() // its error is one that was met
+		_ = it.Close() // only repeats an error that was already handled
 		if err = damage(err); isDamage(err) {
 			x.metDamage()
 		}
 	}()
-	// What is settled from now on is still in the iterator. If its buckets have another width, all of them are settled.
+	// The iterator was created first, so it still sees buckets that are compacted into pages from now on. If its
+	// buckets have a different width than r, they are all in r's pages already.
 	r, _ := x.region(region)
 	defer r.release()
 	buckets, pages := bucketReader{it: it, region: region, width: r.width, lost: lost}, pageReader{region: region, lost: lost}
@@ -147,12 +153,13 @@ type bucketReader struct {
 	region  int
 	width   uint
 	lost    *losses
-	more    bool // it is at a bucket
+	more    bool // whether the iterator is positioned at a bucket
 	scratch []posting
 }
 
-// seek goes to the first bucket from a hash on. Each try to read a damaged block takes Pebble a moment, as it looks for a
-// flipped bit. So behind one piece that cannot be read seek passes over one, then over two, then over four.
+// seek positions the iterator at the first bucket at or after h. If b.lost is set, it skips corrupt data. Each
+// attempt to read a corrupt block is slow, because Pebble searches it for a flipped bit, so the number of pieces
+// skipped doubles after each failure.
 func (b *bucketReader) seek(h Hash) error {
 	for over := 1; h.region() == b.region; over *= 2 {
 		b.more = b.it.SeekGE(bucketKey(nil, &h, b.width))
@@ -169,7 +176,7 @@ func (b *bucketReader) seek(h Hash) error {
 	return nil
 }
 
-// read appends the postings of the buckets whose hashes begin with top.
+// read appends the postings whose first 16 hash bits are top.
 func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 	for b.more && uint(b.it.Key()[2]) == b.width {
 		h, from := Hash{byte(b.region)}, len(dst)
@@ -202,17 +209,17 @@ func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 
 // pageReader reads the pages of a region in order.
 type pageReader struct {
-	p       *pages // nil: there are none
-	next    int    // page
+	p       *pages // nil if the region has no pages
+	next    int    // number of the next page to read
 	region  int
 	lost    *losses
 	page    page
-	rest    []byte // runs of the page before that were not read
-	run     run    // the first one that was not taken; without a bucket: there is none
+	rest    []byte // the unread runs of the current page
+	run     run    // the next run to consume; its bucket is nil if there is none
 	scratch []posting
 }
 
-// read appends the postings whose hashes begin with top.
+// read appends the postings whose first 16 hash bits are top.
 func (r *pageReader) read(dst []posting, top uint16) (_ []posting, err error) {
 	for {
 		for r.run.bucket == nil {

@@ -12,32 +12,43 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
+// This file compacts regions into pages, which identifiers call "settling". A lookup reads one block per Pebble
+// level but only one page, so the goal is to keep most postings in pages without rewriting them too often.
+//
+// A region is rewritten when its buckets are full (settleFull), when the index is idle (settleLoop), and on request
+// (Compact, Reclaim, Salvage). Its buckets and old pages are merged into a new page file, without dead entries and
+// duplicates. One ingestion then deletes the buckets and installs a meta row that refers to the new file. A crash
+// leaves either the old or the new state, and Open deletes page files that the meta row does not refer to.
+
 const (
-	// bucketFill is the average number of entries from which the buckets of a region are settled.
+	// bucketFill is the average number of entries per bucket at which a region's buckets are considered full.
 	bucketFill = 400
 	widthStep  = 2
-	// firstFlushEntries are wanted of a flush in each bucket.
+	// firstFlushEntries is the number of entries that one flush should add to each bucket.
 	firstFlushEntries = 24
-	// minFlushEntries are enough if more is settled: smaller runs cost more to write than to keep together.
+	// minFlushEntries replaces firstFlushEntries for regions that have many entries in pages. With fewer entries
+	// per bucket, the overhead of writing separate buckets outweighs their benefit.
 	minFlushEntries = 2
-	// fileEntries are settled at a time, which takes a tenth of a second. Each takes less than postingBytes.
+	// fileEntries is the target number of entries in a page file. Writing that many takes about 0.1 s. postingBytes
+	// is an upper bound for the size of one entry.
 	fileEntries  = 4 << 20
 	postingBytes = 16
 
-	// An index at rest for quietTime settles regions of which more than a quietShare is in buckets, unless these
-	// have less than quietEntries in all.
+	// After quietTime without changes, an index with more than quietEntries entries compacts each region whose
+	// buckets hold more than 1/quietShare as many entries as its pages.
 	quietTime    = 10 * time.Second
 	quietShare   = 16
 	quietEntries = 1 << 17
 )
 
-// flushEntries is how many entries a flush has when the memtable was full.
+// flushEntries returns the number of entries in a full memtable.
 func (x *Index) flushEntries() uint64 {
 	return uint64(min(x.cfg.MemoryBytes/4, maxArenaBytes)) / 12
 }
 
-// widthFor is the width of buckets that are empty, in a region with so many settled entries: full, they have half
-// as many.
+// widthFor chooses the bucket width for a region that has no buckets and the given number of entries in pages. The
+// aim is for the buckets, when full, to hold half as many entries as the pages, within the limits set by
+// firstFlushEntries and minFlushEntries.
 func (x *Index) widthFor(settled uint64) uint {
 	width := uint(minWidth)
 	for ; width+widthStep <= maxWidth; width += widthStep {
@@ -49,11 +60,12 @@ func (x *Index) widthFor(settled uint64) uint {
 	return width
 }
 
-// settleFull settles regions with full buckets after a flush, in the time that a few flushes take: writers wait no longer.
+// settleFull runs after a flush and compacts the regions whose buckets are full into pages. It stops after writing
+// the equivalent of about four flushes, which bounds how long writers are blocked.
 func (x *Index) settleFull() {
 	written := uint64(0)
 	x.settleWhere(func(region int, r *regionMeta) bool {
-		// Regions are staggered, as all fill at the same pace.
+		// All regions fill at the same rate, so stagger their thresholds by up to 50%.
 		full := max(x.cfg.fill<<(r.width-8), r.settled/2) / regions * uint64(regions+region/2)
 		if r.unsettled() <= full || written > 4*x.flushEntries() {
 			return false
@@ -63,7 +75,7 @@ func (x *Index) settleFull() {
 	})
 }
 
-// settleLoop settles what an index at rest has in buckets, until flushing ends.
+// settleLoop compacts buckets into pages whenever the index is idle. It runs until the index is halted.
 func (x *Index) settleLoop() {
 	for seen := x.meta.Load(); ; seen = x.meta.Load() {
 		select {
@@ -75,7 +87,8 @@ func (x *Index) settleLoop() {
 			x.settleWhere(func(_ int, r *regionMeta) bool { return r.unsettled() > r.settled/quietShare })
 		}
 		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.alone() {
-			_ = x.noteLost(func(*pieces) {}) // has Pebble ask again how many compactions may run
+			// Rewriting the unchanged meta row makes Pebble re-evaluate how many compactions may run.
+			_ = x.noteLost(func(*pieces) {})
 		}
 	}
 }
@@ -88,20 +101,21 @@ func (x *Index) settleWhere(worth func(region int, r *regionMeta) bool) {
 	}
 }
 
-// errNoRoom ends settling until there is room: a write that fails would stop the store.
+// errNoRoom postpones compaction into pages until there is enough disk space, because a failed write would stop the
+// store.
 var errNoRoom = fmt.Errorf("too little is free to write a part of the index anew: %w", syscall.ENOSPC)
 
-// checkRoom returns errNoRoom if the disk may not take what settleFrom writes.
+// checkRoom returns errNoRoom if the output of settleFrom(region) might not fit on the disk.
 func (x *Index) checkRoom(region int) error {
 	usage, err := x.cfg.FS.GetDiskUsage(x.cfg.Dir)
 	if need := min(x.Entries(), x.meta.Load().regions[region].entries+fileEntries) * postingBytes; err == nil && usage.AvailBytes < need {
 		return errNoRoom
 	}
-	return nil // a file system that does not say how much is free has room
+	return nil // also if the file system does not report its free space
 }
 
-// settleEach settles the regions for which worth is true, and returns how many dead entries and repetitions went.
-// With lost it passes over damage.
+// settleEach compacts into pages each region for which worth returns true, and returns the number of dead and
+// duplicate entries dropped. If lost is not nil, corrupt data is recorded there and skipped.
 func (x *Index) settleEach(ctx context.Context, lost *losses, worth func(region int, r *regionMeta) (bool, error)) (dropped uint64, err error) {
 	for region := 0; region < regions && err == nil; {
 		x.ingesting.Lock()
@@ -123,8 +137,9 @@ func (x *Index) settleEach(ctx context.Context, lost *losses, worth func(region 
 	return dropped, err
 }
 
-// settleFrom writes what a region has to pages, and takes it out of the buckets, in one step. If that is little, it
-// goes on with the next regions. It returns the region after them. The caller holds ingesting.
+// settleFrom rewrites a region into a new page file and atomically deletes its buckets. It includes the following
+// regions until the file has fileEntries entries, and returns the first region that it did not include. The caller
+// must hold x.ingesting.
 func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	old := x.meta.Load()
 	next, t := *old, x.newTables()
@@ -134,7 +149,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	}
 	entries := uint64(0)
 	add, added := w.inBackground()
-	// Where a block of two regions is damaged, both are settled.
+	// When salvaging, also continue while a corrupt block extends into the next region.
 	for end = region; err == nil && end < regions && (entries < fileEntries || lost != nil && x.readBeside(bucketsOf(region, end)) != nil); end++ {
 		r := &next.regions[end]
 		r.settled, r.pages = 0, w.p
@@ -163,13 +178,14 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	return end, err
 }
 
-// bucketsOf are the keys of the buckets of regions from one on, up to another.
+// bucketsOf returns the key range of the buckets in the regions [region, end).
 func bucketsOf(region, end int) pebble.KeyRange {
 	return pebble.KeyRange{Start: []byte{prefixBucket, byte(region)}, End: []byte{prefixBucket, byte(end - 1), maxWidth + 1}}
 }
 
-// readBeside fails if the buckets before and after some cannot be read. Pebble (v2.1.7, excise.go) reads them when it
-// takes these out of a table, ignores errors, and would drop all that the table has on that side.
+// readBeside returns an error if the buckets immediately before or after a key range are unreadable. Pebble v2.1.7
+// (excise.go) reads them when it excises the range from a table. It ignores read errors there, and would drop all
+// of the table's keys on that side of the range.
 func (x *Index) readBeside(moved pebble.KeyRange) error {
 	it, err := x.db.NewIter(nil)
 	if err != nil {
@@ -181,7 +197,8 @@ func (x *Index) readBeside(moved pebble.KeyRange) error {
 	return errors.Join(err, it.Error(), it.Close())
 }
 
-// retire removes pages that are not in use any more, or were not to be. What it cannot remove goes with the next Open.
+// retire closes and deletes the page files of metas that the current meta row does not refer to. These are either
+// replaced files or the output of a failed compaction. The next Open deletes any that retire could not.
 func (x *Index) retire(metas ...*meta) {
 	used := x.meta.Load().files()
 	for _, m := range metas {
@@ -194,7 +211,7 @@ func (x *Index) retire(metas ...*meta) {
 	}
 }
 
-// files returns the pages of all regions, each once.
+// files returns the distinct page files of all regions.
 func (m *meta) files() (ps []*pages) {
 	for i := range m.regions {
 		if p := m.regions[i].pages; p != nil && !slices.Contains(ps, p) {
@@ -204,7 +221,7 @@ func (m *meta) files() (ps []*pages) {
 	return ps
 }
 
-// openPages opens the files of pages, and removes those that a crash has left.
+// openPages opens the page files that m refers to, and deletes any others, which a crash may have left behind.
 func (x *Index) openPages(m *meta) error {
 	named := make(map[string]bool)
 	for _, p := range m.files() {
@@ -220,7 +237,7 @@ func (x *Index) openPages(m *meta) error {
 	names, err := x.cfg.FS.List(x.dbDir())
 	for _, name := range names {
 		if strings.HasPrefix(name, "pages-") && !named[name] {
-			_ = x.cfg.FS.Remove(x.cfg.FS.PathJoin(x.dbDir(), name)) // else the next Open tries
+			_ = x.cfg.FS.Remove(x.cfg.FS.PathJoin(x.dbDir(), name)) // on failure, the next Open retries
 		}
 	}
 	return err

@@ -7,36 +7,36 @@ import (
 	"slices"
 )
 
-// Stats is what an index can say of itself cheaply.
+// Stats holds index statistics that are cheap to compute.
 type Stats struct {
 	Flushed uint64 // see Index.Flushed
-	// Entries put into buckets, as far as no compaction was seen to drop them:
-	// Living, the dead and repetitions.
+	// Entries is the number of entries on disk, including dead and duplicate ones. Entries that Pebble's
+	// compactions drop are still counted until their region is compacted into pages.
 	Entries uint64
-	// InMemory are entries not yet in buckets.
+	// InMemory is the number of entries in the memtables.
 	InMemory uint64
-	// Living entries and distinct Hashes that have some, estimated from a
-	// sample. Error is the relative standard error of Hashes. That of Living is
-	// larger if some hashes have very many entries.
+	// Living is the number of live entries, and Hashes the number of distinct hashes among them. Both are estimated
+	// from a sample. Error is the relative standard error of Hashes. The error of Living is larger if some hashes
+	// have very many entries.
 	Living, Hashes uint64
 	Error          float64
-	Bytes          uint64 // of files
-	ObsoleteBytes  uint64 // part of Bytes: files that will be removed
-	Sublevels      int    // of level 0: what waits for compaction
-	MinWidth       uint   // least and largest number of hash bits in bucket keys
+	Bytes          uint64 // total size of the files
+	ObsoleteBytes  uint64 // the part of Bytes in files that await deletion
+	Sublevels      int    // sublevels in level 0, a measure of the compaction backlog
+	MinWidth       uint   // smallest and largest number of hash bits in bucket keys
 	MaxWidth       uint
-	// LostSpans and the part of the hash space, 0 to 1, that they cover: where
-	// postings were lost to damage. See Index.Salvage.
+	// LostSpans is the number of hash ranges in which postings were lost to corruption. LostShare is the fraction
+	// of the hash space that they cover, from 0 to 1. See Index.Salvage.
 	LostSpans int
 	LostShare float64
 }
 
-// Garbage is the estimated number of entries that Reclaim would drop.
+// Garbage returns the estimated number of entries that Reclaim would drop.
 func (s Stats) Garbage() uint64 { return s.Entries - min(s.Entries, s.Living) }
 
-// Stats reads up to sample parts of the index at random for its estimates, and ends when they are good to
-// half a per cent. None are read for 0, and Living, Hashes and Error are 0 then. A damaged part counts as
-// not sampled.
+// Stats returns statistics about the index. For its estimates it reads up to sample random parts of the hash space,
+// stopping early once the standard error is below 0.5%. Corrupt parts are left out of the sample. If sample is 0,
+// nothing is read, and Living, Hashes and Error are 0.
 func (x *Index) Stats(sample int) (Stats, error) {
 	if err := x.enter(); err != nil {
 		return Stats{}, err
@@ -65,7 +65,7 @@ func (x *Index) Stats(sample int) (Stats, error) {
 	return s, x.estimate(&s, sample)
 }
 
-// estimate looks at random parts of the hash space, each a 65,536th.
+// estimate sets Living, Hashes and Error by sampling random parts, each 1/65,536 of the hash space.
 func (x *Index) estimate(s *Stats, sample int) error {
 	var parts, living, hashes float64
 	for ; sample > 0 && hashes < 1<<16; sample-- {

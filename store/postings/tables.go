@@ -11,17 +11,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tables writes sorted keys to files that are to be ingested together.
+// tables writes sorted keys to a set of sstables that are ingested together.
 type tables struct {
 	x     *Index
 	w     *sstable.Writer
 	size  int
 	paths []string
-	moved pebble.KeyRange // what the ingest takes away: the last meta row, or buckets
-	// closing gets the outcome of the table before w, which is completed and
-	// synced while the next is written; nil if there is none under way.
+	moved pebble.KeyRange // the range that the ingestion excises: the old meta row, or buckets
+	// closing receives the result of closing the previous table, which is finished and synced while w is being
+	// written. It is nil if no table is being closed.
 	closing chan error
-	// Buffers.
+	// Reusable buffers.
 	key   []byte
 	value []byte
 	enc   encoder
@@ -31,7 +31,8 @@ func (x *Index) newTables() *tables {
 	return &tables{x: x, moved: pebble.KeyRange{Start: metaKey, End: []byte{prefixBucket}}}
 }
 
-// writer returns the table to add to.
+// writer returns the writer of the current table. It starts a new table when the current one reaches its target
+// size.
 func (t *tables) writer() (*sstable.Writer, error) {
 	if t.w != nil && int64(t.size) < t.x.opts.TargetFileSizes[0] {
 		return t.w, nil
@@ -52,8 +53,8 @@ func (t *tables) writer() (*sstable.Writer, error) {
 	return t.w, nil
 }
 
-// closeTable begins to complete the table. The error may be that of the one
-// before.
+// closeTable starts closing the current table in the background. It returns the error from closing the previous
+// one.
 func (t *tables) closeTable() error {
 	if t.w == nil {
 		return nil
@@ -65,7 +66,7 @@ func (t *tables) closeTable() error {
 	return err
 }
 
-// awaitClosing returns when no table is being closed.
+// awaitClosing waits for the table that is being closed, if any, and returns its error.
 func (t *tables) awaitClosing() error {
 	if t.closing == nil {
 		return nil
@@ -78,8 +79,7 @@ func (t *tables) awaitClosing() error {
 	return nil
 }
 
-// addBucket adds the postings of the bucket that hash h is in. Buckets come in
-// the order of their keys.
+// addBucket writes ps as the bucket that contains h. Buckets must be added in key order.
 func (t *tables) addBucket(h *Hash, width uint, ps []posting) error {
 	w, err := t.writer()
 	if err != nil {
@@ -94,8 +94,8 @@ func (t *tables) addBucket(h *Hash, width uint, ps []posting) error {
 	return nil
 }
 
-// finish adds the meta row in a table of its own, so that the others keep to
-// buckets, and returns the paths of all, complete and synced.
+// finish writes the meta row and returns the paths of all tables, which are then complete and synced. The meta row
+// gets its own table, so that the key ranges of the others cover only buckets.
 func (t *tables) finish(m *meta) ([]string, error) {
 	if err := t.closeTable(); err != nil {
 		return nil, err
@@ -110,10 +110,10 @@ func (t *tables) finish(m *meta) ([]string, error) {
 	return t.paths, errors.Join(t.closeTable(), t.awaitClosing())
 }
 
-// drop removes what was written and will not be ingested.
+// drop deletes the tables that were written, if they will not be ingested.
 func (t *tables) drop() error {
 	var errs []error
-	// The files are removed: what closing them says does not matter.
+	// Close errors are irrelevant because the files are deleted.
 	_ = t.closeTable()
 	_ = t.awaitClosing()
 	for _, path := range t.paths {

@@ -2,5 +2,5 @@ package postings
 
 import "syscall"
 
-// yieldProcessor lets threads run that wait for this thread's processor.
+// yieldProcessor yields the CPU to other threads that are waiting for it.
 func yieldProcessor() { _, _, _ = syscall.RawSyscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) }
