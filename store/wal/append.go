@@ -8,13 +8,11 @@ import (
 	"math/rand/v2"
 )
 
-// Append adds a frame whose payload is the parts one after the other, and
-// returns its position. The frame is in the log, and in the order of positions
-// before all that is appended later, but not yet written or durable. The parts
-// may be reused when it returns.
+// Append adds a frame whose payload is the concatenation of parts, and returns its position. The frame precedes all
+// frames appended later, but is not necessarily written or durable yet. Append does not retain parts.
 //
-// Errors: ErrInvalid (kind above MaxKind, payload above MaxFrameBytes),
-// ErrFailed (whether the frame will be found is unknown), ErrClosed.
+// It returns ErrInvalid if kind exceeds MaxKind or the payload exceeds MaxFrameBytes, and ErrFailed or ErrClosed if
+// the log is unusable. If Append itself triggers a write that fails, the next call reports the error.
 func (l *Log) Append(kind byte, parts ...[]byte) (Pos, error) {
 	if kind > MaxKind {
 		return 0, fmt.Errorf("%w: kind %d is reserved", ErrInvalid, kind)
@@ -41,13 +39,13 @@ func (l *Log) Append(kind byte, parts ...[]byte) (Pos, error) {
 	full := len(l.buf) >= l.cfg.writeBytes
 	l.mu.Unlock()
 	if full {
-		_ = l.Flush() // a failure is in the state
+		_ = l.Flush() // the next call reports a failure
 	}
 	return pos, nil
 }
 
-// Flush writes the buffer out, so that what was appended before survives the
-// end of the process. Errors: ErrFailed, ErrClosed.
+// Flush writes the buffer to the file, so that the frames appended so far survive a process crash. It can return
+// ErrFailed or ErrClosed.
 func (l *Log) Flush() error {
 	l.mu.Lock()
 	err := l.state()
@@ -56,16 +54,18 @@ func (l *Log) Flush() error {
 	}
 	full := l.full()
 	l.mu.Unlock()
-	if err != nil || !full || !l.syncing.TryLock() { // the sync under way, or the next, ends the segment
+	// Complete a full segment now, unless the syncing lock is taken. In that case, the current or next sync does
+	// it.
+	if err != nil || !full || !l.syncing.TryLock() {
 		return err
 	}
 	defer l.syncing.Unlock()
 	return l.sync(maxPos)
 }
 
-// Sync makes everything appended before the call durable, and returns a
-// position below which everything is. Appends go on meanwhile, and calls that
-// wait for one fsync share the next. Errors: ErrFailed, ErrClosed.
+// Sync makes all previously appended frames durable, and returns a position below which all frames are durable.
+// Appends can continue during the fsync, and calls that wait for one fsync share the next. Sync can return
+// ErrFailed or ErrClosed.
 func (l *Log) Sync() (Pos, error) {
 	l.mu.Lock()
 	want, err := l.next, l.state()
@@ -79,8 +79,8 @@ func (l *Log) Sync() (Pos, error) {
 	return l.Durable(), err
 }
 
-// sync makes everything below want durable, and what else it finds. It ends a segment that is full.
-// The caller holds syncing.
+// sync makes at least the frames below want durable, and completes the segment if it is full. The caller must hold
+// l.syncing.
 func (l *Log) sync(want Pos) error {
 	if l.Durable() >= want {
 		return nil
@@ -106,7 +106,7 @@ func (l *Log) sync(want Pos) error {
 	return nil
 }
 
-// appendMark appends a mark. The caller holds syncing and mu.
+// appendMark appends a mark with the current durable position. The caller must hold l.syncing and l.mu.
 func (l *Log) appendMark() {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], l.durable.Load())
@@ -115,7 +115,7 @@ func (l *Log) appendMark() {
 	l.next += markBytes
 }
 
-// write writes the buffer out. The caller holds mu.
+// write writes the buffer to the current segment, creating one if necessary. The caller must hold l.mu.
 func (l *Log) write() error {
 	if l.failed != nil || len(l.buf) == 0 {
 		return l.failed
@@ -137,13 +137,13 @@ func (l *Log) write() error {
 	return nil
 }
 
-// full tells whether the segment being written has its size. The caller holds mu.
+// full reports whether the current segment has reached SegmentBytes. The caller must hold l.mu.
 func (l *Log) full() bool {
 	return l.file != nil && l.segments[len(l.segments)-1].size >= l.cfg.SegmentBytes
 }
 
-// complete writes the buffer out, and syncs and closes the segment: the next may begin. The caller
-// holds syncing and mu.
+// complete writes the buffer, then syncs and closes the current segment, so that the next write creates a new one.
+// The caller must hold l.syncing and l.mu.
 func (l *Log) complete() error {
 	if err := l.write(); err != nil {
 		return err

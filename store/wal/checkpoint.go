@@ -8,11 +8,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Checkpoint makes a copy of the log in dir, which it makes: all that was
-// appended before the call, durable, perhaps more, and nothing that is appended
-// after it returns. The segment being written ends with it, and all are linked where
-// the file system can. Errors: ErrFailed, ErrClosed, those of the file
-// system; what is in dir after one is no log.
+// Checkpoint creates dir and writes a durable copy of the log to it. The copy contains every frame appended before
+// the call, and none appended after it returns. Checkpoint completes the current segment, and hard-links the
+// segments if the file system supports it.
+//
+// It can return ErrFailed, ErrClosed or a file system error. After an error, dir does not contain a valid log.
 func (l *Log) Checkpoint(dir string) error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()

@@ -9,13 +9,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Cut shortens a log that is not open, and that Open or Replay calls corrupt, to the segments before
-// the damage. It moves the others to aside, which must exist, and returns their names; nil if there
-// is no damage. What is left may be nothing at all, and then the log begins at position 1.
+// Cut truncates a corrupt log to the segments before the corruption. The log must not be open. Cut moves the other
+// segments to the existing directory aside and returns their names, or nil if neither Open nor Replay finds
+// corruption. If no segment remains, the log restarts at position 1.
 //
-// Errors: ErrNewerFormat, that of the file system.
+// It can return ErrNewerFormat or a file system error.
 //
-// Deprecated: use Salvage, which also reads what stands beside and behind the damage.
+// Deprecated: use Salvage, which also reads the intact frames in and after a corrupt segment.
 func Cut(cfg Config, aside string) (changed []string, err error) {
 	l := newLog(cfg)
 	for {
@@ -30,7 +30,8 @@ func Cut(cfg Config, aside string) (changed []string, err error) {
 		if err != nil {
 			return changed, fmt.Errorf("cut log %s: %w", cfg.Dir, err)
 		}
-		// The last goes first: whenever it is interrupted, what is left is a log with the same damage.
+		// Remove the newest segment first, so that an interruption leaves a log with the same corruption and no
+		// gap.
 		last := numbers[len(numbers)-1]
 		err = vfs.LinkOrCopy(l.fs, l.path(last), l.fs.PathJoin(aside, segmentName(last)))
 		if err == nil {

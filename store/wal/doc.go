@@ -1,56 +1,53 @@
-// Package wal is a write-ahead log: an ordered sequence of frames, appended in
-// memory, written to segment files, made durable by Sync, replayed after a
-// restart, and dropped from the front when what it says is safe elsewhere.
-// What frames mean is the caller's business, and so is that a directory has
-// one Log at a time.
+// Package wal implements a write-ahead log: an ordered sequence of frames. Frames are appended to a buffer, written
+// to segment files, made durable by Sync and replayed after a restart. The oldest segments are dropped once their
+// contents are stored elsewhere. The caller defines what frames mean, and must ensure that only one Log uses a
+// directory at a time.
 //
-// # Promises
+// # Guarantees
 //
-//  1. What is replayed is a prefix of what was appended, frame by frame and bit
-//     by bit, less what was dropped.
-//  2. Every frame below a position that Sync or Durable returned is in that
-//     prefix, after kill -9 and after power loss at any instant.
-//  3. All that Open found and Replay yields is durable: Open syncs it.
-//  4. Positions of what is in the log strictly grow, across restarts and when
-//     everything was dropped (see Positions).
-//  5. After a failed write or sync nothing is written any more: ErrFailed.
-//  6. Damage is ErrCorrupt with the file and the offset, and changes nothing on
-//     disk; the one exception is the torn tail (see Recovery).
-//  7. Open changes nothing, Replay only writes the buffer out. What is appended
-//     goes to a new segment, begun by the first write.
+//  1. Replay yields an exact prefix of the appended frames, except for those that were dropped.
+//  2. That prefix includes every frame below a position returned by Sync or Durable, even after kill -9 or a power
+//     loss at any moment.
+//  3. Every frame that Open finds is durable, because Open syncs it.
+//  4. The positions of the frames in the log increase strictly, even across restarts and after all frames have been
+//     dropped (see Positions).
+//  5. After a write or sync fails, the log writes nothing more and returns ErrFailed.
+//  6. Corruption is reported as ErrCorrupt, with the file and offset, and the files are left unchanged. Only a torn
+//     tail is tolerated (see Recovery).
+//  7. Open modifies nothing, and Replay only flushes the buffer. New frames go to a new segment, which the first
+//     write creates.
 //
-// # What survives what
+// # Durability
 //
-//	                  in the buffer       written           below Sync's position
-//	end of process    lost                kept              kept
-//	power loss        lost                a prefix, or not  kept
+//	                  buffered            written           below Sync's position
+//	process crash     lost                kept              kept
+//	power loss        lost                a prefix is kept  kept
 //
-// The buffer is written out when it holds 64 KiB, by Flush, Sync and Close. So
-// the end of the process loses less than 64 KiB and one frame, always a suffix.
+// The buffer is written when it reaches 64 KiB, and by Flush, Sync and Close. A process crash therefore loses at
+// most a suffix of the log, smaller than 64 KiB plus one frame.
 //
 // # Positions
 //
-// A position is a place in an endless stream of bytes, the frames of all
-// segments without their headers; it begins at 1. A frame's position grows by
-// the bytes of the frame before it, and of marks in between (see Bytes). A
-// segment's header holds the position of what follows it, so the last segment,
-// which is never dropped, keeps the position when there is no frame left.
+// A position is a byte offset in the concatenation of all frames ever written, without segment headers. The first
+// position is 1. Marks (see Format) occupy positions like any other frame. Each segment's header stores the
+// position of its first frame. The last segment is never dropped, so the position is preserved even if no frames
+// remain.
 //
 //	00000007.wal first=1000       00000008.wal first=9400
 //	┌────────┬───────┬─────┬────┐ ┌────────┬───────┬──▒▒▒▒
 //	│ header │ frame │  …  │torn│ │ header │ frame │  ▒▒▒▒ torn
 //	└────────┴───────┴─────┴────┘ └────────┴───────┴──▒▒▒▒
-//	         1000      9400 ▲ ends where the next says
+//	         1000      9400 ▲ a segment ends at the next one's first position
 //
-// Positions of frames that a crash lost are given out again. They were never
-// below what Sync returned: Sync returns a position only after the fsync that
-// covers it, an fsync covers all that was written before, and Open never cuts
-// what was synced. A caller that makes something durable which refers to a
-// position must have called Sync beyond it first.
+// The positions of frames lost in a crash are reused. They were never below a position that Sync returned: Sync
+// returns a position only after the fsync that covers it, an fsync covers all earlier writes, and Open never
+// discards synced frames. Before a caller durably stores a reference to a position, it must therefore sync the log
+// beyond that position.
 //
-// # Bytes
+// # Format
 //
-// Numbers are big-endian. A segment NNNNNNNN.wal is a header and frames:
+// A segment is a file named NNNNNNNN.wal that contains a header followed by frames. The digit after each field name
+// is its size in bytes, and numbers are big-endian.
 //
 //	┌────────────┬─────────┬─────────┬────────┬───────┬───────┐
 //	│ "signpwal" │ format4 │ number4 │ first8 │ salt4 │ crc4  │ header, 32 bytes
@@ -59,56 +56,54 @@
 //	│ length4 │ crc4 │ kind1 │ payload │                        frame, 9 bytes and payload
 //	└─────────┴──────┴───────┴─────────┘
 //
-// length counts kind and payload, so it is never zero and a run of zeros is no
-// frame. crc is CRC-32C, in a header of the 28 bytes before it, in a frame of
-// payload, kind, position (8), length and the segment's random salt: a whole
-// frame at another place, or of another life of this place, does not pass. Kind
-// 255 is ours, a mark: its payload is a position (8), below which all was
-// durable when the mark was written. Every Sync writes one before its fsync and
-// Close one more. Format is 1; a higher one is refused with ErrNewerFormat.
+// The length covers the kind and the payload. It is never zero, so a run of zeros is not a valid frame. Checksums
+// are CRC-32C. A header's checksum covers the preceding 28 bytes. A frame's checksum covers its payload, kind,
+// position (8 bytes) and length, and the segment's random salt. An intact frame therefore fails the check if it is
+// at the wrong position, or is left over from an earlier file at the same position.
+//
+// Kind 255 is reserved for marks. The payload of a mark is the position (8 bytes) below which the log was durable
+// when the mark was written. Every Sync writes a mark before its fsync, and Close writes one more.
+//
+// The format number is 1. A higher one is rejected with ErrNewerFormat.
 //
 // # Recovery
 //
-// A segment is begun when the one before is complete and synced, and gets its
-// first frame when its header and its name in the directory are synced. So
-// only the last segment may end in the middle of something: in its header, with
-// nothing behind it, or with frames of which some were not yet on disk. It is
-// read up to the first bad frame, and what follows is the torn tail.
+// A segment is created only after the previous one is complete and synced, and receives frames only after its
+// header and directory entry are synced. So only the last segment can be incomplete: it may have a partial header
+// and nothing else, or frames that did not all reach the disk. Open reads it up to the first invalid frame. The
+// rest is the torn tail, which is ignored.
 //
-// Damage to what was synced must not pass as a torn tail: when a mark stands
-// behind the bad frame and says that its place was durable, it is ErrCorrupt.
-// What no mark covers cannot be told from a torn tail: after a crash the frames
-// of the last sync, after Close the closing mark alone.
+// Corruption of synced frames must not be mistaken for a torn tail. If a mark after the invalid frame shows that
+// the frame was durable, Open returns ErrCorrupt. Corruption that no mark covers is indistinguishable from a torn
+// tail. After a crash, this applies to the frames of the last sync; after Close, only to the final mark.
 //
-// The tail is not cut off. The next segment begins at the position where it
-// starts, which from then on says where the segment before ends; bytes behind
-// that are never looked at again, and a file shorter than that is ErrCorrupt.
-// Config.Before makes a tail of what was written and never durable.
+// The torn tail is not truncated. Instead, the next segment starts at the position where the tail starts, and so
+// defines the end of the previous segment. Bytes beyond that end are never read again, and a file that does not
+// reach it is corrupt. Config.Before treats frames that were written but never synced as a torn tail.
 //
 // # Errors
 //
-// ErrCorrupt, ErrNewerFormat, ErrFailed, ErrClosed, ErrInvalid, ErrMissing.
+// Callers can test for ErrCorrupt, ErrNewerFormat, ErrFailed, ErrClosed, ErrInvalid and ErrMissing.
 package wal
 
 import "errors"
 
 var (
-	// ErrCorrupt is returned for a log whose files are damaged, and names the
-	// file and the offset. Nothing was changed on disk.
+	// ErrCorrupt means that a segment is corrupt. The returned error names the file and the offset. The files are
+	// not modified.
 	ErrCorrupt = errors.New("log is corrupt")
-	// ErrNewerFormat is returned for segments of a format that this version
-	// does not know. Nothing was changed on disk.
+	// ErrNewerFormat means that a segment has a format that this binary does not support. The files are not
+	// modified.
 	ErrNewerFormat = errors.New("log has a newer format")
-	// ErrFailed is returned, with the cause, after a write or a sync failed:
-	// from then on by every call that writes. What was durable stays so.
+	// ErrFailed is returned, together with the cause, by every writing call after a write or sync has failed.
+	// Frames that were already durable remain so.
 	ErrFailed = errors.New("log has failed")
 	// ErrClosed is returned by calls after Close.
 	ErrClosed = errors.New("log is closed")
-	// ErrInvalid is returned for a frame that is too large or of kind 255.
-	// Nothing was appended.
+	// ErrInvalid is returned by Append for a frame that is too large or has the reserved kind 255. Nothing is
+	// appended.
 	ErrInvalid = errors.New("invalid frame")
-	// ErrMissing is returned by Replay when the log begins above the position
-	// asked for, as after a Drop, or ends below it: then it is not the log that
-	// the position came from.
+	// ErrMissing is returned by Replay if the requested position is outside the log. Either the position was
+	// dropped, or it is beyond the end and so must come from a different log.
 	ErrMissing = errors.New("position is not in the log")
 )

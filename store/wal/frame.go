@@ -5,29 +5,28 @@ import (
 	"hash/crc32"
 )
 
-// Pos is a place in the log: see the package comment. Zero is none.
+// Pos is a position in the log, as described in the package comment. Zero is not a valid position.
 type Pos uint64
 
 const (
-	// MaxFrameBytes is the largest payload of a frame.
+	// MaxFrameBytes is the maximum size of a frame's payload.
 	MaxFrameBytes = 64 << 20
 	// MaxKind is the highest kind a caller may use.
 	MaxKind = markKind - 1
 
 	markKind    = 255
-	frameHeader = 9                 // length, crc, kind
-	lengthed    = 8                 // of which length does not count
-	markBytes   = frameHeader + 8   // a whole mark
-	maxPos      = Pos(1<<63 - 1)    // no position is above, so sums do not overflow
+	frameHeader = 9                 // size of the length, crc and kind fields
+	lengthed    = 8                 // the header bytes that the length field does not count
+	markBytes   = frameHeader + 8   // total size of a mark
+	maxPos      = Pos(1<<63 - 1)    // upper bound for positions, so that sums cannot overflow
 	sealedBytes = 1 + 8 + 4 + 4     // kind, position, length, salt
 	maxLength   = MaxFrameBytes + 1 // kind and payload
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sealer adds to the checksum of a payload what ties a frame to its place. It
-// keeps the bytes it sums so that they need no allocation; not safe for
-// concurrent use.
+// sealer extends the checksum of a payload with the fields that bind a frame to its position and segment. It holds
+// a buffer for them to avoid allocations, and is not safe for concurrent use.
 type sealer struct{ b [sealedBytes]byte }
 
 func (s *sealer) seal(sum uint32, kind byte, pos Pos, length, salt uint32) uint32 {
@@ -38,7 +37,7 @@ func (s *sealer) seal(sum uint32, kind byte, pos Pos, length, salt uint32) uint3
 	return crc32.Update(sum, castagnoli, s.b[:])
 }
 
-// appendHeader appends all of a frame but its payload, whose checksum is sum.
+// appendHeader appends the header of a frame whose payload has the checksum sum.
 func (s *sealer) appendHeader(buf []byte, sum uint32, kind byte, pos Pos, payloadBytes int, salt uint32) []byte {
 	length := uint32(payloadBytes) + 1
 	buf = binary.BigEndian.AppendUint32(buf, length)
@@ -46,7 +45,7 @@ func (s *sealer) appendHeader(buf []byte, sum uint32, kind byte, pos Pos, payloa
 	return append(buf, kind)
 }
 
-// valid tells whether frame, of its full length, stands at pos.
+// valid reports whether frame, including its header, has the correct checksum for position pos.
 func (s *sealer) valid(frame []byte, pos Pos, salt uint32) bool {
 	length, crc := binary.BigEndian.Uint32(frame), binary.BigEndian.Uint32(frame[4:])
 	sum := crc32.Update(0, castagnoli, frame[frameHeader:])

@@ -14,32 +14,30 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Config says where the log is.
+// Config configures a Log.
 type Config struct {
-	// FS holds the directory; nil: the disk. It must report failed writes and
-	// syncs: Sync can promise no more than it was told.
+	// FS is the file system; nil means that of the operating system. It must report failed writes and syncs,
+	// because the guarantees of Sync depend on that.
 	FS vfs.FS
-	// Dir holds the segments and is made by the first write if absent. Files
-	// that are not segments are left alone.
+	// Dir is the directory of the segments. The first write creates it if necessary. Other files in it are ignored.
 	Dir string
-	// SegmentBytes is the size from which the next sync ends a segment. 0: 64 MiB.
+	// SegmentBytes is the size at which the next sync completes a segment. The default is 64 MiB.
 	SegmentBytes int64
-	// Before leaves out what stands at and above it, as if it were a torn tail.
-	// It is for a process that goes on after a failed sync: it is the last
-	// position that a Sync that was not failed returned. What is above cannot be
-	// trusted, even if it can be read: it may be in the system's memory only, and
-	// no later sync need write it. 0: everything is taken.
+	// Before, if not 0, makes Open discard the frames at and above this position, like a torn tail. A process that
+	// reopens the log after a failed sync sets it to the last position returned by a successful Sync. Later frames
+	// cannot be trusted even if they are readable: they may exist only in the page cache, and a later fsync is not
+	// guaranteed to write them.
 	Before Pos
-	// Logger gets torn tails and failures. It may be nil.
+	// Logger receives messages about torn tails and failures. It may be nil.
 	Logger *slog.Logger
 
-	writeBytes int // buffered bytes that are written out; 0: 64 KiB
+	writeBytes int // buffer size that triggers a write; the default is 64 KiB
 }
 
-// keptBytes is the largest buffer that is used again.
+// keptBytes is the capacity above which the buffer is released instead of reused.
 const keptBytes = 8 << 20
 
-// newLog returns an empty log. It does not look at the directory.
+// newLog returns an empty log without accessing the directory.
 func newLog(c Config) *Log {
 	if c.FS == nil {
 		c.FS = vfs.Default
@@ -50,56 +48,54 @@ func newLog(c Config) *Log {
 	return &Log{cfg: c, fs: c.FS, number: 1, written: 1, salt: rand.Uint32()}
 }
 
-// Log is an open log. All methods are safe for concurrent use. It has no
-// goroutines of its own: the Append that fills the buffer writes it.
+// Log is an open log. It is safe for concurrent use. It starts no goroutines: the Append that fills the buffer also
+// writes it.
 //
-// There are two locks. syncing is held while files are synced, removed or
-// copied, mu while the buffer is filled or written out; syncing is taken first.
+// There are two locks. syncing is held while files are synced, removed or copied, and mu while the buffer is filled
+// or written. syncing must be acquired before mu.
 type Log struct {
 	cfg Config
 	fs  vfs.FS
 
 	syncing sync.Mutex
 
-	mu       sync.Mutex // guards the next block
-	segments []segment  // ascending, the last is the one written to if file is set
-	file     vfs.File   // nil: the next write begins a segment
-	number   uint32     // of the next segment
+	mu       sync.Mutex // guards the fields in this block
+	segments []segment  // oldest first; if file is set, the last one is being written
+	file     vfs.File   // nil if the next write creates a segment
+	number   uint32     // number of the next segment
 	buf      []byte     // frames at written ≤ position < next
-	written  Pos        // everything below was handed to a file
+	written  Pos        // all frames below this position have been written to a file
 	next     Pos
-	salt     uint32 // of the segment that buf goes to
+	salt     uint32 // salt of the segment that buf will be written to
 	failed   error  // wraps ErrFailed
 	closed   bool
 	seal     sealer
 
 	durable atomic.Uint64 // durable ≤ written
-	bytes   atomic.Int64  // of all segment files
+	bytes   atomic.Int64  // total size of the segment files
 }
 
-// Next returns the position that the next frame will have, if no Append
-// or Sync comes in between. It is above the position of every frame in the log.
+// Next returns the position that the next frame will get, unless an Append or Sync intervenes. It is greater than
+// the position of every frame in the log.
 func (l *Log) Next() Pos {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.next
 }
 
-// Durable returns a position below which everything is durable, without
-// syncing.
+// Durable returns a position below which all frames are durable. It does not sync.
 func (l *Log) Durable() Pos { return Pos(l.durable.Load()) }
 
-// Size returns the bytes of all segment files, what is buffered not counted.
+// Size returns the total size of the segment files in bytes, excluding buffered frames.
 func (l *Log) Size() int64 { return l.bytes.Load() }
 
-// Drop removes segments that hold only frames below before, from the oldest
-// on, but never the last. A segment that could not be removed stays in the log
-// for the next Drop. Errors: ErrFailed, ErrClosed, that of the file system.
+// Drop removes the segments that contain only frames below before, oldest first. It never removes the last segment.
+// A segment that cannot be removed stays in the log, and the next Drop retries it. Drop can return ErrFailed,
+// ErrClosed or a file system error.
 func (l *Log) Drop(before Pos) error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
-	// The directory is synced after each removal, so that no crash can bring an
-	// older segment back without those that follow it.
+	// Sync the directory after each removal, so that a crash cannot restore a segment without its successors.
 	for {
 		l.mu.Lock()
 		segments, err := l.segments, l.state()
@@ -114,15 +110,15 @@ func (l *Log) Drop(before Pos) error {
 		l.mu.Lock()
 		l.segments = l.segments[1:]
 		if synced != nil {
-			_ = l.fail("sync directory", synced) // state returns the error
+			_ = l.fail("sync directory", synced) // the next iteration returns the error
 		}
 		l.mu.Unlock()
 		l.bytes.Add(-segments[0].size)
 	}
 }
 
-// Close makes everything appended durable and closes the log. If that fails
-// the error says so and wraps ErrFailed. A second Close does nothing.
+// Close makes all appended frames durable and closes the log. If they cannot be made durable, the error wraps
+// ErrFailed. Further calls do nothing.
 func (l *Log) Close() error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
@@ -135,7 +131,7 @@ func (l *Log) Close() error {
 	}
 	err := l.sync(want)
 	if err == nil && l.file != nil {
-		err = l.sync(maxPos) // a mark that covers the last sync
+		err = l.sync(maxPos) // writes a mark that covers the previous sync
 	}
 	if l.file != nil {
 		err = errors.Join(err, l.file.Close())
@@ -147,7 +143,7 @@ func (l *Log) Close() error {
 	return nil
 }
 
-// state returns ErrFailed or ErrClosed. The caller holds mu.
+// state returns ErrFailed or ErrClosed if the log is unusable, and nil otherwise. The caller must hold l.mu.
 func (l *Log) state() error {
 	switch {
 	case l.failed != nil:
@@ -158,8 +154,7 @@ func (l *Log) state() error {
 	return nil
 }
 
-// fail stops the log for good and returns the error to be returned. The caller
-// holds mu.
+// fail permanently stops the log and returns the first failure, wrapped in ErrFailed. The caller must hold l.mu.
 func (l *Log) fail(op string, cause error) error {
 	if l.failed == nil {
 		l.failed = fmt.Errorf("%w: %s in %s: %w", ErrFailed, op, l.cfg.Dir, cause)

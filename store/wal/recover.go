@@ -12,11 +12,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Open opens the log in cfg.Dir, or an empty one. It reads the headers of all
-// segments and the last segment, and syncs what it finds; other segments are
-// checked by Replay. It changes nothing.
+// Open opens the log in cfg.Dir, or returns an empty log if there is none. It reads every segment header and all of
+// the last segment, which it syncs. The frames of the other segments are verified by Replay. Open does not modify
+// any file.
 //
-// Errors: ErrCorrupt, ErrNewerFormat, that of the file system.
+// It can return ErrCorrupt, ErrNewerFormat or a file system error.
 func Open(cfg Config) (*Log, error) {
 	l := newLog(cfg)
 	if err := l.load(); err != nil {
@@ -30,13 +30,13 @@ func Open(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// load finds the segments and where each ends.
+// load finds the segments and determines where each one ends.
 func (l *Log) load() error {
 	err := l.headers(func(s segment, last bool, err error) error {
 		l.number = s.number
 		if errors.Is(err, errTorn) {
-			// A crash while the segment was begun; its number is used again.
-			// Alone it must be the first ever: the one before is dropped later.
+			// A crash interrupted the creation of this segment, so reuse its number. It can be the only segment
+			// only if it is number 1, because a segment is never dropped before its successor is complete on disk.
 			if last && (len(l.segments) > 0 || s.number == 1) {
 				return nil
 			}
@@ -44,7 +44,7 @@ func (l *Log) load() error {
 		}
 		if err == nil {
 			l.segments = append(l.segments, s)
-			l.number++ // wraps to 0 after the last number, where create gives up
+			l.number++ // create fails when the numbers run out
 		}
 		return err
 	})
@@ -54,7 +54,7 @@ func (l *Log) load() error {
 	return l.findEnds()
 }
 
-// headers calls fn for each segment, in order, with the error of its header.
+// headers reads the header of each segment in order, and calls fn with the segment and any error from reading it.
 func (l *Log) headers(fn func(s segment, last bool, err error) error) error {
 	numbers, err := l.list()
 	for i := 0; i < len(numbers) && err == nil; i++ {
@@ -97,11 +97,11 @@ func (l *Log) findEnds() error {
 		return err
 	}
 	l.written = s.end
-	return database.SyncDir(l.fs, l.cfg.Dir) // removals too: none may be undone after later ones
+	// Make earlier removals durable too, so that a crash cannot undo them while keeping later ones.
+	return database.SyncDir(l.fs, l.cfg.Dir)
 }
 
-// findEnd reads the last segment up to its torn tail, if it has one, and makes
-// what was found durable.
+// findEnd sets s.end by reading the last segment up to its torn tail, if any, and then syncs the file.
 func (l *Log) findEnd(file vfs.File, s *segment) error {
 	scan := newScanner(file, s, s.size)
 	before := l.cfg.Before
@@ -122,7 +122,7 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 		if err != nil {
 			return err
 		}
-		if mark != 0 { // the mark says that the bad frame was durable
+		if mark != 0 { // a later mark shows that the invalid frame was durable
 			return corrupt(s.number, scan.off, "bad frame, which was durable")
 		}
 		l.cfg.Logger.Warn("log ends in the middle of a write, this is left out",
@@ -133,14 +133,12 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 	return file.Sync()
 }
 
-// Replay calls fn for every frame at from or above that was appended before
-// the call, in order. from is 0, for all there is, or a position not below any
-// that was given to Drop. payload is valid during the call of fn only. fn may
-// use the log; a Drop of what is still to be replayed makes Replay fail.
+// Replay calls fn, in order, for every frame at or above position from that was appended before the call. from must
+// be 0, which selects all frames, or at least as high as every position passed to Drop. payload is valid only
+// during the call of fn. fn may use the log, but Replay fails if frames that it has yet to read are dropped.
 //
-// Errors: that of fn; ErrMissing if the log begins above from or ends below it;
-// ErrCorrupt, after fn was called for what is before the damage; ErrFailed,
-// ErrClosed, that of the file system.
+// Replay returns the first error from fn. It returns ErrMissing if from is outside the log, and ErrCorrupt after
+// replaying the frames that precede a corrupt one. It can also return ErrFailed, ErrClosed or a file system error.
 func (l *Log) Replay(from Pos, fn func(pos Pos, kind byte, payload []byte) error) error {
 	if err := l.Flush(); err != nil {
 		return fmt.Errorf("replay log: %w", err)
@@ -188,7 +186,7 @@ func replay(file vfs.File, s *segment, from Pos, fn func(Pos, byte, []byte) erro
 	return err
 }
 
-// withFile opens a segment for reading during fn.
+// withFile opens a segment for reading, calls fn and closes the file.
 func (l *Log) withFile(number uint32, fn func(vfs.File) error) error {
 	f, err := l.fs.Open(l.path(number))
 	if err != nil {

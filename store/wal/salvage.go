@@ -11,19 +11,20 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// KindHole is the kind with which Salvage reports damage.
+// KindHole is the frame kind that Salvage uses to report a gap in the log.
 const KindHole = markKind
 
-// Salvage calls fn, in order, for every frame that it finds in a log that is not open, however
-// damaged the log is. Where something is missing, as it was dropped or is damaged, it calls fn
-// with KindHole and the position from which on it reads again. Behind damage that is the next
-// place which a Sync has marked. What is missing at the end is not reported. payload is valid
-// during the call of fn only. Salvage changes nothing.
+// Salvage calls fn, in order, for every frame that it can recover from a log, however corrupt. The log must not be
+// open, and is not modified. payload is valid only during the call of fn.
 //
-// Errors: that of fn, ErrNewerFormat, that of the file system.
+// Where frames are missing, because they were dropped or are corrupt, Salvage calls fn with KindHole and the
+// position at which reading resumes. After corruption, that is the next mark written by Sync, or the next segment.
+// Frames missing at the end of the log are not reported.
+//
+// Salvage returns the first error from fn, ErrNewerFormat or a file system error.
 func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) error {
 	l := newLog(cfg)
-	var segments []segment // whose headers can be read
+	var segments []segment // the segments with readable headers
 	err := l.headers(func(s segment, _ bool, err error) error {
 		if errors.Is(err, errTorn) || errors.Is(err, ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) || database.IsUnreadable(err) {
 			l.cfg.Logger.Warn("a log segment is passed over", "dir", cfg.Dir, "file", segmentName(s.number), "err", err)
@@ -32,7 +33,7 @@ func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) erro
 		segments = append(segments, s)
 		return err
 	})
-	end := Pos(1) // of what was read
+	end := Pos(1) // the position up to which frames have been read
 	for i := 0; i < len(segments) && err == nil; i++ {
 		s := &segments[i]
 		if end < s.first {
@@ -55,7 +56,7 @@ func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) erro
 	return nil
 }
 
-// patched reads zeros where the disk cannot read a block. No frame is made of them.
+// patched is a file that returns zeros for unreadable disk blocks. Zeros never form a valid frame.
 type patched struct{ vfs.File }
 
 func (p patched) ReadAt(b []byte, off int64) (n int, err error) {
@@ -90,8 +91,8 @@ func salvage(scan *scanner, fn func(pos Pos, kind byte, payload []byte) error) (
 	}
 }
 
-// findMark returns the offset of the first mark at or behind the next frame whose position, below
-// which all was durable, is one that is wanted; 0 if there is none.
+// findMark searches forward from the current offset, byte by byte, for a mark whose durable position satisfies
+// wanted. It returns the file offset of the mark, or 0 if there is none.
 func (s *scanner) findMark(wanted func(durable Pos) bool) (int64, error) {
 	for off := s.off; s.limit-off >= markBytes; {
 		b, err := s.bytes(off, min(scanBytes, s.limit-off))
@@ -107,7 +108,7 @@ func (s *scanner) findMark(wanted func(durable Pos) bool) (int64, error) {
 	return 0, nil
 }
 
-// Begin makes an empty log whose first frame will be at pos or above. cfg.Dir must have none.
+// Begin creates an empty log whose first frame will have position pos or higher. cfg.Dir must not contain a log.
 func Begin(cfg Config, pos Pos) error {
 	l := newLog(cfg)
 	l.written = pos

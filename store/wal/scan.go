@@ -8,18 +8,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// scanBytes is how much of a segment is read at once, at least.
+// scanBytes is the minimum size of a read, except at the end of a segment.
 const scanBytes = 1 << 20
 
-// scanner reads the frames of one segment in order. Its memory is bounded by
-// scanBytes and the largest frame, which is never more than the file holds.
+// scanner reads the frames of one segment in order. Its buffer is the size of scanBytes or of the largest frame,
+// and never exceeds the file size, even if a length field is corrupt.
 type scanner struct {
 	file  vfs.File
 	seg   *segment
-	limit int64 // where frames end at the latest
-	off   int64 // of the next frame
+	limit int64 // file offset at which reading stops
+	off   int64 // file offset of the next frame
 
-	window []byte // bytes of the file from start on
+	window []byte // buffered file contents, beginning at offset start
 	start  int64
 	seal   sealer
 }
@@ -28,12 +28,11 @@ func newScanner(file vfs.File, seg *segment, limit int64) *scanner {
 	return &scanner{file: file, seg: seg, limit: limit, off: headerBytes}
 }
 
-// pos is the position of the next frame.
+// pos returns the position of the next frame.
 func (s *scanner) pos() Pos { return s.seg.first + Pos(s.off-headerBytes) }
 
-// next returns the next frame; payload is valid until the next call. Errors:
-// io.EOF at the limit, errTorn when no valid frame stands here, or that of the
-// file.
+// next returns the next frame. payload is valid until the next call. The error is io.EOF at the limit, errTorn if
+// there is no valid frame at the current offset, or a read error.
 func (s *scanner) next() (kind byte, payload []byte, err error) {
 	left := s.limit - s.off
 	if left == 0 {
@@ -60,8 +59,8 @@ func (s *scanner) next() (kind byte, payload []byte, err error) {
 	return b[lengthed], b[frameHeader:], nil
 }
 
-// frames calls fn for each frame from the next on, except marks. Errors: those of next and fn;
-// nil at the limit.
+// frames calls fn for each remaining frame, skipping marks. It returns nil at the limit, or the first error from
+// next or fn.
 func (s *scanner) frames(fn func(pos Pos, kind byte, payload []byte) error) error {
 	for {
 		pos := s.pos()
@@ -78,8 +77,8 @@ func (s *scanner) frames(fn func(pos Pos, kind byte, payload []byte) error) erro
 	}
 }
 
-// bytes returns n bytes of the file from off on, which are below the limit. It
-// is valid until the next call.
+// bytes returns n bytes of the file at offset off. The range must lie within the limit. The result is valid until
+// the next call.
 func (s *scanner) bytes(off, n int64) ([]byte, error) {
 	if i := off - s.start; i >= 0 && i+n <= int64(len(s.window)) {
 		return s.window[i : i+n], nil
@@ -92,7 +91,7 @@ func (s *scanner) bytes(off, n int64) ([]byte, error) {
 	if _, err := io.ReadFull(io.NewSectionReader(s.file, off, want), s.window); err != nil {
 		s.window = s.window[:0]
 		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // io.EOF is the limit, and the file is shorter
+			err = io.ErrUnexpectedEOF // io.EOF would mean that the limit was reached
 		}
 		return nil, err
 	}

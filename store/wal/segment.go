@@ -21,21 +21,21 @@ const (
 	headerBytes = 32
 )
 
-// segment is one file of the log: frames at first ≤ position < end, and behind
-// them what a crash may have left.
+// segment describes one file of the log. It holds the frames at first ≤ position < end, possibly followed by a torn
+// tail.
 type segment struct {
 	number uint32
 	first  Pos
 	end    Pos
 	salt   uint32
-	size   int64 // of the file
+	size   int64 // file size in bytes
 }
 
 func (s *segment) offset(pos Pos) int64 { return headerBytes + int64(pos-s.first) }
 
 func segmentName(number uint32) string { return fmt.Sprintf("%08d.wal", number) }
 
-// segmentNumber is the reverse of segmentName; false for any other file.
+// segmentNumber is the inverse of segmentName. It returns false if name is not a segment name.
 func segmentNumber(name string) (uint32, bool) {
 	digits, ok := strings.CutSuffix(name, ".wal")
 	n, err := strconv.ParseUint(digits, 10, 32)
@@ -54,11 +54,11 @@ func (s *segment) header() []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// errTorn is an end in the middle of something.
+// errTorn indicates a header or frame that is incomplete or invalid.
 var errTorn = errors.New("torn")
 
-// readHeader fills in all but end. The error is errTorn for a header that was
-// never complete on disk: there is nothing behind it.
+// readHeader sets s.size, s.first and s.salt from the file. It returns errTorn if the header is incomplete or
+// invalid and nothing follows it, which is what a crash during create leaves.
 func (s *segment) readHeader(file vfs.File) error {
 	info, err := file.Stat()
 	if err != nil {
@@ -96,8 +96,8 @@ func corrupt(number uint32, offset int64, what string) error {
 	return fmt.Errorf("%w: %s at offset %d: %s", ErrCorrupt, segmentName(number), offset, what)
 }
 
-// create begins the segment that holds what is written from now on: when it
-// returns, the header and the file's name are durable. The caller holds mu.
+// create starts a new segment for subsequent writes. When it returns, the header and the directory entry are
+// durable. The caller must hold l.mu.
 func (l *Log) create() error {
 	if len(l.segments) == 0 {
 		if err := database.MakeDir(l.fs, l.cfg.Dir); err != nil {
