@@ -9,30 +9,30 @@ import (
 	"sync/atomic"
 )
 
-// ErrMalformed: bytes are not a part.
+// ErrMalformed is returned by ParsePart for an invalid encoding.
 var ErrMalformed = errors.New("malformed part of a key set")
 
-// stride is how many steps of the high part share an entry of the directory.
+// stride is the number of high parts per directory entry.
 const stride = 256
 
-// Part is a set of numbers below a width. It does not change. The zero Part is
-// not to be used; nil is an empty one.
+// Part is an immutable set of integers below a bound called its width. A nil *Part is the empty set. The zero Part
+// is not valid.
 type Part struct {
 	n, width uint64
 	low      uint
-	high     []uint64 // n ones and a zero for each step
+	high     []uint64 // a one for each value and a zero for each possible high part
 	lows     []uint64
-	dir      []uint32 // where the ones of every stride-th step begin
+	dir      []uint32 // dir[i] is the bit offset in high of the values with high part i*stride
 }
 
-// steps is the number of high parts there are.
+// steps returns the number of possible high parts.
 func (p *Part) steps() uint64 { return (p.width-1)>>p.low + 1 }
 
 func (p *Part) highWords() uint64 { return (p.n + p.steps() + 63) / 64 }
-func (p *Part) lowWords() uint64  { return (p.n*uint64(p.low)+63)/64 + 1 } // one more to read beyond
+func (p *Part) lowWords() uint64  { return (p.n*uint64(p.low)+63)/64 + 1 } // one word is padding
 
-// NewPart is the set of values, which ascend and are below width. Repetitions
-// are left out.
+// NewPart returns the set of the given values, which must be sorted and below width. It removes duplicates from
+// values in place.
 func NewPart(values []uint64, width uint64) *Part {
 	values = slices.Compact(values)
 	if len(values) == 0 {
@@ -60,7 +60,7 @@ func NewPart(values []uint64, width uint64) *Part {
 	return p
 }
 
-// index makes the directory and counts ones and zeros.
+// index builds the directory and returns the number of one and zero bits in p.high.
 func (p *Part) index() (ones, zeros uint64) {
 	p.dir = append(make([]uint32, 0, p.steps()/stride+1), 0)
 	for i, w := range p.high {
@@ -75,7 +75,7 @@ func (p *Part) index() (ones, zeros uint64) {
 	return ones, zeros
 }
 
-// nthZero is the place of the n-th zero of a word, counted from 1, if it has so many.
+// nthZero returns the bit index of the n-th zero in w, counting from 1. w must have at least n zeros.
 func nthZero(w uint64, n uint) uint {
 	w = ^w
 	for ; n > 1; n-- {
@@ -84,7 +84,7 @@ func nthZero(w uint64, n uint) uint {
 	return uint(bits.TrailingZeros64(w))
 }
 
-// Len is the number of values in the set.
+// Len returns the number of values in the set.
 func (p *Part) Len() uint64 {
 	if p == nil {
 		return 0
@@ -92,7 +92,7 @@ func (p *Part) Len() uint64 {
 	return p.n
 }
 
-// Bytes is the memory it takes.
+// Bytes returns the memory used by the set.
 func (p *Part) Bytes() uint64 {
 	if p == nil {
 		return 0
@@ -109,21 +109,21 @@ func (p *Part) lowAt(i uint64) uint64 {
 	return w & (1<<p.low - 1)
 }
 
-// Has tells whether v is in the set.
+// Has reports whether v is in the set.
 func (p *Part) Has(v uint64) bool {
 	if p == nil || v >= p.width {
 		return false
 	}
 	step := v >> p.low
-	// Values are spread evenly, so the place of v can be guessed. Loads that the compiler cannot drop
-	// fetch that memory while the directory is read.
+	// Values are uniformly distributed, so the index of v can be estimated. Prefetch that memory while the
+	// directory is being read, using atomic loads because the compiler cannot eliminate them.
 	guess := uint64(float64(v) / float64(p.width) * float64(p.n-1))
 	atomic.LoadUint64(&p.high[(guess+step)/64])
 	atomic.LoadUint64(&p.lows[guess*uint64(p.low)/64])
 	at := uint64(p.dir[step/stride])
-	// Skip the zeros of the steps between.
+	// Advance from the directory entry to v's high part by skipping one zero per step.
 	for left := step % stride; left > 0; {
-		w := p.high[at/64] | (1<<(at%64) - 1) // what is before does not count
+		w := p.high[at/64] | (1<<(at%64) - 1) // ignore the bits before at
 		zeros := uint64(64 - bits.OnesCount64(w))
 		if zeros < left {
 			left -= zeros
@@ -142,7 +142,7 @@ func (p *Part) Has(v uint64) bool {
 	return false
 }
 
-// AppendValues appends all values to dst, ascending.
+// AppendValues appends all values to dst in ascending order.
 func (p *Part) AppendValues(dst []uint64) []uint64 {
 	if p == nil {
 		return dst
@@ -159,7 +159,7 @@ func (p *Part) AppendValues(dst []uint64) []uint64 {
 	return dst
 }
 
-// Append writes the part as bytes; an empty one is a zero.
+// Append appends the wire encoding of p to dst. The empty set is encoded as a single zero byte.
 func (p *Part) Append(dst []byte) []byte {
 	if p == nil {
 		return append(dst, 0)
@@ -175,9 +175,8 @@ func (p *Part) Append(dst []byte) []byte {
 	return dst
 }
 
-// ParsePart reads what Append wrote, of a width that is known. What comes from
-// elsewhere is checked as far as Has and AppendValues need it: a wrong part may
-// say anything of a value, but does no harm.
+// ParsePart decodes the output of Append, which must have the given width. It validates untrusted input only as far
+// as needed to make Has and AppendValues safe: a corrupt part may give wrong answers, but cannot cause a panic.
 func ParsePart(b []byte, width uint64) (*Part, error) {
 	p := &Part{}
 	var n int
@@ -211,7 +210,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	return p, nil
 }
 
-// Merge is the union of a part and values, which ascend and are below width.
+// Merge returns the union of p and values, which must be sorted and below width.
 func Merge(p *Part, values []uint64, width uint64) *Part {
 	if p == nil {
 		return NewPart(values, width)

@@ -7,38 +7,37 @@ import (
 	"github.com/signpost-index/signpost/internal/hashset"
 )
 
-// Set is a set that grows. Any number of goroutines may ask it while it is
-// changed.
+// Set is an approximate set of keys that only grows. It is safe for concurrent use, and readers take no lock.
 //
-// New values go into a table; a full one is united with the parts of mid, and a
-// part of mid that is an eighth of its part of base with that. A value is in its new
-// place before it leaves the old one, and Has looks in the old one first.
+// It has three levels. New values go into a hash table. A full table is merged into the parts in mid, and a part in
+// mid is merged into base when it exceeds an eighth of its base part. Readers never miss a value, because it is
+// added to the next level before it is removed from the previous one, and Has checks the levels in that same order.
 type Set struct {
 	space Space
 	table atomic.Pointer[hashset.Set]
 	mid   [Regions]atomic.Pointer[Part]
 	base  [Regions]atomic.Pointer[Part]
 
-	mu sync.Mutex // one change at a time
+	mu sync.Mutex // serializes writers
 }
 
-// Sizes of tables, in values: a 128th of the set.
+// The hash table holds 1/128 of the set's values, within these bounds.
 const (
 	leastTable = 1 << 12
 	mostTable  = 1 << 22
 )
 
-// New is an empty set.
+// New returns an empty set.
 func New(space Space) *Set {
 	s := &Set{space: space}
 	s.table.Store(hashset.New(leastTable, 0))
 	return s
 }
 
-// Space is that of the set.
+// Space returns the space of the set.
 func (s *Set) Space() Space { return s.space }
 
-// Has tells whether a key may be in the set; false: it was not added.
+// Has reports whether key may be in the set. If it returns false, the key was never added.
 func (s *Set) Has(key uint64) bool {
 	v := s.space.Value(key)
 	if s.table.Load().Has(v) {
@@ -48,7 +47,7 @@ func (s *Set) Has(key uint64) bool {
 	return s.mid[region].Load().Has(at) || s.base[region].Load().Has(at)
 }
 
-// Add puts keys in.
+// Add adds keys to the set.
 func (s *Set) Add(keys []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +62,7 @@ func (s *Set) Add(keys []uint64) {
 	}
 }
 
-// AddPart puts in all that a part of a region has.
+// AddPart adds the offsets in p to a region of the set.
 func (s *Set) AddPart(region int, p *Part) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +74,8 @@ func (s *Set) AddPart(region int, p *Part) {
 	}
 }
 
-// spill moves what a table has to mid, and on to base. The caller holds mu.
+// spill merges the values of t into mid, and parts of mid that have grown too large into base. The caller must hold
+// s.mu.
 func (s *Set) spill(t *hashset.Set) {
 	values := t.All()
 	width := s.space.Width()
@@ -99,7 +99,7 @@ func (s *Set) spill(t *hashset.Set) {
 	}
 }
 
-// Len is the number of values, some counted twice.
+// Len returns the number of values. A value that is in several levels is counted once for each.
 func (s *Set) Len() (n uint64) {
 	for r := range Regions {
 		n += s.mid[r].Load().Len() + s.base[r].Load().Len()
@@ -107,7 +107,7 @@ func (s *Set) Len() (n uint64) {
 	return n + uint64(s.table.Load().Len())
 }
 
-// Bytes is the memory the set takes.
+// Bytes returns the memory used by the set.
 func (s *Set) Bytes() (n uint64) {
 	for r := range Regions {
 		n += s.mid[r].Load().Bytes() + s.base[r].Load().Bytes()

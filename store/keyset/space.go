@@ -2,17 +2,17 @@ package keyset
 
 import "math/bits"
 
-// Regions are parts of a space, alike in size.
+// Regions is the number of equally sized regions in a space.
 const Regions = 256
 
-// Space is how many values keys are mapped to, a multiple of Regions.
+// Space is the number of distinct values that keys are mapped to. It is a multiple of Regions.
 type Space uint64
 
-// maxSpace bounds a space: offsets within a region then fit a word with room.
+// maxSpace is the largest space. It keeps the offsets within a region well below 64 bits.
 const maxSpace = 1 << 56
 
-// SpaceFor is a space with ratio values for each of n keys, and of at least
-// 2^20 keys. Small sets grow fast, so they need room.
+// SpaceFor returns a space with ratio values for each of n keys. It assumes at least 2^20 keys, because small sets
+// grow quickly.
 func SpaceFor(n, ratio uint64) Space {
 	n = max(n, 1<<20)
 	if hi, lo := bits.Mul64(n, ratio); hi == 0 && lo < maxSpace {
@@ -21,19 +21,19 @@ func SpaceFor(n, ratio uint64) Space {
 	return maxSpace
 }
 
-// Valid tells whether a space that came from elsewhere can be used.
+// Valid reports whether s is a usable space. Call it on untrusted input.
 func (s Space) Valid() bool { return s >= Regions && s <= maxSpace && s%Regions == 0 }
 
-// Width is the number of values of a region.
+// Width returns the number of values in a region.
 func (s Space) Width() uint64 { return uint64(s) / Regions }
 
-// Value is what a key is mapped to.
+// Value maps a key to its value. The mapping preserves order.
 func (s Space) Value(key uint64) uint64 {
 	v, _ := bits.Mul64(key, uint64(s))
 	return v
 }
 
-// First is the lowest key that is mapped to a value.
+// First returns the smallest key that maps to value.
 func (s Space) First(value uint64) uint64 {
 	key, rest := bits.Div64(value, 0, uint64(s))
 	if rest > 0 {
@@ -42,8 +42,8 @@ func (s Space) First(value uint64) uint64 {
 	return key
 }
 
-// Split is the region of a value, and its place there. The region is the first
-// byte of all keys that are mapped to the value.
+// Split returns the region of a value and its offset within that region. The region equals the first byte of every
+// key that maps to the value.
 func (s Space) Split(value uint64) (region int, offset uint64) {
 	w := s.Width()
 	region = int(value / w)
