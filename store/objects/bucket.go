@@ -37,7 +37,7 @@ func openBucket(ctx context.Context, p Place, cfg Config) (*bucket, error) {
 	is, err := core.BucketExists(ctx, b.name)
 	switch {
 	case minio.ToErrorResponse(err).StatusCode == http.StatusForbidden:
-		err = nil // a user who may read and write files may still be forbidden to ask
+		err = nil // credentials that can read and write objects may lack permission for this check
 	case err == nil && !is:
 		err = errors.New("no such bucket")
 	}
@@ -89,7 +89,7 @@ func (b *bucket) List(ctx context.Context, folder string) iter.Seq2[Info, error]
 		prefix += folder + "/"
 	}
 	return func(yield func(Info, error) bool) {
-		ctx, cancel := context.WithCancel(ctx) // ends the listing
+		ctx, cancel := context.WithCancel(ctx) // stops the listing if the caller breaks early
 		defer cancel()
 		for o := range b.core.Client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 			if o.Err != nil {
@@ -123,8 +123,8 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// getError is what to return for an error of a request for a file; nil for none. To a reader who
-// may not list the bucket, S3 says of a missing file that access is denied.
+// getError wraps err in ErrNotFound if it indicates a missing object, and otherwise returns it unchanged. That
+// includes AccessDenied, which S3 returns for a missing object if the client may not list the bucket.
 func getError(err error) error {
 	r := minio.ToErrorResponse(err)
 	if r.StatusCode == http.StatusNotFound && r.Code != minio.NoSuchBucket || r.StatusCode == http.StatusForbidden && r.Code == minio.AccessDenied {

@@ -10,12 +10,11 @@ import (
 	"github.com/signpost-index/signpost/internal/clients"
 )
 
-// MaxTries bounds how often one request is made.
+// MaxTries is the maximum number of attempts for one request.
 const MaxTries = 3
 
-// Connect returns a client of the bucket's server, which is not asked anything
-// yet, and the connections it uses, for the caller to close. An answer that has
-// not begun within answerWithin is an error.
+// Connect returns a client for the bucket's server, and its transport, whose idle connections the caller should
+// close. It does not contact the server. A request fails if its response headers do not arrive within answerWithin.
 func (p Place) Connect(answerWithin time.Duration) (*minio.Core, *http.Transport, error) {
 	transport, err := minio.DefaultTransport(p.Secure)
 	if err != nil {

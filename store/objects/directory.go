@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// incoming is where files are copied to before they get their names.
+	// incoming is the subdirectory for temporary files, which are renamed into place when complete.
 	incoming = ".signpost-incoming"
-	// incomingFor is how long a copy may take before it counts as left behind.
+	// incomingFor is the age at which a temporary file is considered abandoned.
 	incomingFor = 24 * time.Hour
 )
 
@@ -49,11 +49,11 @@ func openDirectory(root string, cfg Config) (*directory, error) {
 	return d, nil
 }
 
-// sweep removes copies that a crash has left behind. Other processes may write to the same directory,
-// so age decides.
+// sweep removes temporary files left by a crash. It goes by age, because other processes may be writing to the same
+// directory.
 func (d *directory) sweep() {
 	copies := filepath.Join(d.root, incoming)
-	entries, _ := os.ReadDir(copies) // mostly there is none
+	entries, _ := os.ReadDir(copies) // usually does not exist
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > incomingFor {
 			_ = os.Remove(filepath.Join(copies, e.Name()))
@@ -102,7 +102,7 @@ func (d *directory) Move(ctx context.Context, path, name string) error {
 	if d.rename(path, name) == nil {
 		return nil
 	}
-	return putFile(ctx, d, path, name) // most likely from another file system
+	return putFile(ctx, d, path, name) // the rename probably failed because path is on another file system
 }
 
 func putFile(ctx context.Context, to Files, path, name string) error {
@@ -166,7 +166,7 @@ func (d *directory) List(ctx context.Context, folder string) iter.Seq2[Info, err
 			}
 			switch {
 			case isMissing(err) && name != ".", err == nil && !st.Mode().IsRegular():
-				return nil // removed meanwhile, or none of ours
+				return nil // removed during the walk, or not a regular file
 			case err != nil:
 				yield(Info{}, err)
 				return fs.SkipAll

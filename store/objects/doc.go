@@ -1,10 +1,10 @@
-// Package objects keeps files in a place that a URL names: a directory, or a part
-// of a bucket on a server that speaks S3.
+// Package objects stores files in a local directory or under a prefix in an S3-compatible bucket. Such a location
+// is called a [Place], and is identified by a URL.
 //
 //	Parse(url) ──► Place ──► Open ──► Files: Put, Get, List, Remove …
 //
-// A file becomes visible whole or not at all, whatever happens to the process.
+// Writes are atomic: a file is either visible in full or not at all, even if the process crashes.
 //
-// Credentials come from the environment (AWS_ACCESS_KEY_ID and the like), the
-// shared files of AWS or the machine's role; never from a URL.
+// Credentials come from environment variables such as AWS_ACCESS_KEY_ID, from the AWS shared credentials file, or
+// from the machine's IAM role. They are never taken from the URL.
 package objects

@@ -9,53 +9,53 @@ import (
 	"time"
 )
 
-// ErrNotFound: the place has no such file.
+// ErrNotFound means that the requested file does not exist.
 var ErrNotFound = errors.New("no such file")
 
-// Config says how the files of a place are used.
+// Config holds the options for Open.
 type Config struct {
-	// Write makes the directory if it is missing, and removes what copies of more than a day ago
-	// have left in it. The zero value is for places that are only read.
+	// Write prepares a directory for writing: Open creates it if necessary, and removes temporary files that are
+	// more than a day old. Leave it false for read-only use.
 	Write bool
-	// Private: only this user may read the files that are written to a directory.
+	// Private makes the files written to a directory readable only by their owner.
 	Private bool
-	// Stall bounds how long a server may take to begin an answer, and to send or take bytes
-	// beyond what 64 KiB/s would need.
+	// Stall is how long a server may take to start a response. It is also the time that a transfer may take beyond
+	// what it would need at 64 KiB/s.
 	Stall time.Duration
-	// RateBytes bounds what Put reads, in bytes a second; 0: not.
+	// RateBytes limits the rate at which Put reads, in bytes per second. Zero means no limit.
 	RateBytes int64
 }
 
-// Info is what a place says of a file.
+// Info describes a stored file.
 type Info struct {
-	Name      string // with / between its parts
+	Name      string // slash-separated
 	SizeBytes int64
 	Modified  time.Time
 }
 
-// Files are the files of a place. It is safe for concurrent use.
+// Files provides access to the files in a Place. It is safe for concurrent use.
 type Files interface {
-	// Put makes what r has visible, in place of what was there. It reads r to its end, then asks
-	// for the name that goes with the SHA-256, in hex. If that is "", Put writes nothing.
+	// Put atomically stores the contents of r, replacing any existing file. It reads all of r, and then calls name
+	// with the hex-encoded SHA-256 to get the file name. If name returns "", nothing is stored.
 	Put(ctx context.Context, r io.ReadSeeker, name func(sum string) string) error
-	// Move is Put of the file at path, which may be gone afterwards.
+	// Move stores the local file at path under name. The local file may no longer exist afterwards.
 	Move(ctx context.Context, path, name string) error
-	// Get streams a file, or with limitBytes > 0 no more than its beginning. The reader lives no
-	// longer than ctx.
+	// Get streams a file, or at most its first limitBytes if that is positive. Reads fail once ctx is done.
 	Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error)
-	// Open opens a file, any part of which can then be read, until ctx ends.
+	// Open opens a file for random access. It can be read until ctx is done.
 	Open(ctx context.Context, name string) (io.ReadSeekCloser, Info, error)
+	// Has reports whether a file exists.
 	Has(ctx context.Context, name string) (bool, error)
-	// List yields all files below a folder, in any order; "" is the whole place. An error is the
-	// last that it yields.
+	// List yields all files below folder, recursively and in no particular order. The empty string lists the entire
+	// place. The iteration ends after an error.
 	List(ctx context.Context, folder string) iter.Seq2[Info, error]
-	// Remove removes a file. It is no error if there is none.
+	// Remove removes a file. Removing a file that does not exist is not an error.
 	Remove(ctx context.Context, name string) error
-	// Close frees what is kept for the next call.
+	// Close releases idle connections.
 	Close()
 }
 
-// Open opens the files of a place, and checks that it is there.
+// Open returns the files of p, after checking that the directory or bucket exists.
 func Open(ctx context.Context, p Place, cfg Config) (Files, error) {
 	if p.Dir != "" {
 		return openDirectory(p.Dir, cfg)

@@ -9,20 +9,21 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// ErrStalled is the error of a read that was given up.
+// ErrStalled means that a read was aborted because the server was too slow.
 var ErrStalled = errors.New("the server is too slow")
 
-// minBytesPerSecond is the pace below which a server or a client counts as stalled.
+// minBytesPerSecond is the transfer rate below which a server or client is considered stalled.
 const minBytesPerSecond = 64 << 10
 
-// TimeFor is how long n bytes may take.
+// TimeFor returns the time allowed for transferring n bytes at the minimum rate of 64 KiB/s.
 func TimeFor(n int64) time.Duration {
 	return time.Duration(float64(n) / minBytesPerSecond * float64(time.Second))
 }
 
-// Paced opens a body, which must begin within answerWithin. A read fails when all reads together
-// have waited for longer than stall and TimeFor of the bytes so far. The time between two reads
-// does not count. With limitBytes > 0 the body ends there.
+// Paced calls open to get a response body, and enforces a minimum transfer rate on it. open must return within
+// answerWithin. A read fails with ErrStalled once the total time spent in Read exceeds stall plus TimeFor of the
+// bytes read so far. Time between reads is not counted. If limitBytes is positive, the body is truncated to that
+// length.
 func Paced(ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, open func(context.Context) (io.ReadCloser, error)) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waiting := time.AfterFunc(answerWithin, func() { cancel(ErrStalled) })
@@ -39,7 +40,7 @@ func Paced(ctx context.Context, limitBytes int64, answerWithin, stall time.Durat
 	return limited(p, p, limitBytes), nil
 }
 
-// limited is the first limitBytes of r, or all of it if that is 0.
+// limited combines c with a reader for the first limitBytes of r, or for all of r if limitBytes is 0.
 func limited(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
 	if limitBytes > 0 {
 		r = io.LimitReader(r, limitBytes)
@@ -52,7 +53,7 @@ func limited(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
 
 type pacedBody struct {
 	r      io.ReadCloser
-	ctx    context.Context // of the request; cancel ends it
+	ctx    context.Context // the request's context, which cancel cancels
 	cancel context.CancelCauseFunc
 	stall  time.Duration
 	waited time.Duration
@@ -77,7 +78,7 @@ func (p *pacedBody) Close() error {
 	return p.r.Close()
 }
 
-// pacedSource reads until ctx ends, and no faster than pace, if there is one.
+// pacedSource is a reader that fails once ctx is done, and is rate-limited by pace unless that is nil.
 type pacedSource struct {
 	ctx  context.Context
 	r    io.Reader
@@ -100,7 +101,7 @@ func (p pacedSource) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// newPace is nil for no limit.
+// newPace returns a limiter for the given rate, or nil if the rate is unlimited.
 func newPace(bytesPerSecond int64) *rate.Limiter {
 	if bytesPerSecond <= 0 {
 		return nil

@@ -12,17 +12,17 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Place is a directory, or a part of a bucket.
+// Place is a storage location: either a local directory or a prefix in an S3 bucket.
 type Place struct {
-	Dir string // absolute; empty: a bucket
+	Dir string // absolute path; empty for a bucket
 
-	Bucket, Prefix   string // prefix without slashes at its ends
-	Endpoint, Region string // Endpoint: host[:port]
-	Secure           bool   // https
+	Bucket, Prefix   string // Prefix has no leading or trailing slash
+	Endpoint, Region string // Endpoint is host[:port]
+	Secure           bool   // whether to use HTTPS
 	PathStyle        bool
 }
 
-// String names the Place without its parameters.
+// String returns the directory, or the bucket URL without query parameters.
 func (p Place) String() string {
 	if p.Dir != "" {
 		return p.Dir
@@ -30,9 +30,9 @@ func (p Place) String() string {
 	return "s3://" + strings.TrimSuffix(p.Bucket+"/"+p.Prefix, "/")
 }
 
-// Parse reads the URL of a place: a path, file:///path, or
-// s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME]. A URL with a name or password
-// in it is refused without being repeated, as errors end up in logs.
+// Parse parses the URL of a place, which is a plain path, file:///path or
+// s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME]. It rejects a URL that contains a user name or password. That
+// error does not quote the URL, because errors end up in logs.
 func Parse(text string) (Place, error) {
 	if text == "" {
 		return Place{}, errors.New("no URL")
@@ -95,7 +95,7 @@ func ofBucket(u *url.URL) (Place, error) {
 	return p, nil
 }
 
-// at is p at another server than Amazon's.
+// at returns p with a custom endpoint instead of Amazon's.
 func (p Place) at(endpoint string) (Place, error) {
 	if !strings.Contains(endpoint, "://") {
 		endpoint = "https://" + endpoint
@@ -108,6 +108,6 @@ func (p Place) at(endpoint string) (Place, error) {
 		return Place{}, fmt.Errorf("endpoint %q: it is http[s]://host[:port]", endpoint)
 	}
 	p.Endpoint, p.Secure, p.PathStyle = e.Host, e.Scheme == "https", true
-	p.Region = cmp.Or(p.Region, "us-east-1") // what such servers take for "none"
+	p.Region = cmp.Or(p.Region, "us-east-1") // the default region of S3-compatible servers
 	return p, nil
 }

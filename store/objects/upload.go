@@ -138,7 +138,8 @@ func (b *bucket) putPartsAndComplete(ctx context.Context, key, id string, file i
 
 // putPart uploads one part, with retries, and returns its ETag.
 func (b *bucket) putPart(ctx context.Context, key, id string, number int, file io.ReaderAt, p part) (etag string, err error) {
-	// DisableContentSha256 only turns off the chunked signature, which not all servers accept for parts. Sha256Hex is signed instead.
+	// DisableContentSha256 only turns off the chunked signature, which not all servers accept for parts. Sha256Hex
+	// is signed instead.
 	opts := minio.PutObjectPartOptions{Md5Base64: p.md5Base64, Sha256Hex: p.sha256Hex, DisableContentSha256: true}
 	for try := 1; ; try++ {
 		tryCtx, cancel := context.WithTimeout(ctx, b.uploadTimeout(p.size))
@@ -167,7 +168,7 @@ func isTransient(err error) bool {
 func (b *bucket) uploadTimeout(size int64) time.Duration {
 	limit := b.stall + TimeFor(size)
 	if b.pace != nil {
-		const concurrentUploads = 8 // they share the rate
+		const concurrentUploads = 8 // assumed number of uploads that share the rate limit
 		limit += time.Duration(float64(size) / float64(b.pace.Limit()) * concurrentUploads * float64(time.Second))
 	}
 	return MaxTries * limit
