@@ -1,38 +1,32 @@
-// Package snapshot keeps copies of a node's data directory in a directory or a
-// bucket, and brings a data directory up from one.
+// Package snapshot backs up a node's data directory to a directory or an S3 bucket, and restores it from there. The
+// backup location is called a place (see package objects).
 //
 //	store.Checkpoint ──► directory of links ──Take──► place ──Restore──► data directory
-//	 (in the node)        (one moment)                                    (of a new node)
+//	 (in the node)        (point in time)                                 (of a new node)
 //
-// A place holds files under the names of their content, and a manifest for each
-// snapshot:
+// A place holds content-addressed files and one manifest per snapshot:
 //
-//	snapshots/20260102T150405.000Z.json   what files a data directory is made of
-//	files/<sha256, hex>                   each once, however many snapshots have it
+//	snapshots/20260102T150405.000Z.json   lists the files of the data directory
+//	files/<sha256, hex>                   stored once, shared between snapshots
 //
-// # Promises
+// # Guarantees
 //
-//  1. A snapshot is there when its manifest is, which is written last and at
-//     once. Whatever was interrupted before leaves files that no manifest names; the next
-//     Take with Keep removes them.
+//  1. A snapshot exists exactly when its manifest does. The manifest is written last, and atomically. An
+//     interrupted Take leaves only unreferenced files, which the next Take removes if TakeConfig.Keep is set.
+//  2. Snapshots are incremental. A file that the place already has is not copied again. A file whose path, size and
+//     modification time match the previous snapshot is not even read. Tables are immutable, so the cost of a
+//     snapshot is proportional to what was written since the previous one.
+//  3. Restore verifies the size and checksum of every file against the manifest. The store directory gets its final
+//     name only when it is complete and durable. An interrupted Restore leaves a temporary directory that nodes
+//     ignore, and the next Restore starts from scratch.
+//  4. A place belongs to a single node, so pruning never removes another node's files.
 //
-//  2. A file that is at the place already is not copied again. One that is as the
-//     snapshot before has it (path, size and time of change) is not even read.
-//     Tables never change, so a snapshot costs what was written since the last.
+// The caller must ensure that the files do not change while they are copied, and that only one Take uses a place at
+// a time. The node does this by leasing its checkpoint to one caller; see TakeConfig.Held.
 //
-//  3. Restore compares each byte with the manifest. The store appears under its
-//     name when all of it is there and on disk; a Restore that was killed leaves a
-//     directory that no node opens and the next Restore begins anew.
+// Restore trusts the place, so an attacker with write access to it controls what a node restores. However, a
+// manifest can name only a bounded number of files, all within the data directory.
 //
-//  4. A place belongs to one node, so that pruning removes no other node's files.
-//
-// What it leaves to others: that the files do not change while they are copied,
-// and that one Take at a time is at work with a place (the node lends its
-// checkpoint to one caller, TakeConfig.Held).
-//
-// Restore trusts the place: an attacker who can write there decides what a node restores. But a
-// manifest can name only files within the data directory, and a bounded number of them.
-//
-// Errors: ErrNotFound, ErrDamaged, ErrOtherNode, ErrNotEmpty, ErrNoSecret,
-// and of package store ErrNewerFormat, ErrOldFormat, ErrOtherSecret.
+// Callers can test for ErrNotFound, ErrDamaged, ErrOtherNode, ErrNotEmpty and ErrNoSecret, and for
+// store.ErrNewerFormat, store.ErrOldFormat and store.ErrOtherSecret.
 package snapshot

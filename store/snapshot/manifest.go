@@ -16,18 +16,18 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Sentinels a caller may test for.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrNotFound: the place has no such snapshot, or none.
+	// ErrNotFound means that the requested snapshot does not exist, or that the place has no snapshots.
 	ErrNotFound = errors.New("no such snapshot")
-	// ErrDamaged: the place has other bytes than were written.
+	// ErrDamaged means that a manifest is invalid, or that one of its files is missing or corrupt.
 	ErrDamaged = errors.New("snapshot is damaged")
-	// ErrOtherNode: the place has snapshots of another node; nothing was written.
+	// ErrOtherNode means that the place holds snapshots of a different node. Nothing was written.
 	ErrOtherNode = errors.New("place has snapshots of another node")
-	// ErrNotEmpty: the directory to restore to has something in it, which was left
-	// as it is.
+	// ErrNotEmpty means that the target directory of a restore is not empty. The directory was not modified.
 	ErrNotEmpty = errors.New("directory is not empty")
-	// ErrNoSecret: the snapshot has no index secret, and none was given.
+	// ErrNoSecret means that a restore needs the index secret, which is in neither the snapshot nor the
+	// configuration.
 	ErrNoSecret = errors.New("index secret is not in the snapshot")
 )
 
@@ -37,38 +37,37 @@ const (
 	maxFiles         = 1 << 20
 	maxPathBytes     = 512
 
-	// idLayout makes the names of snapshots sort by time.
+	// idLayout is the time format of snapshot IDs. IDs sort chronologically.
 	idLayout = "20060102T150405.000Z"
 )
 
-// Names in a data directory, with / between their parts.
+// Slash-separated paths within a data directory.
 const (
 	storeDir     = "store"
 	formatFile   = "store/FORMAT"
 	IdentityFile = "identity.key"
 	SecretFile   = "index-secret"
-	// restoredFile is empty, and tells the indexer that the chains may have gone on since the
-	// snapshot (package indexer has the same name).
+	// restoredFile is an empty marker file. It tells the indexer that chains may have advanced since the snapshot.
+	// Package indexer defines the same name.
 	restoredFile = "restored"
 )
 
-// Manifest says what a snapshot is made of.
+// Manifest describes a snapshot and lists its files.
 type Manifest struct {
 	Version int
 	ID      string
-	Time    time.Time // when the copy was begun: all that was committed before is in it
+	Time    time.Time // when the snapshot started; it includes all earlier commits
 	Node    peer.ID
-	Format  int    // of the store: store.FormatNumber of the program that wrote it
-	Secret  string // store.SecretID of the index secret, which is not in it unless Files has it
-	// Postings and Records are about how many there are.
+	Format  int    // store.FormatNumber of the binary that wrote the store
+	Secret  string // store.SecretID of the index secret; the secret itself is included only if Files lists it
+	// Postings and Records are approximate counts.
 	Postings, Records uint64
-	// Marks are where the publishers stood at least.
+	// Marks holds each publisher's progress. The snapshot contains at least this much of each chain.
 	Marks []Mark `json:",omitempty"`
 	Files []File
 }
 
-// Mark is the newest ad of a publisher of which, and of all older ones, nothing
-// is to be done.
+// Mark is a publisher's checkpoint: the newest advertisement that is fully processed, along with all older ones.
 type Mark struct {
 	Publisher peer.ID
 	Ad        string
@@ -76,17 +75,17 @@ type Mark struct {
 
 // File is one file of the data directory.
 type File struct {
-	Path    string // from the data directory, with / between its parts
+	Path    string // slash-separated, relative to the data directory
 	Bytes   int64
-	SHA256  string    // hex
-	Changed time.Time // when the original was changed last
+	SHA256  string    // hex-encoded
+	Changed time.Time // modification time of the original
 }
 
-// emptySum is that of files without content, Pebble's markers among them. They
-// are in manifests only: some servers refuse empty objects.
+// emptySum is the SHA-256 of an empty file, such as Pebble's marker files. Empty files are listed in the manifest
+// but not uploaded, because some servers reject empty objects.
 const emptySum = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
-// Bytes is the size of all files.
+// Bytes returns the total size of the snapshot's files.
 func (m Manifest) Bytes() (n int64) {
 	for _, f := range m.Files {
 		n += f.Bytes
@@ -94,12 +93,12 @@ func (m Manifest) Bytes() (n int64) {
 	return n
 }
 
-// Has tells whether the snapshot has a file.
+// Has reports whether the snapshot contains a file with the given path.
 func (m Manifest) Has(path string) bool {
 	return slices.ContainsFunc(m.Files, func(f File) bool { return f.Path == path })
 }
 
-// Private tells whether keys are in it.
+// Private reports whether the snapshot contains the identity key or the index secret.
 func (m Manifest) Private() bool { return m.Has(IdentityFile) || m.Has(SecretFile) }
 
 func decodeManifest(r io.Reader, id string) (m Manifest, err error) {
@@ -122,7 +121,7 @@ func decodeManifest(r io.Reader, id string) (m Manifest, err error) {
 	return m, m.check()
 }
 
-// check holds the files against what a data directory may have.
+// check returns ErrDamaged unless the manifest's files form a valid data directory.
 func (m Manifest) check() error {
 	if len(m.Files) > maxFiles {
 		return fmt.Errorf("manifest with %d files: %w", len(m.Files), ErrDamaged)
@@ -151,17 +150,18 @@ func (f File) valid() bool {
 	return err == nil && len(sum) == 32 && f.SHA256 == strings.ToLower(f.SHA256) && (f.Bytes == 0) == (f.SHA256 == emptySum)
 }
 
-// nextID is the name of a snapshot of now, above all others.
+// nextID returns the ID for a snapshot taken at now. It is greater than all of the sorted ids, even if the clock
+// went backwards.
 func nextID(now time.Time, ids []string) string {
 	id := now.UTC().Format(idLayout)
 	if len(ids) == 0 || id > ids[len(ids)-1] {
 		return id
 	}
-	last, _ := time.Parse(idLayout, ids[len(ids)-1]) // idOf has parsed it
+	last, _ := time.Parse(idLayout, ids[len(ids)-1]) // already validated by idOf
 	return last.Add(time.Millisecond).Format(idLayout)
 }
 
-// idOf is the name of the snapshot whose manifest a file is; "" for others.
+// idOf returns the snapshot ID for a manifest's file name, or "" if name is not that of a manifest.
 func idOf(name string) string {
 	id, ok := strings.CutSuffix(name, ".json")
 	if _, err := time.Parse(idLayout, id); !ok || err != nil {

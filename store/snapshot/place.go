@@ -16,23 +16,23 @@ import (
 )
 
 const (
-	// Folders of a place.
+	// Subdirectories of a place.
 	filesDir     = "files"
 	manifestsDir = "snapshots"
 
-	// answerWithin is how long a server may take to begin an answer.
+	// answerWithin is how long a server may take to start a response.
 	answerWithin = time.Minute
-	// maxObjects bounds what is listed.
+	// maxObjects is the maximum number of files in a listing.
 	maxObjects = 4 * maxFiles
 )
 
-// place is a directory or a part of a bucket with snapshots. Safe for concurrent use.
+// place is a directory or bucket prefix that holds snapshots. It is safe for concurrent use.
 type place struct {
 	objects.Files
-	dir string // "": a bucket
+	dir string // empty for a bucket
 }
 
-// openPlace opens the place of a URL; with write, a directory is made.
+// openPlace opens the place at url. If write is set, it creates a missing directory.
 func openPlace(ctx context.Context, url string, write bool, rateBytes int64) (*place, error) {
 	at, err := objects.Parse(url)
 	if err != nil {
@@ -45,7 +45,7 @@ func openPlace(ctx context.Context, url string, write bool, rateBytes int64) (*p
 	return &place{files, at.Dir}, nil
 }
 
-// list returns the sizes of the files in a folder by their names.
+// list returns a map from the base names of the files in folder to their sizes.
 func (p *place) list(ctx context.Context, folder string) (map[string]int64, error) {
 	sizes := make(map[string]int64)
 	for info, err := range p.List(ctx, folder) {
@@ -60,7 +60,7 @@ func (p *place) list(ctx context.Context, folder string) (map[string]int64, erro
 	return sizes, ctx.Err()
 }
 
-// put is Put, also if the server is away for a moment.
+// put calls Put, retrying transient errors.
 func (p *place) put(ctx context.Context, r io.ReadSeeker, name func(sum string) string) error {
 	return p.retry(ctx, func() error {
 		if _, err := r.Seek(0, io.SeekStart); err != nil {
@@ -70,7 +70,7 @@ func (p *place) put(ctx context.Context, r io.ReadSeeker, name func(sum string) 
 	})
 }
 
-// flush makes what was put durable.
+// flush makes earlier puts and removals durable by syncing the directories. Buckets do not need this.
 func (p *place) flush() (err error) {
 	if p.dir == "" {
 		return nil
@@ -83,7 +83,7 @@ func (p *place) flush() (err error) {
 	return err
 }
 
-// listIDs returns the snapshots of a place, oldest first.
+// listIDs returns the IDs of the snapshots in p, oldest first.
 func listIDs(ctx context.Context, p *place) ([]string, error) {
 	names, err := p.list(ctx, manifestsDir)
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// prune removes all but the newest snapshots, and then the files that none of
-// these names. Manifests go first: whenever it is interrupted, each snapshot
-// there is has its files. If one that stays cannot be read, no file is removed.
+// prune removes all but the newest cfg.Keep snapshots, and then the files that no remaining snapshot references.
+// Manifests are removed first, so an interruption never leaves a snapshot with missing files. If a remaining
+// manifest cannot be read, no files are removed.
 func (t *taker) prune(ctx context.Context) error {
 	if t.cfg.Keep <= 0 {
 		return nil

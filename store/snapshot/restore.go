@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// restoring is where a restore works, in the data directory, as that may be a
-// mount point. No node looks there.
+// restoring is the temporary directory of a restore, which nodes ignore. It is inside the data directory because
+// that may be a mount point, and renames cannot cross file systems.
 const restoring = "restore.tmp"
 
 const (
@@ -32,25 +32,26 @@ const (
 
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// RestoreConfig says what is restored and where to. URL and Dir are required.
+// RestoreConfig specifies the source and target of a restore. URL and Dir are required.
 type RestoreConfig struct {
 	URL string
-	ID  string // "": the newest
-	Dir string // the data directory: missing or empty
-	// Secret is the pool's index secret. It may be nil if it is in the snapshot.
+	ID  string // the snapshot to restore; empty means the newest
+	Dir string // the data directory, which must be empty or not exist
+	// Secret is the pool's index secret. It may be nil if the snapshot includes the secret.
 	Secret []byte
-	// Identity is the node's private key as its file holds it; nil: that of the
-	// snapshot, if it has one.
+	// Identity is the contents of the node's private key file. If it is nil, the key from the snapshot is used, if
+	// any.
 	Identity []byte
 }
 
-// Restored is what a Restore has done.
+// Restored is the result of Restore.
 type Restored struct {
 	Manifest Manifest
 	Elapsed  time.Duration
 }
 
-// List returns the snapshots of a place, oldest first.
+// List returns the manifests of the snapshots at url, oldest first. If some are unreadable, it returns the others
+// together with an error.
 func List(ctx context.Context, url string) (list []Manifest, err error) {
 	p, err := openPlace(ctx, url, false, 0)
 	if err != nil {
@@ -69,10 +70,9 @@ func List(ctx context.Context, url string) (list []Manifest, err error) {
 	return list, err
 }
 
-// Restore makes a data directory of a snapshot. Before anything is written it
-// refuses a format this program does not open and an index secret that is not
-// the snapshot's. Errors: ErrNotFound, ErrNotEmpty, ErrDamaged, and those of
-// package store; the data directory then has no store in it.
+// Restore creates a data directory from a snapshot. Before writing anything, it checks that this binary supports
+// the store format and that the index secret matches. Its errors include ErrNotFound, ErrNotEmpty, ErrDamaged and
+// those of package store. After any of these, no store has been added to the data directory.
 func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 	start := time.Now()
 	p, err := openPlace(ctx, cfg.URL, false, 0)
@@ -139,7 +139,7 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 	return moveIn(cfg.Dir, tmp)
 }
 
-// checkEmpty refuses a directory with anything but what a killed restore left.
+// checkEmpty returns ErrNotEmpty if dir contains anything but lost+found and the remains of an interrupted restore.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !isMissing(err) {
@@ -155,7 +155,7 @@ func checkEmpty(dir string) error {
 	return nil
 }
 
-// fetchAll brings the files.
+// fetchAll downloads the files of m into tmp and makes them durable.
 func fetchAll(ctx context.Context, p *place, m Manifest, tmp string) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
@@ -174,7 +174,7 @@ func fetchAll(ctx context.Context, p *place, m Manifest, tmp string) error {
 	})
 }
 
-// fetch brings one file and compares it with what the manifest says.
+// fetch downloads one file and verifies its size and checksum.
 func fetch(ctx context.Context, p *place, f File, to string) error {
 	if f.Bytes == 0 {
 		return durable.Write(to, nil, fileMode)
@@ -189,7 +189,8 @@ func fetch(ctx context.Context, p *place, f File, to string) error {
 		}
 		defer r.Close()
 		hash := sha256.New()
-		n, err := durable.Copy(to, io.TeeReader(io.LimitReader(r, f.Bytes+1), hash), fileMode) // one byte more would be too many
+		// Read one extra byte to detect a file that is too long.
+		n, err := durable.Copy(to, io.TeeReader(io.LimitReader(r, f.Bytes+1), hash), fileMode)
 		if err == nil && (n != f.Bytes || hex.EncodeToString(hash.Sum(nil)) != f.SHA256) {
 			err = fmt.Errorf("%w: file %s has other bytes", ErrDamaged, f.SHA256)
 		}
@@ -201,7 +202,7 @@ func fetch(ctx context.Context, p *place, f File, to string) error {
 	return nil
 }
 
-// besideStore are the files that get their names before the store does.
+// besideStore lists the files that are moved into the data directory before the store.
 var besideStore = []string{IdentityFile, SecretFile, restoredFile}
 
 // moveIn moves the restored files into the data directory, the store last.

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// maxTries bounds how often one file is tried, and retryMin is the pause after the first failure. Each
-	// pause is twice the one before.
+	// maxTries is the maximum number of attempts for one file. retryMin is the initial backoff, which doubles after
+	// each failure.
 	maxTries = 6
 	retryMin = 200 * time.Millisecond
 )
 
-// retry repeats the transfer of a file to or from a bucket. The bucket's client gives up within a second, and
-// when a download breaks off in the middle. What a disk cannot read it will not read the next time.
+// retry runs a transfer to or from a bucket, retrying with backoff. The S3 client's own retries are not enough:
+// they end within a second, and do not cover an interrupted download. Transfers to or from a directory are not
+// retried, because disk errors are rarely transient.
 func (p *place) retry(ctx context.Context, do func() error) error {
 	for pause, try := retryMin, 1; ; pause, try = 2*pause, try+1 {
 		err := do()
@@ -29,8 +30,8 @@ func (p *place) retry(ctx context.Context, do func() error) error {
 	}
 }
 
-// mayPass: all but what is missing, and what this machine's disk refuses. Bytes that were not those
-// of the manifest may have come so over the wire.
+// mayPass reports whether err may be transient. Missing objects, unsupported formats and local disk errors are not.
+// A checksum mismatch may be, because the data may have been corrupted in transit.
 func mayPass(err error) bool {
 	var local *fs.PathError
 	return !errors.Is(err, objects.ErrNotFound) && !errors.Is(err, store.ErrNewerFormat) && !errors.As(err, &local)

@@ -20,51 +20,51 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// workers is how many files are copied at a time.
+// workers is the number of files that are processed concurrently.
 const workers = 4
 
-// TakeConfig says what is copied and where to. URL, Checkpoint and Head are
-// required.
+// TakeConfig specifies the source and target of a snapshot. URL, Checkpoint and Head are required. Head is the new
+// manifest, in which Take sets Version, ID and Files.
 type TakeConfig struct {
-	URL        string // of the place, as package objects reads it
+	URL        string // the place, in the syntax of objects.Parse
 	Checkpoint string // the directory of a store's checkpoint
 	Head       Manifest
-	// Private are files to be in it too, by their paths in a data directory:
-	// IdentityFile and SecretFile.
+	// Private lists secret files to include. It maps IdentityFile or SecretFile to the local path of that file.
 	Private map[string]string
-	// Keep is how many snapshots stay, this one included; 0: all.
+	// Keep is the number of snapshots to retain, including the new one. Zero retains all.
 	Keep int
-	// RateBytes bounds what is read and sent, bytes a second; 0: not.
+	// RateBytes limits reading and uploading, in bytes per second. Zero means no limit.
 	RateBytes int64
-	// Held, if not nil, fails once the checkpoint is no longer this caller's: then
-	// the snapshot does not count.
+	// Held, if not nil, returns an error once the caller has lost its lease on the checkpoint. Take then discards
+	// the snapshot.
 	Held   func(context.Context) error
-	Logger *slog.Logger // nil: discard
+	Logger *slog.Logger // nil discards log messages
 }
 
-// Taken is what a Take has done.
+// Taken is the result of Take.
 type Taken struct {
 	Manifest    Manifest
 	CopiedFiles int
 	CopiedBytes int64
-	Removed     int // older snapshots
-	RemovedFile int // files that no snapshot names any more
+	Removed     int // number of old snapshots removed
+	RemovedFile int // number of unreferenced files removed
 	Elapsed     time.Duration
 }
 
-// taker is one Take under way.
+// taker holds the state of one Take.
 type taker struct {
 	cfg   TakeConfig
 	place *place
-	ids   []string        // of the snapshots there are, oldest first
-	known map[string]File // of the newest one, by path
+	ids   []string        // IDs of the existing snapshots, oldest first
+	known map[string]File // files of the newest readable snapshot, by path
 	mu    sync.Mutex
-	there map[string]int64 // sizes of the files at the place, by name
+	there map[string]int64 // sizes of the files in the place, by name
 	taken Taken
 }
 
-// Take copies a checkpoint to a place, as far as it is not there. After an error
-// there is no new snapshot; it can be repeated, and what was copied counts.
+// Take stores a checkpoint as a new snapshot, copying only the files that the place does not have, and then prunes
+// old snapshots. After an error there is no new snapshot, unless only the pruning failed. A retry reuses the files
+// that were already copied.
 func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
 	start := time.Now()
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -115,7 +115,8 @@ func (t *taker) take(ctx context.Context) (err error) {
 	if err := t.place.put(ctx, bytes.NewReader(b), func(string) string { return manifestName(m.ID) }); err != nil {
 		return err
 	}
-	// If another Take has begun meanwhile, it may have removed files that this manifest names.
+	// Check the lease again: a Take that started in the meantime may have pruned files that this manifest
+	// references.
 	if err := errors.Join(t.place.flush(), t.cfg.Held(ctx)); err != nil {
 		return errors.Join(err, t.place.Remove(context.WithoutCancel(ctx), manifestName(m.ID)))
 	}
@@ -123,7 +124,7 @@ func (t *taker) take(ctx context.Context) (err error) {
 	return nil
 }
 
-// last reads the newest snapshot that can be read.
+// last loads t.known from the newest readable manifest, and checks that it belongs to this node.
 func (t *taker) last(ctx context.Context) error {
 	for n := len(t.ids) - 1; n >= 0; n-- {
 		m, err := readManifest(ctx, t.place, t.ids[n])
@@ -146,9 +147,9 @@ func (t *taker) last(ctx context.Context) error {
 	return nil
 }
 
-// copyAll copies what is to be in the snapshot.
+// copyAll copies the checkpoint and the private files to the place, and returns their manifest entries.
 func (t *taker) copyAll(ctx context.Context) ([]File, error) {
-	sources := make(map[string]string) // file by path in the data directory
+	sources := make(map[string]string) // maps a path in the data directory to the local file
 	err := filepath.WalkDir(t.cfg.Checkpoint, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -218,7 +219,7 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	return f, nil
 }
 
-// have tells whether the place has a file. A file of another size does not count.
+// have reports whether the place has a file with the given checksum and size.
 func (t *taker) have(sum string, sizeBytes int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
