@@ -12,47 +12,49 @@ import (
 	"github.com/signpost-index/signpost/api/filter/internal/keymap"
 )
 
-// directory is the map of the keys of all nodes, in files, and what is saved with it.
+// directory manages the on-disk map of all indexers' fingerprints. It assigns each indexer a number in the map and
+// tracks its progress. Both are saved with the map, so that a restarted frontend can resume its subscriptions.
 type directory struct {
 	path   string
 	memory int64
 	log    *slog.Logger
 
-	opening sync.Mutex // held while the map is replaced
+	opening sync.Mutex // held while the map is opened, replaced or closed
 
-	m atomic.Pointer[keymap.Map] // nil: not opened, or it cannot be
+	m atomic.Pointer[keymap.Map] // nil until the map has been opened successfully
 
-	mu    sync.Mutex // held while what follows changes, and m
+	mu    sync.Mutex // guards the fields below, and changes to m
 	nodes map[string]*member
-	until time.Time // then saved nodes are forgotten that the pool does not follow
+	until time.Time // after this time, saved indexers that are not followed are dropped
 }
 
-// member is a node as one map knows it. Each map has members of its own, and a node that leaves
-// and comes back is another one: its keys may have another number.
+// member is the state of an indexer in one map. A new map gets new members. So does an indexer that leaves the pool
+// and returns, and its number may then differ.
 type member struct {
 	URL      string
 	Number   uint16
-	Reached  place // the map has all keys before, of some regions
+	Reached  place // the map has all fingerprints in Regions up to this position
 	Regions  regions
 	followed bool
 }
 
-// keepUnfollowed is how long after a start the directory remembers saved nodes that the pool does
-// not follow. Indexers keep new keys for a frontend that is away for as long.
+// keepUnfollowed is how long after startup the directory keeps saved indexers that the pool does not follow. It
+// equals the time for which indexers retain new fingerprints for a disconnected frontend.
 const keepUnfollowed = 10 * time.Minute
 
 func newDirectory(path string, memory int64, log *slog.Logger) *directory {
 	return &directory{path: path, memory: memory, log: log, nodes: make(map[string]*member), until: time.Now().Add(keepUnfollowed)}
 }
 
-// join follows a node from now on.
+// join marks an indexer as followed, adding it if necessary.
 func (d *directory) join(url string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.member(url).followed = true
 }
 
-// member is that of a URL, a new one if there is none. The caller holds mu.
+// member returns the member for url, creating it with the lowest free number if necessary. The caller must hold
+// d.mu.
 func (d *directory) member(url string) *member {
 	if m := d.nodes[url]; m != nil {
 		return m
@@ -68,15 +70,15 @@ func (d *directory) member(url string) *member {
 	return d.nodes[url]
 }
 
-// leave follows a node no more.
+// leave removes an indexer. Its entries are dropped when the map merges their runs.
 func (d *directory) leave(url string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.nodes, url)
 }
 
-// reached returns a node, the place up to which the map has its keys, and the regions of these
-// keys.
+// reached returns the member for url, or nil, and the position up to which the map is complete for the returned
+// regions.
 func (d *directory) reached(url string) (m *member, at place, of regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,8 +88,8 @@ func (d *directory) reached(url string) (m *member, at place, of regions) {
 	return m, at, of
 }
 
-// reach notes that the map has all keys of some regions of a node up to a place. It returns the
-// regions that were noted before.
+// reach records that the map has all of m's fingerprints in the given regions up to position at. It returns the
+// previously recorded regions.
 func (d *directory) reach(m *member, at place, of regions) (before regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -96,7 +98,7 @@ func (d *directory) reach(m *member, at place, of regions) (before regions) {
 	return before
 }
 
-// state returns what the map saves with its entries, and which numbers of nodes are in use.
+// state implements keymap.Config.State. It returns the encoded members, and which member numbers are in use.
 func (d *directory) state() (state []byte, live []bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -114,12 +116,13 @@ func (d *directory) state() (state []byte, live []bool) {
 	}
 	state, err := json.Marshal(saved)
 	if err != nil {
-		panic(err) // strings and numbers
+		panic(err) // members contain only types that always marshal
 	}
 	return state, live
 }
 
-// open returns a map that tells enough keys apart for so many in all.
+// open returns a map whose false-positive rate is acceptable for the given total number of entries. If the current
+// map has failed or is too small, open discards it and creates a new one.
 func (d *directory) open(entries uint64) (*keymap.Map, error) {
 	d.opening.Lock()
 	defer d.opening.Unlock()
@@ -153,7 +156,8 @@ func (d *directory) open(entries uint64) (*keymap.Map, error) {
 	return m, nil
 }
 
-// take begins anew with nodes that were saved, and those that are followed. The caller holds mu.
+// take replaces the members with the saved ones, and adds new members for any other indexers that are followed. The
+// caller must hold d.mu.
 func (d *directory) take(saved []member) {
 	before := d.nodes
 	d.nodes = make(map[string]*member)
@@ -167,7 +171,7 @@ func (d *directory) take(saved []member) {
 	}
 }
 
-// keys returns the keys of a node, in a map that is fine enough for so many entries.
+// keys returns an indexer's set, in a map that is large enough for the given total number of entries.
 func (d *directory) keys(url string, entries uint64) (keys, error) {
 	m, err := d.open(entries)
 	if err != nil {

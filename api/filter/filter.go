@@ -1,57 +1,59 @@
-// Package filter tells frontends which keys an indexer has, so that a lookup asks only
-// the indexers that may have the key.
+// Package filter replicates an approximate set of each indexer's multihashes to frontends, so that a lookup queries
+// only the indexers that may have a result. The sets hold 64-bit fingerprints of multihashes. Identifiers and the
+// protocol call a fingerprint a "key", and an indexer a "node".
 //
-// A frontend that has the pool's index secret opens the keys of a node, reads them
-// once, region by region, as a [keyset.Set], and follows what is put from then on:
+// A frontend that has the pool's index secret subscribes to an indexer as a follower. It downloads the existing
+// fingerprints once, region by region, into a [keyset.Set], and long-polls for new ones:
 //
-//	frontend ── POST /signpost/v1/keys/open ─────────► node   epoch, from
-//	         ── GET  /signpost/v1/keys/region ×256 ──►        a part of the set
-//	         ── GET  /signpost/v1/keys/tail ─────────►        keys, and a lease
-//	         ── GET  /signpost/v1/keys/tail … ───────►        (waits for keys)
+//	frontend ── POST /signpost/v1/keys/open ─────────► node   epoch, sequence number
+//	         ── GET  /signpost/v1/keys/region ×256 ──►        one region of the set
+//	         ── GET  /signpost/v1/keys/tail ─────────►        new fingerprints and a lease
+//	         ── GET  /signpost/v1/keys/tail … ───────►        (long poll)
 //
-// What it promises:
+// # Guarantees
 //
-//   - [Filter.Lacks] is true only of a key that the node has not reported as
-//     indexed. The node reports an advertisement as indexed only once each frontend with a
-//     lease has its keys. A frontend uses a set only while the set's lease lasts, counted
-//     from when the frontend sent the request. After that the frontend asks the node itself.
-//   - A node that does not offer its keys, or has another secret, or whose set
-//     finds no room, is asked itself always.
-//   - Keys tell nothing of multihashes without the secret, and a node gives them only to
-//     callers that have the secret.
+//   - There are no false negatives: [Filter.Lacks] returns true only for content that the indexer has not reported
+//     as indexed. Leases enforce this. An advertisement does not become durable, and so is not reported as indexed,
+//     until every follower has acknowledged its fingerprints or that follower's 2 s lease has expired. A frontend
+//     uses a set only during its lease, measured from when the frontend sent the request. Otherwise it queries the
+//     indexer.
+//   - An indexer is queried for every lookup if it does not serve fingerprints, if it has a different secret, or if
+//     its set does not fit in memory.
+//   - Without the secret, fingerprints reveal nothing about multihashes. An indexer serves them only to clients
+//     that prove they have the secret.
 //
-// # On the wire
+// # Protocol
 //
-// Requests carry "Authorization: Bearer" and [keyset.Token], the hex of
-// HMAC-SHA256(index secret, "signpost key set"). Other callers get 401, and all
-// get 404 from a node with --no-filter. A key is the first 64 bits, read as a
-// big-endian number, of SipHash-2-4-128 of the multihash under the first 16 bytes
-// of SHA-256("signpost index hash" 0x00 index secret).
+// Requests carry "Authorization: Bearer" with [keyset.Token], which is HMAC-SHA256(index secret, "signpost key
+// set") in hex. Other requests get 401. An indexer that runs with --no-filter responds with 404.
+//
+// A fingerprint is the first 64 bits of the multihash's SipHash-2-4-128, read as a big-endian number. The SipHash
+// key is the first 16 bytes of SHA-256("signpost index hash" 0x00 index secret). A region is the set of
+// fingerprints with the same first byte.
 //
 //	POST open?follower=NAME&epoch=E&from=N
-//		NAME has up to 64 bytes, and no other follower has it. The answer is Opened
-//		as JSON. The node keeps keys that are put from now on for the follower. A
-//		frontend that starts again sends the epoch E and the number N that it had
-//		reached. If the node has kept all keys since then, it answers with the same E
-//		and N, and the frontend goes on there. A frontend that also has to read regions
-//		opens without E first: only then does the node write all keys to them.
+//		Subscribes a follower: the indexer retains new fingerprints for it from
+//		now on. NAME must be unique and at most 64 bytes. The response is Opened
+//		as JSON. To resume after a restart, a frontend sends the epoch E and the
+//		sequence number N that it had reached. If the indexer has retained all
+//		fingerprints since then, it responds with the same E and N. A frontend
+//		that also needs to download regions must first open without E, because
+//		only that makes the indexer flush all fingerprints to its regions.
 //	GET region?region=R&values=M&from=V
-//		The keys whose first byte is R, 0 to 255: all that were put before the last
-//		open began, and maybe more, as floor(key * M / 2^64) - R * M / 256. M is a
-//		multiple of 256 up to 2^56. Package keyset draws the bytes. 503 if something
-//		may be missing. With V the answer has only values from V on, and no more than
-//		8 Mi. X-Signpost-Next is then the V of the next call, if there are more.
+//		Returns the fingerprints of region R (0 to 255) as a keyset.Part of the
+//		offsets floor(fingerprint * M / 2^64) - R * M / 256. It includes all that
+//		were added before the last open started, and possibly more. M must be a
+//		multiple of 256, at most 2^56. The status is 503 if some may be missing.
+//		With V, the response is a page of at most 8 Mi offsets, starting at V. If
+//		there are more, X-Signpost-Next is the V for the next request.
 //	GET tail?epoch=E&follower=NAME&from=N&regions=R
-//		Waits up to half a second for keys from number N on: 8 bytes each,
-//		little-endian. With R the answer has only keys of these regions: 64 hex digits,
-//		of which the first stands for regions 0 to 3, its highest bit for region 0.
-//		X-Signpost-Next is the N of the next call, which confirms that all before has
-//		arrived. For X-Signpost-Lease-Ms from when it sent this
-//		request, the follower may rely on the keys it has; 0 if some are still to
-//		come. 410: open anew.
-//
-// No ad becomes durable, so none is reported as indexed, before each follower
-// with a lease has confirmed its keys or its lease of 2 s is over.
+//		Waits up to 0.5 s for fingerprints with sequence number N or higher, and
+//		returns them as 8 little-endian bytes each. R optionally selects regions.
+//		It is a bitmap of 64 hex digits, whose most significant bit is region 0.
+//		X-Signpost-Next is the N for the next request, which acknowledges all
+//		earlier fingerprints. X-Signpost-Lease-Ms is how long the follower may
+//		rely on its set, measured from when it sent the request. It is 0 if the
+//		follower has not caught up. After a 410, the follower must open again.
 package filter
 
 import (
@@ -62,77 +64,78 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// Paths, all on the find listener of a node.
+// The endpoints, all served on an indexer's find listener.
 const (
 	openPath   = "/signpost/v1/keys/open"
 	regionPath = "/signpost/v1/keys/region"
 	tailPath   = "/signpost/v1/keys/tail"
 )
 
-// Prefix is what all paths begin with.
+// Prefix is the common prefix of the paths that NewHandler serves.
 const Prefix = "/signpost/v1/keys/"
 
-// mediaKeys is what regions and tails are sent as.
+// mediaKeys is the content type of region and tail responses.
 const mediaKeys = "application/octet-stream"
 
-// How many milliseconds the frontend's lease lasts, and where the next tail or the next page of
-// a region begins.
+// Response headers: the lease duration in milliseconds, and the "from" parameter for the next tail or region
+// request.
 const (
 	headerLease = "X-Signpost-Lease-Ms"
 	headerNext  = "X-Signpost-Next"
 )
 
-// ErrGone: the node has not kept keys that are wanted. They have to be opened anew.
+// ErrGone means that the indexer no longer retains the requested fingerprints. The follower must open a new
+// subscription.
 var ErrGone = errors.New("keys are gone")
 
-// Opened is the answer of opening keys.
+// Opened is the response to an open request.
 type Opened struct {
-	Epoch   string // of this life of the node
-	From    uint64 // where the tail begins
-	Entries uint64 // about how many keys there are
+	Epoch   string // identifies the current run of the indexer; sequence numbers are valid only within it
+	From    uint64 // sequence number for the first tail request
+	Entries uint64 // approximate number of fingerprints
 }
 
-// Source gives the keys of a node: store.Store.
+// Source provides the fingerprints of an indexer. It is backed by a store.Store.
 type Source interface {
-	// OpenKeys begins to keep what is put from now on for a follower.
+	// OpenKeys subscribes a follower, and starts retaining new fingerprints for it.
 	OpenKeys(ctx context.Context, follower string) (Opened, error)
-	// ScanKeys calls fn with the keys of a region, ascending.
+	// ScanKeys calls fn with the fingerprints of a region in ascending order.
 	ScanKeys(region int, fn func(key uint64)) error
-	// FollowKeys waits a while for keys from a number on. ErrGone.
+	// FollowKeys waits briefly for fingerprints with sequence number from or higher, and returns them with a lease.
+	// It returns ErrGone if they are no longer retained.
 	FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error)
 }
 
-// pager is a Source that can begin within a region.
+// pager is implemented by Sources that can start a scan in the middle of a region.
 type pager interface {
-	// ScanKeysFrom calls fn with the keys of a region from one of them on, until fn returns
-	// false.
+	// ScanKeysFrom calls fn with the fingerprints in ascending order, starting at from, until the region ends or fn
+	// returns false.
 	ScanKeysFrom(from uint64, fn func(key uint64) bool) error
 }
 
-// resumer is a Source that lets a follower go on where an earlier one has stopped.
+// resumer is implemented by Sources that let a follower resume an earlier subscription.
 type resumer interface {
 	ResumeKeys(epoch, follower string, from uint64) (Opened, error)
 }
 
-// Ratio is how many values a set's space has for each key when it is made, and
-// worstRatio how many there are when it is made anew: 1 in so many other keys
-// is taken to be in it.
+// Ratio is the number of values per fingerprint in the space of a new set, which gives a false-positive rate of 1
+// in Ratio. A set is rebuilt when it has grown so much that the rate exceeds 1 in worstRatio.
 const (
 	Ratio      = 128
 	worstRatio = 50
 )
 
-// While all sets together take less than a sharpShare of Config.MemoryBytes, a new one gets sharpRatio
-// instead, for three bits more a key. That takes 3 % of the memory from later sets at most.
+// As long as all sets together use at most 1/sharpShare of Config.MemoryBytes, a new set uses sharpRatio instead of
+// Ratio. That costs three more bits per fingerprint, and at most 3% of the memory budget in total.
 const (
 	sharpRatio = 8 * Ratio
 	sharpShare = 8
 )
 
-// pageValues is how many values a page of a region has at most.
+// pageValues is the maximum number of values in one page of a region.
 const pageValues = 8 << 20
 
-// scanFrom calls fn with the keys of a region from one of them on, until fn returns false.
+// scanFrom calls pager.ScanKeysFrom, or emulates it if src is not a pager.
 func scanFrom(src Source, from uint64, fn func(key uint64) bool) error {
 	if src, ok := src.(pager); ok {
 		return src.ScanKeysFrom(from, fn)
@@ -141,8 +144,8 @@ func scanFrom(src Source, from uint64, fn func(key uint64) bool) error {
 	return src.ScanKeys(int(from>>56), func(key uint64) { more = more && (key < from || fn(key)) })
 }
 
-// page is what a region of a source has from a value on, up to so many values. The next page
-// begins at next; 0: there is none.
+// page returns up to most values of a region, starting at offset from. next is the offset of the following page, or
+// 0 if this page is the last.
 func page(src Source, space keyset.Space, region int, from uint64, most int) (p *keyset.Part, next uint64, err error) {
 	var values []uint64
 	err = scanFrom(src, space.First(uint64(region)*space.Width()+from), func(key uint64) bool {

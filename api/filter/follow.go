@@ -21,7 +21,13 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// Filter is what is known of the keys of one node.
+// This file keeps the set of one indexer up to date. Filter.run runs one session after another, and each session is
+// one subscription. Within a session, one goroutine downloads the missing regions while another polls for new
+// fingerprints, so that nothing added during the download is missed. The poller publishes the set to lookups, as
+// Filter.held, only for complete regions and only with a lease. Whenever there is no valid lease, lookups query the
+// indexer, so a failure here costs performance but not correctness.
+
+// Filter is a frontend's approximate set of the fingerprints that one indexer has.
 type Filter struct {
 	pool   *Pool
 	url    string
@@ -29,26 +35,26 @@ type Filter struct {
 	log    *slog.Logger
 	stop   context.CancelFunc
 	held   atomic.Pointer[held]
-	failed atomic.Pointer[Failure] // nil: the keys are followed, or soon will be
-	wrong  atomic.Pointer[Failure] // the last time when the filter lacked a key of the node
+	failed atomic.Pointer[Failure] // the current failure to load fingerprints, if any
+	wrong  atomic.Pointer[Failure] // the most recent false negative, if any
 }
 
-// Failure is what is wrong with the keys of a node.
+// Failure describes a problem with the Filter of an indexer.
 type Failure struct {
-	Node  string // its URL
+	Node  string // the indexer's URL
 	Since time.Time
 	Err   error
 }
 
-// held are keys and how long they stand. It is replaced, never changed.
+// held is a set together with its lease. It is immutable, and is replaced on each renewal.
 type held struct {
 	keys
-	regions regions       // of which they are
-	until   time.Duration // by clock
-	found   chan<- uint64 // of the session
+	regions regions       // the regions for which the set is complete
+	until   time.Duration // end of the lease, as a value of clock
+	found   chan<- uint64 // reports suspected false negatives to the session
 }
 
-// place is a place in the sequence of all keys that a node was given.
+// place is a position in the sequence of fingerprints that an indexer has added.
 type place struct {
 	Epoch string
 	From  uint64
@@ -56,17 +62,17 @@ type place struct {
 
 var started = time.Now()
 
-// clock only goes forwards.
+// clock returns the monotonic time since the process started.
 func clock() time.Duration { return time.Since(started) }
 
-// Lacks tells that the node has nothing of a key. False: it may have something.
+// Lacks reports whether the indexer definitely has no results for key. False means that it may have some.
 func (f *Filter) Lacks(key uint64) bool {
 	h := f.held.Load()
 	return h != nil && h.regions.has(key) && clock() < h.until && !h.Has(key)
 }
 
-// Found tells that the node has something of a key that Lacks said it lacks. If it got that a
-// moment ago, its next keys say so too. If not, all its keys are read anew.
+// Found reports to the filter that the indexer returned results for key although Lacks was true. If the content is
+// new, the next poll delivers its fingerprint. Otherwise the set has a false negative, and is downloaded again.
 func (f *Filter) Found(key uint64) {
 	if h := f.held.Load(); h != nil && h.regions.has(key) && !h.Has(key) {
 		select {
@@ -76,8 +82,8 @@ func (f *Filter) Found(key uint64) {
 	}
 }
 
-// How long the frontend waits before it follows a node again: one that does not offer its keys,
-// one whose keys find no room, one whose keys were wrong again, and one that failed.
+// Delays before the next session: after an indexer turns out not to serve fingerprints, after its set did not fit,
+// after a repeated false negative, and the bounds of the backoff after other errors.
 const (
 	notOffered = 30 * time.Second
 	noRoom     = time.Minute
@@ -86,8 +92,8 @@ const (
 	retryMost  = 15 * time.Second
 )
 
-// run follows a node until ctx ends. While its keys are read, for the first time or
-// anew, the node is asked itself.
+// run follows the indexer until ctx is done, starting a new session whenever one fails. Lookups query the indexer
+// between sessions and while its fingerprints are being downloaded.
 func (f *Filter) run(ctx context.Context) {
 	retry, distrust := retryFirst, time.Duration(0)
 	for ctx.Err() == nil {
@@ -126,7 +132,7 @@ func (f *Filter) run(ctx context.Context) {
 	}
 }
 
-// fail notes why the keys cannot be followed.
+// fail records why the indexer cannot be followed. Only the first of consecutive failures is logged.
 func (f *Filter) fail(err error) {
 	now := Failure{f.url, time.Now(), err}
 	if before := f.failed.Load(); before != nil {
@@ -137,14 +143,14 @@ func (f *Filter) fail(err error) {
 	f.failed.Store(&now)
 }
 
-// errWrong: the node has a key that it should have told of.
+// errWrong ends a session after a false negative: the indexer has a fingerprint that it never sent.
 var errWrong = errors.New("a key that the indexer has was not known here")
 
-// errAnew: the frontend has to keep other regions than the session does, or has another map.
+// errAnew ends a session because the pool's regions have changed or the on-disk map was replaced.
 var errAnew = errors.New("what is known of keys has changed")
 
-// session follows a node until that fails. It first reads all keys that the node has, but not of
-// regions that are known up to a place where the node can go on.
+// session runs one subscription until it fails. It downloads all wanted regions, except those that the on-disk map
+// already has up to a position from which the indexer can resume.
 func (f *Filter) session(ctx context.Context) error {
 	s := &session{Filter: f, follower: rand.Text(), wanted: f.pool.keeps(), found: make(chan uint64, 16)}
 	known, err := s.begin(ctx)
@@ -164,8 +170,9 @@ func (f *Filter) session(ctx context.Context) error {
 	return g.Wait()
 }
 
-// begin opens the keys, and returns the regions that are known from earlier sessions. Others can
-// be read then: the node has flushed all keys before the place where the tail begins.
+// begin subscribes to the indexer and returns the regions that earlier sessions already loaded. If other regions
+// are needed, it makes the indexer flush first, so that their download includes every fingerprint before the start
+// of the tail.
 func (s *session) begin(ctx context.Context) (known regions, err error) {
 	var m *member
 	var at place
@@ -173,7 +180,7 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		m, at, known = s.pool.dir.reached(s.url)
 		known = known.and(s.wanted)
 	}
-	if known != s.wanted || known == (regions{}) { // a node that goes on at a place does not flush
+	if known != s.wanted || known == (regions{}) { // resuming does not flush, so open without it first
 		if s.opened, err = s.client.open(ctx, s.follower, place{}); err != nil {
 			return known, err
 		}
@@ -182,7 +189,7 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		if s.opened, err = s.client.open(ctx, s.follower, at); err != nil {
 			return known, err
 		}
-		if at != (place{s.opened.Epoch, s.opened.From}) { // it cannot go on there, and has flushed
+		if at != (place{s.opened.Epoch, s.opened.From}) { // the indexer could not resume, and flushed instead
 			known = regions{}
 		}
 	}
@@ -192,7 +199,7 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 	if s.known, err = s.pool.keysFor(s.Filter, s.opened.Entries); err != nil {
 		return known, err
 	}
-	if k, ok := s.known.(*diskKeys); ok && known != (regions{}) && k.member != m { // there is a new map
+	if k, ok := s.known.(*diskKeys); ok && known != (regions{}) && k.member != m { // the map was replaced
 		return known, errAnew
 	}
 	return known, nil
@@ -204,11 +211,11 @@ type session struct {
 	follower string
 	known    keys
 	wanted   regions
-	whole    atomic.Pointer[regions] // that are in
-	found    chan uint64             // keys that the node has, and that were not known
+	whole    atomic.Pointer[regions] // the regions that are completely loaded
+	found    chan uint64             // suspected false negatives, from Filter.Found
 }
 
-// read reads regions.
+// read downloads the missing regions, and then marks all wanted regions as complete.
 func (s *session) read(ctx context.Context, missing regions) error {
 	if missing == (regions{}) {
 		return nil
@@ -236,8 +243,9 @@ func (s *session) read(ctx context.Context, missing regions) error {
 	return nil
 }
 
-// tailRetries is how many consecutive requests for new fingerprints may time out before the session ends. A dropped connection
-// costs one. Ending the session is expensive, because the next one may have to read all fingerprints again.
+// tailRetries is how many consecutive requests for new fingerprints may time out before the session ends. A dropped
+// connection costs one. Ending the session is expensive, because the next one may have to read all fingerprints
+// again.
 const tailRetries = 2
 
 // follow receives the node's new fingerprints and renews the lease, until a request fails.
@@ -272,7 +280,8 @@ func (s *session) follow(ctx context.Context) error {
 			continue
 		}
 		if lease > 0 {
-			// All is known that the node had when it was asked, and so is what was found before.
+			// A lease means that the set has everything that the indexer had when the request was sent. Any
+			// fingerprint that Found reported before then must be in it.
 			if slices.ContainsFunc(found, func(key uint64) bool { return whole.has(key) && !s.known.Has(key) }) {
 				return errors.Join(errWrong, s.forget())
 			}
@@ -295,7 +304,7 @@ func (s *session) follow(ctx context.Context) error {
 	}
 }
 
-// forget has the next session read all keys, also after a restart.
+// forget discards the saved position, so that the next session downloads all regions, even after a restart.
 func (s *session) forget() error {
 	k, ok := s.known.(*diskKeys)
 	if !ok {
@@ -305,6 +314,6 @@ func (s *session) forget() error {
 	return k.m.Save()
 }
 
-// saveEvery is how many keys of a node may come before all is saved. A node keeps four times
-// as many for a frontend that starts again.
+// saveEvery is the number of new fingerprints from one indexer after which the map is saved. An indexer retains
+// four times as many for a frontend that restarts.
 const saveEvery = 1 << 20

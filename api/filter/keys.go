@@ -11,19 +11,20 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// keys are the keys of one node, as far as the frontend knows them.
+// keys is a frontend's set of the fingerprints of one indexer.
 type keys interface {
-	// Has tells whether the node may have a key; false: it was not added.
+	// Has reports whether the indexer may have key. If it returns false, the key was never added.
 	Has(key uint64) bool
-	// Add adds keys. They are in when it returns nil.
+	// Add adds fingerprints. They are visible to Has when it returns nil.
 	Add(keys []uint64) error
-	// Space is how many values keys are mapped to in the parts that AddPart takes.
+	// Space returns the space that the parts passed to AddPart must use.
 	Space() keyset.Space
-	// AddPart adds keys of a region that the node had at first. They are in when Loaded returns nil.
+	// AddPart adds part of a region during the initial download. Its fingerprints are guaranteed to be visible only
+	// after Loaded has returned nil.
 	AddPart(region int, p *keyset.Part) error
-	// Loaded is called after the last region.
+	// Loaded completes the initial download. It is called after the last AddPart.
 	Loaded() error
-	// Close gives back the room that the keys take.
+	// Close releases the set's memory reservation.
 	Close()
 }
 
@@ -32,19 +33,19 @@ var (
 	errGrown  = errors.New("its set has become too full")
 )
 
-// memoryKeys are a set of one node in memory, within what the pool has for all.
+// memoryKeys implements keys with an in-memory set, which is charged to the pool's memory budget.
 type memoryKeys struct {
 	set  *keyset.Set
 	pool *Pool
 
 	mu   sync.Mutex
-	room int64 // promised to the set; guarded by mu
+	room int64 // bytes reserved for the set; guarded by mu
 }
 
 func newMemoryKeys(p *Pool, entries uint64) (*memoryKeys, error) {
 	space := keyset.SpaceFor(entries, Ratio)
 	keys := int64(uint64(space) / Ratio)
-	room := keys*13/8 + 1<<20 // bytes
+	room := keys*13/8 + 1<<20 // in bytes, at 13 bits per fingerprint
 	if p.reserveWithin(room, p.cfg.MemoryBytes/sharpShare) {
 		space = keyset.SpaceFor(entries, sharpRatio)
 	} else if room = keys*5/4 + 1<<20; !p.reserve(room) {
@@ -70,7 +71,8 @@ func (k *memoryKeys) AddPart(region int, p *keyset.Part) error {
 	return k.fits()
 }
 
-// fits has the set keep within what was promised to it, which grows with it.
+// fits extends the set's memory reservation if the set has outgrown it. It returns errNoRoom if the budget is
+// exhausted.
 func (k *memoryKeys) fits() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -93,14 +95,14 @@ func (k *memoryKeys) Close() {
 	k.room = 0
 }
 
-// diskKeys are the keys of one node in the map of all.
+// diskKeys implements keys with the on-disk map that all indexers share.
 type diskKeys struct {
 	m       *keymap.Map
 	member  *member
-	loading []uint64 // entries that are not in yet
+	loading []uint64 // entries that AddPart has buffered but not yet added to m
 }
 
-// loadAtOnce is how many entries are added together while all keys of a node are read.
+// loadAtOnce is the number of entries that AddPart buffers before adding them to the map.
 const loadAtOnce = 4 << 20
 
 func (k *diskKeys) Has(key uint64) bool {
@@ -126,16 +128,16 @@ func (k *diskKeys) Loaded() error {
 	return err
 }
 
-// regions are some of those that keys have by their first byte.
+// regions is a set of regions, indexed by the first byte of a fingerprint.
 type regions [keyset.Regions]bool
 
-// allRegions are all there are.
+// allRegions contains every region.
 var allRegions = regions(slices.Repeat([]bool{true}, keyset.Regions))
 
-// has tells whether a key is in one of them.
+// has reports whether the region of key is in r.
 func (r *regions) has(key uint64) bool { return r[key>>56] }
 
-// and are the regions that are in both.
+// and returns the intersection of r and o.
 func (r regions) and(o regions) regions {
 	for n := range r {
 		r[n] = r[n] && o[n]
@@ -143,7 +145,7 @@ func (r regions) and(o regions) regions {
 	return r
 }
 
-// without are the regions that are not in o.
+// without returns the regions of r that are not in o.
 func (r regions) without(o regions) regions {
 	for n := range r {
 		r[n] = r[n] && !o[n]
@@ -151,7 +153,7 @@ func (r regions) without(o regions) regions {
 	return r
 }
 
-// String is what parseRegions reads.
+// String returns r as a hex bitmap, the format that parseRegions accepts.
 func (r regions) String() string {
 	b := make([]byte, len(r)/8)
 	for n, in := range r {
@@ -162,7 +164,7 @@ func (r regions) String() string {
 	return hex.EncodeToString(b)
 }
 
-// parseRegions reads regions as hex; nothing is all.
+// parseRegions parses a hex bitmap of regions. The empty string means all regions.
 func parseRegions(text string) (r regions, err error) {
 	if text == "" {
 		return allRegions, nil

@@ -21,27 +21,27 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// maxLease is the longest lease that is believed.
+// maxLease caps the lease duration accepted from an indexer.
 const maxLease = 2 * time.Second
 
-// DefaultMemory is what sets may take in all.
+// DefaultMemory is the default for Config.MemoryBytes.
 const DefaultMemory = 1 << 30
 
-// Config is what a Pool is made of.
+// Config configures a Pool.
 type Config struct {
 	Secret []byte // the pool's index secret; required
 	HTTP   *http.Client
-	// MemoryBytes bounds all sets together; 0 is DefaultMemory. Nodes whose sets do
-	// not fit are always asked.
+	// MemoryBytes limits the total size of the sets; 0 means DefaultMemory. An indexer whose set does not fit is
+	// queried for every lookup.
 	MemoryBytes int64
-	// Dir has the keys of all nodes in files, which stay over a restart. MemoryBytes then bounds
-	// the part of them that is in memory. "": all keys are in memory.
+	// Dir, if set, is a directory in which the fingerprints of all indexers are stored across restarts. MemoryBytes
+	// then limits how much of them is cached in memory. If Dir is empty, they are kept only in memory.
 	Dir        string
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Pool follows the keys of nodes. It is safe for concurrent use.
+// Pool maintains a Filter for each of a frontend's indexers. It is safe for concurrent use.
 type Pool struct {
 	cfg     Config
 	secret  keyset.Secret
@@ -49,16 +49,16 @@ type Pool struct {
 	metrics *counts
 
 	mu      sync.Mutex
-	ctx     context.Context // of Run; nil before
+	ctx     context.Context // the context of Run; nil until Run is called
 	nodes   map[string]*Filter
 	running sync.WaitGroup
-	used    int64      // bytes promised to sets
-	dir     *directory // nil: sets are in memory
+	used    int64      // bytes reserved for in-memory sets
+	dir     *directory // nil if the sets are in memory
 	judged  atomic.Pointer[judged]
-	kept    regions // whose keys are known
+	kept    regions // the regions that this pool tracks; see Keep
 }
 
-// NewPool returns a Pool that knows no nodes.
+// NewPool returns a Pool without any indexers.
 func NewPool(cfg Config) *Pool {
 	if cfg.HTTP == nil {
 		cfg.HTTP = api.NewHTTPClient()
@@ -72,20 +72,20 @@ func NewPool(cfg Config) *Pool {
 	return p
 }
 
-// MemoryBytes is what all sets may take together.
+// MemoryBytes returns the memory budget for all sets.
 func (p *Pool) MemoryBytes() int64 { return p.cfg.MemoryBytes }
 
-// Key is the key of a multihash, which Lacks of all Filters of the pool takes.
+// Key returns the fingerprint of a multihash, for use with Look and with any Filter of the pool.
 func (p *Pool) Key(mh multihash.Multihash) uint64 { return p.secret.Key(mh) }
 
-// Set says which nodes to follow, by the URLs of their find listeners. Those
-// that were followed before go on.
+// Set replaces the list of indexers to follow, given by the URLs of their find listeners. Indexers that are already
+// followed keep their state.
 func (p *Pool) Set(urls []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, u := range urls {
 		node, err := fetch.At(u, p.cfg.HTTP, p.token)
-		if p.nodes[u] != nil || err != nil { // without a URL it is not asked either
+		if p.nodes[u] != nil || err != nil { // an invalid URL is not used for lookups either
 			continue
 		}
 		if p.dir != nil {
@@ -95,7 +95,7 @@ func (p *Pool) Set(urls []string) {
 		p.nodes[u] = f
 		p.start(f)
 	}
-	// Only now, so that no new node gets the number of one that leaves.
+	// Remove indexers after adding the new ones, so that a new indexer cannot get the number of a removed one.
 	for u, f := range p.nodes {
 		if slices.Contains(urls, u) {
 			continue
@@ -109,11 +109,11 @@ func (p *Pool) Set(urls []string) {
 		}
 		delete(p.nodes, u)
 	}
-	p.judged.Store(nil) // or lookups would not ask the new nodes yet
+	p.judged.Store(nil) // so that lookups include the new indexers immediately
 }
 
-// Keep has the pool know only keys of some regions, that is, with these first bytes. Lookups of
-// other keys ask every node.
+// Keep restricts the pool to the given regions, which are indexed by the first byte of a fingerprint. Lookups in
+// other regions query every indexer.
 func (p *Pool) Keep(own [keyset.Regions]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,7 +127,7 @@ func (p *Pool) keeps() regions {
 	return p.kept
 }
 
-// start follows a node once the pool runs. The caller holds mu.
+// start starts following f's indexer if the pool is running. The caller must hold p.mu.
 func (p *Pool) start(f *Filter) {
 	if p.ctx == nil || p.ctx.Err() != nil {
 		return
@@ -137,14 +137,14 @@ func (p *Pool) start(f *Filter) {
 	p.running.Go(func() { f.run(ctx) })
 }
 
-// Of is the filter of a node, nil if it is not followed.
+// Of returns the Filter of the indexer with URL u, or nil if the pool does not follow it.
 func (p *Pool) Of(u string) *Filter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.nodes[u]
 }
 
-// Run follows the nodes until ctx ends.
+// Run follows the indexers until ctx is done.
 func (p *Pool) Run(ctx context.Context) error {
 	if p.dir != nil {
 		if _, err := p.dir.open(0); err != nil {
@@ -167,7 +167,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	return nil
 }
 
-// reserve takes room for a set.
+// reserve reserves memory for a set and reports whether the budget allowed it. A negative value releases memory.
 func (p *Pool) reserve(bytes int64) bool { return p.reserveWithin(bytes, p.cfg.MemoryBytes) }
 
 func (p *Pool) reserveWithin(bytes, most int64) bool {
@@ -180,11 +180,11 @@ func (p *Pool) reserveWithin(bytes, most int64) bool {
 	return true
 }
 
-// sums are of all nodes: those that need not be asked for what they lack now, keys
-// and bytes of their sets.
+// sums returns the number of indexers with a valid lease, the total number of fingerprints, and the memory they
+// use.
 func (p *Pool) sums() (followed, keys, bytes float64) {
 	if p.dir != nil {
-		if m := p.dir.m.Load(); m != nil { // without mu, which lookups need
+		if m := p.dir.m.Load(); m != nil { // done without holding p.mu, which lookups need
 			entries, memory, _ := m.Stats()
 			keys, bytes = float64(entries), float64(memory)
 		}
@@ -207,7 +207,7 @@ func (p *Pool) sums() (followed, keys, bytes float64) {
 	return followed, keys, bytes
 }
 
-// keysFor are the keys of a node that has so many.
+// keysFor returns the set to use for f's indexer, which has about the given number of entries.
 func (p *Pool) keysFor(f *Filter, entries uint64) (keys, error) {
 	if p.dir == nil {
 		kept := uint64(0)
@@ -224,20 +224,21 @@ func (p *Pool) keysFor(f *Filter, entries uint64) (keys, error) {
 	return p.dir.keys(f.url, entries*nodes)
 }
 
-// judged tells for which nodes a lookup in the map is enough. The pool makes it anew ten times a
-// second, so a lookup costs the same for any number of nodes.
+// judged is a cached summary of which indexers have valid leases, so that the on-disk map can be trusted for them.
+// It is rebuilt at least every judgedFor while there are lookups. This makes the cost of a lookup independent of
+// the number of indexers.
 type judged struct {
 	m     *keymap.Map
-	until time.Duration // the first lease that ends, or when it is to be made anew
+	until time.Duration // expiry: the end of the first lease, or judgedFor if that is sooner
 	of    regions
-	by    []*Filter // nodes that have a key only if the map says so, by number
-	open  []*Filter // all others: every lookup asks them
+	by    []*Filter // indexers that are queried only if the map names them, by member number
+	open  []*Filter // all other indexers, which every lookup queries
 }
 
 const judgedFor = 100 * time.Millisecond
 
-// Look returns the Filters of all nodes that may have a key. ok is false if there is no map of
-// all nodes: then each Filter has to be asked.
+// Look returns the Filters of all indexers that may have key, using the on-disk map. ok is false if there is no
+// usable map or it does not cover the key's region. The caller must then check each Filter individually.
 func (p *Pool) Look(key uint64) (may []*Filter, ok bool) {
 	if p.dir == nil {
 		return nil, false
@@ -264,7 +265,7 @@ func (p *Pool) Look(key uint64) (may []*Filter, ok bool) {
 	return may, true
 }
 
-// judge reads the leases of all nodes.
+// judge builds and caches a new judged from the current leases.
 func (p *Pool) judge(m *keymap.Map, now time.Duration) *judged {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -284,8 +285,8 @@ func (p *Pool) judge(m *keymap.Map, now time.Duration) *judged {
 	return j
 }
 
-// Behind is how many of all nodes are asked in every lookup, as what they lack is
-// not known now.
+// Behind returns the number of indexers that every lookup queries because they have no valid lease, and the total
+// number of indexers.
 func (p *Pool) Behind() (behind, all int) {
 	followed, _, _ := p.sums()
 	p.mu.Lock()
@@ -293,13 +294,13 @@ func (p *Pool) Behind() (behind, all int) {
 	return max(len(p.nodes)-int(followed), 0), len(p.nodes)
 }
 
-// Failures name the nodes whose keys this pool cannot read now, and the causes. Nodes that do not
-// offer keys are left out.
+// Failures returns the indexers whose fingerprints the pool currently fails to load, with the causes. It omits
+// indexers that do not serve fingerprints.
 func (p *Pool) Failures() []Failure {
 	return p.failures(func(f *Filter) *Failure { return f.failed.Load() })
 }
 
-// Wrong says which nodes had a key that their filter lacked, each with the last time.
+// Wrong returns the indexers whose filter has produced a false negative, each with the most recent occurrence.
 func (p *Pool) Wrong() []Failure {
 	return p.failures(func(f *Filter) *Failure { return f.wrong.Load() })
 }
@@ -321,7 +322,7 @@ type counts struct {
 	wrong    prometheus.Counter `metric:"signpost_filter_wrong_total" help:"Times that this frontend found that an indexer has a key which the frontend's filter lacked. The frontend then read all keys of that indexer anew."`
 }
 
-// newCounts registers with reg, which may be nil.
+// newCounts creates the pool's metrics and registers them with reg, which may be nil.
 func newCounts(reg prometheus.Registerer, p *Pool) *counts {
 	auto := promauto.With(reg)
 	gauge := func(name, help string, of func(followed, keys, bytes float64) float64) {

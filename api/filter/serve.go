@@ -20,13 +20,13 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// HandlerConfig is what a handler is made of.
+// HandlerConfig configures NewHandler.
 type HandlerConfig struct {
-	Token  string // that frontends with the index secret send: keyset.Token
+	Token  string // the bearer token that clients must send; see keyset.Token
 	Logger *slog.Logger
 }
 
-// NewHandler serves the keys of a node.
+// NewHandler returns a handler that serves the fingerprints of src to frontends.
 func NewHandler(src Source, cfg HandlerConfig) http.Handler { return newHandler(src, cfg, pageValues) }
 
 func newHandler(src Source, cfg HandlerConfig, pageValues int) http.Handler {
@@ -43,7 +43,7 @@ type handler struct {
 	pageValues int
 	token      []byte
 	log        *slog.Logger
-	scanning   sync.Mutex // one region at a time: lookups go first
+	scanning   sync.Mutex // allows one region scan at a time, to leave capacity for lookups
 }
 
 func (h *handler) guard(method string, next http.HandlerFunc) http.HandlerFunc {
@@ -118,7 +118,7 @@ func (h *handler) region(w http.ResponseWriter, r *http.Request) {
 	body := p.Append(nil)
 	w.Header().Set("Content-Type", mediaKeys)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = w.Write(body) // the reader is gone
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
 func (h *handler) tail(w http.ResponseWriter, r *http.Request) {
@@ -148,22 +148,22 @@ func (h *handler) tail(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.Header().Set(headerLease, strconv.FormatInt(lease.Milliseconds(), 10))
 	w.Header().Set(headerNext, strconv.FormatUint(from+uint64(len(keys)), 10))
-	_, _ = w.Write(body) // the reader is gone
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
 const (
-	openWithin   = time.Minute // the node flushes
+	openWithin   = time.Minute // long, because the indexer has to flush
 	regionWithin = time.Minute
-	tailWithin   = 2 * time.Second // later it would be of no use
+	tailWithin   = 2 * time.Second // a later response would carry an expired lease
 	maxTailBytes = 4 << 20
 	maxOpenBytes = 4 << 10
-	maxPageBytes = 64 << 20 // four times what a page can have; some 40 million keys
+	maxPageBytes = 64 << 20 // four times the largest page; about 40 million fingerprints
 )
 
-// client asks a node for its keys.
+// client fetches fingerprints from one indexer.
 type client struct{ *fetch.Server }
 
-// body returns the body and the header of an answer with status 200.
+// body sends a GET request and returns the body and header of the response. It converts status 410 to ErrGone.
 func (c client) body(ctx context.Context, path string, query url.Values, limit int64) (b []byte, h http.Header, err error) {
 	h, err = c.Do(ctx, fetch.Ask{Path: path, Query: query, Limit: limit}, &b)
 	if fetch.StatusOf(err) == http.StatusGone {
@@ -172,7 +172,7 @@ func (c client) body(ctx context.Context, path string, query url.Values, limit i
 	return b, h, err
 }
 
-// open begins to follow, at a place that was reached before if the node can go on there.
+// open subscribes a follower. If at is set, it asks the indexer to resume from there.
 func (c client) open(ctx context.Context, follower string, at place) (o Opened, err error) {
 	ctx, cancel := context.WithTimeout(ctx, openWithin)
 	defer cancel()
@@ -187,8 +187,8 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 	return o, err
 }
 
-// page reads what a region has from a value on. The next page begins at next, which is the end
-// of the region if there is none. Earlier releases send the whole region.
+// page fetches one page of a region, starting at offset from. next is the offset of the following page, or the
+// region's width after the last page. An indexer that does not support paging sends the whole region.
 func (c client) page(ctx context.Context, space keyset.Space, region int, from uint64) (p *keyset.Part, next uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, regionWithin)
 	defer cancel()
@@ -207,8 +207,9 @@ func (c client) page(ctx context.Context, space keyset.Space, region int, from u
 	return p, next, err
 }
 
-// tail returns keys of some regions, where to go on, and how long from the beginning of the
-// call on the node reports nothing of these regions that is not among what was given.
+// tail fetches new fingerprints in the given regions, and returns them with the next sequence number and a lease.
+// For the duration of the lease, measured from the start of the call, the indexer does not report content as
+// indexed unless this follower has received its fingerprints.
 func (c client) tail(ctx context.Context, o Opened, follower string, from uint64, of regions) (keys []uint64, next uint64, lease time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, tailWithin)
 	defer cancel()
@@ -227,7 +228,7 @@ func (c client) tail(ctx context.Context, o Opened, follower string, from uint64
 		return nil, 0, 0, fmt.Errorf("keys of %s: unreadable answer", c)
 	}
 	for ; len(b) > 0; b = b[8:] {
-		if key := binary.LittleEndian.Uint64(b); of.has(key) { // earlier releases send all
+		if key := binary.LittleEndian.Uint64(b); of.has(key) { // an indexer may ignore the regions parameter
 			keys = append(keys, key)
 		}
 	}

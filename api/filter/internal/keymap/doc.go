@@ -1,22 +1,23 @@
-// Package keymap tells which nodes of a pool may have a key. It keeps what it knows in
-// files, so a pool may have far more keys than fit into memory, and a program that starts
-// again need not read them from the nodes again.
+// Package keymap implements an on-disk map from a key to the nodes (indexers) that may have it. Because it is on
+// disk, it can hold far more keys than fit in memory, and a restarted frontend does not have to download them
+// again.
 //
-// A key is the first 64 bits of a keyed hash, so keys are spread evenly. The map keeps the
-// first bits of each, together with the number of the node: an entry. Entries are in a hash
-// table first. A full table becomes a run, a file with all entries in order, and runs of
-// similar size are merged in the background:
+// A key is a fingerprint: the first 64 bits of a keyed hash, so keys are uniformly distributed. The map stores only
+// the leading bits of a key, called its value. An entry is a value together with a node number.
+//
+// The map is a small log-structured merge tree. New entries go into an in-memory hash table. A full table is
+// written as a run, an immutable file of sorted entries. Runs of similar size are merged in the background:
 //
 //	Add ──► table ──► run ─┐
 //	                  run ─┼──► run        a lookup reads the table and one block of each run
 //	AddEntries ─────► run ─┘
 //
-// A run is divided by the first bits of its values into blocks of some hundred entries. A block is
-// a CRC-32C, and the distance of each entry from the one before it as a uvarint. An index of the
-// blocks is at the end of the file and in memory. So are the blocks of the smallest runs, as far as
-// they fit.
+// A run is divided into blocks by the leading bits of the values, with a few hundred entries per block. A block
+// consists of a CRC-32C followed by the delta-encoded entries as uvarints. The block index is stored at the end of
+// the file and kept in memory. The blocks of the smallest runs are also kept in memory, as far as the budget
+// allows.
 //
-// The map promises that it names each node for each key that was added. It also names a node
-// for other keys, with a probability of entries / 2^bits in all. If a file cannot be read,
-// it returns an error and never a wrong "no".
+// There are no false negatives: a lookup returns every node for which the key was added. For any other key, the
+// probability that it returns some node is entries / 2^bits, where bits is the length of a value. If a file cannot
+// be read, the lookup returns an error instead of an incomplete result.
 package keymap

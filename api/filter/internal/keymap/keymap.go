@@ -19,58 +19,59 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// ErrOutgrown: the map has far more entries than it was made for, and finds nodes for too
-// many keys that they do not have. Discard it, and open one for more entries.
+// ErrOutgrown means that the map has far more entries than it was sized for, so its false-positive rate is too
+// high. The caller should discard it and open a larger one.
 var ErrOutgrown = errors.New("there are too many keys for this map")
 
 const manifestName = "manifest.json"
 
-// Config is what a map is made of.
+// Config configures a Map.
 type Config struct {
-	Dir string // of this map alone
-	// MemoryBytes is what the map takes: an eighth for new entries, the rest for blocks.
+	Dir string // must not be shared with anything else
+	// MemoryBytes is the memory budget: an eighth for the hash table, and the rest for the indexes and blocks of
+	// runs.
 	MemoryBytes int64
-	// Entries is about how many entries a new map will have.
+	// Entries is the expected number of entries, which determines the size of a new map.
 	Entries uint64
-	// State returns what is saved together with all entries that were added before the
-	// call, and, by node, whether its entries are needed: now or with that state. It must not
-	// call the map.
+	// State returns the caller's state, which is saved atomically with all entries added before the call. live[n]
+	// reports whether the entries of node n are still needed, now or by that state. Merges drop the entries of
+	// other nodes. State must not call the map.
 	State  func() (state []byte, live []bool)
 	Logger *slog.Logger
 }
 
-// manifest says which files count.
+// manifest lists the runs that make up the map on disk, and holds the caller's state.
 type manifest struct {
 	Format int
-	Bits   uint8 // of a key that are kept
+	Bits   uint8 // number of leading key bits that are stored
 	Runs   []string
 	State  []byte
 }
 
-// format is that of the files. Those of other formats are removed.
+// format is the version of the file format. Open deletes a map with any other version.
 const format = 3
 
-// Map tells which nodes have a key. It is safe for concurrent use.
+// Map maps keys to the nodes that may have them. It is safe for concurrent use.
 type Map struct {
 	cfg   Config
-	bits  uint8 // of a key that are kept
+	bits  uint8 // number of leading key bits that are stored
 	lock  *os.File
 	table atomic.Pointer[hashset.Set]
-	runs  atomic.Pointer[[]*run] // the smallest first
-	err   atomic.Pointer[error]  // a file cannot be read
+	runs  atomic.Pointer[[]*run] // smallest first
+	err   atomic.Pointer[error]  // the first error that made the map unusable
 
-	adding sync.Mutex // held while the table changes
+	adding sync.Mutex // serializes changes to the table
 
-	mu      sync.Mutex // held while runs and files change; taken after adding
-	state   []byte     // saved with the last table
-	live    []bool     // nodes that it is about
+	mu      sync.Mutex // guards changes to runs and the manifest; acquired after adding
+	state   []byte     // Config.State's result at the last flush
+	live    []bool     // the nodes that state needs
 	merging bool
 	closing atomic.Bool
 	merges  sync.WaitGroup
 }
 
-// Open opens the map of a directory and returns the state that was saved with it. Both are
-// new if there is none, or none that can be used.
+// Open opens the map in cfg.Dir and returns the state that was saved with it. If the directory has no usable map,
+// Open returns an empty map and a nil state.
 func Open(cfg Config) (*Map, []byte, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, nil, err
@@ -93,7 +94,7 @@ func Open(cfg Config) (*Map, []byte, error) {
 	return m, m.state, nil
 }
 
-// load reads the manifest and opens its runs. The map stays as it is if there is none, and after an error.
+// load reads the manifest and opens its runs. If there is no manifest, or on error, m is left unchanged.
 func (m *Map) load() error {
 	var f *manifest
 	if err := durable.ReadJSON(filepath.Join(m.cfg.Dir, manifestName), &f); err != nil || f == nil {
@@ -115,7 +116,7 @@ func (m *Map) load() error {
 	return nil
 }
 
-// sweep removes files that do not count.
+// sweep removes run files that are not part of the map.
 func (m *Map) sweep() {
 	files, _ := os.ReadDir(m.cfg.Dir)
 	for _, f := range files {
@@ -126,18 +127,18 @@ func (m *Map) sweep() {
 	}
 }
 
-// newTable takes an eighth of the memory at most.
+// newTable returns an empty hash table, sized to use at most an eighth of the memory budget.
 func (m *Map) newTable() *hashset.Set {
 	return hashset.New(1<<min(max(bits.Len64(uint64(m.cfg.MemoryBytes)/64)-2, 11), 20), nodeBits)
 }
 
-// Fits tells whether the map tells enough keys apart for so many entries.
+// Fits reports whether the map's false-positive rate would be acceptable with the given number of entries.
 func (m *Map) Fits(entries uint64) bool { return !outgrown(m.bits, entries) }
 
-// Space is how many values the map tells apart: those of package keyset.
+// Space returns the keyset.Space that corresponds to the map's values.
 func (m *Map) Space() keyset.Space { return 1 << m.bits }
 
-// Err is why the map cannot be used any more; nil: it can.
+// Err returns the error that made the map unusable, or nil if it is usable.
 func (m *Map) Err() error {
 	if err := m.err.Load(); err != nil {
 		return *err
@@ -150,13 +151,14 @@ func (m *Map) fail(err error) error {
 	return err
 }
 
-// AppendNodes appends the nodes that may have a key to dst, some of them several times.
+// AppendNodes appends the nodes that may have key to dst. A node may be appended more than once.
 func (m *Map) AppendNodes(dst []uint16, key uint64) ([]uint16, error) {
 	if err := m.Err(); err != nil {
 		return dst, err
 	}
 	value := m.value(key)
-	dst = m.table.Load().AppendTags(dst, value<<nodeBits) // before the runs: what leaves it is there first
+	// Read the table before the runs, because a flush installs the new run before it replaces the table.
+	dst = m.table.Load().AppendTags(dst, value<<nodeBits)
 	for _, r := range *m.runs.Load() {
 		var err error
 		if dst, err = r.appendNodes(dst, value); err != nil {
@@ -166,7 +168,7 @@ func (m *Map) AppendNodes(dst []uint16, key uint64) ([]uint16, error) {
 	return dst, nil
 }
 
-// Add adds keys of a node.
+// Add records that node has the given keys.
 func (m *Map) Add(node uint16, keys []uint64) error {
 	m.adding.Lock()
 	defer m.adding.Unlock()
@@ -186,7 +188,8 @@ func (m *Map) Add(node uint16, keys []uint64) error {
 	return nil
 }
 
-// AppendPart appends the entries of a node in one region, of a set of Space, to dst.
+// AppendPart converts p, one region of a node's set, to entries for AddEntries and appends them to dst. p must use
+// the map's Space.
 func (m *Map) AppendPart(dst []uint64, node uint16, region int, p *keyset.Part) []uint64 {
 	from, first := len(dst), uint64(region)*m.Space().Width()
 	dst = p.AppendValues(dst)
@@ -196,16 +199,16 @@ func (m *Map) AppendPart(dst []uint64, node uint16, region int, p *keyset.Part) 
 	return dst
 }
 
-// AddEntries adds many entries at once, and changes their order.
+// AddEntries writes entries directly to a new run. It modifies the slice.
 func (m *Map) AddEntries(entries []uint64) error {
-	if err := m.Err(); err != nil { // another map may have the directory by now
+	if err := m.Err(); err != nil { // after Close or Discard, another map may own the directory
 		return err
 	}
 	slices.Sort(entries)
 	return m.write(slices.Compact(entries))
 }
 
-// Save makes all that was added durable, and the state.
+// Save makes all added entries durable, together with the caller's state.
 func (m *Map) Save() error {
 	m.adding.Lock()
 	defer m.adding.Unlock()
@@ -215,7 +218,7 @@ func (m *Map) Save() error {
 	return m.flush()
 }
 
-// flush writes the table to disk as a run. The caller holds adding.
+// flush writes the table as a run and saves the manifest. The caller must hold m.adding.
 func (m *Map) flush() error {
 	state, live := m.cfg.State()
 	if t := m.table.Load(); t.Len() > 0 {
@@ -236,7 +239,7 @@ func (m *Map) flush() error {
 	return nil
 }
 
-// write makes a run of entries, which ascend.
+// write adds a run with the given sorted entries, and starts a background merge unless one is running.
 func (m *Map) write(entries []uint64) error {
 	top := uint16(0)
 	for _, e := range entries {
@@ -261,7 +264,7 @@ func (m *Map) write(entries []uint64) error {
 	return nil
 }
 
-// install makes a run part of the map, in place of others.
+// install atomically adds r to the map and removes the runs in instead.
 func (m *Map) install(r *run, instead []*run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -271,7 +274,7 @@ func (m *Map) install(r *run, instead []*run) {
 	m.runs.Store(&runs)
 }
 
-// save writes the manifest. The caller holds mu.
+// save writes the manifest. The caller must hold m.mu.
 func (m *Map) save() error {
 	f := manifest{Format: format, Bits: m.bits, State: m.state}
 	for _, r := range *m.runs.Load() {
@@ -280,8 +283,9 @@ func (m *Map) save() error {
 	return durable.ReplaceJSON(filepath.Join(m.cfg.Dir, manifestName), f)
 }
 
-// warm has the blocks of runs in memory as far as they fit, the smallest runs first. The system's cache may have
-// the others, and those that would take more than half: while a run is replaced, memory has it twice.
+// warm loads the blocks of runs into memory, smallest run first, until the budget is used up. It leaves the other
+// runs to the page cache. That includes any run larger than half the budget, because a run's entries are in memory
+// twice while it is being replaced.
 func (m *Map) warm() {
 	limit := m.cfg.MemoryBytes / 8 * 7
 	left := limit
@@ -302,7 +306,7 @@ func (m *Map) entries() (n uint64) {
 	return n
 }
 
-// Stats are about how many entries there are, the bytes that they take in memory, and on disk.
+// Stats returns the number of entries in runs, and the bytes used in memory and on disk.
 func (m *Map) Stats() (entries uint64, memory, disk int64) {
 	memory = int64(m.table.Load().Bytes())
 	for _, r := range *m.runs.Load() {
@@ -315,7 +319,7 @@ func (m *Map) Stats() (entries uint64, memory, disk int64) {
 	return m.entries(), memory, disk
 }
 
-// Close saves what was added and gives the directory back.
+// Close saves the map and unlocks its directory.
 func (m *Map) Close() error {
 	m.stop()
 	var err error
@@ -326,7 +330,7 @@ func (m *Map) Close() error {
 	return errors.Join(err, m.lock.Close())
 }
 
-// stop lets no merge go on or begin.
+// stop aborts any running merge, waits for it, and prevents new ones.
 func (m *Map) stop() {
 	m.mu.Lock()
 	m.closing.Store(true)
@@ -334,7 +338,7 @@ func (m *Map) stop() {
 	m.merges.Wait()
 }
 
-// Discard gives the directory back without its map.
+// Discard closes the map, deletes its manifest and unlocks the directory. The next Open deletes the runs.
 func (m *Map) Discard() error {
 	m.stop()
 	_ = m.fail(fs.ErrClosed)
@@ -343,24 +347,24 @@ func (m *Map) Discard() error {
 	return errors.Join(os.RemoveAll(filepath.Join(m.cfg.Dir, manifestName)), m.lock.Close())
 }
 
-// nodeBits of an entry are the number of its node, the others its value.
+// nodeBits is the number of low bits of an entry that hold the node number. The higher bits hold the value.
 const nodeBits = 12
 
-// MaxNodes is how many nodes there can be. Their numbers are below it.
+// MaxNodes is the maximum number of nodes. Node numbers must be less than MaxNodes.
 const MaxNodes = 1 << nodeBits
 
 func nodeOf(entry uint64) uint16 { return uint16(entry % MaxNodes) }
 
 const (
-	// spareBits make a map find a node for one of 256 other keys at most when it has the
-	// entries that it was made for, and outgrown for one of 16.
+	// With the expected number of entries, the false-positive rate is at most 1 in 2^spareBits. The map is outgrown
+	// when the rate reaches 1 in 2^outgrownBits.
 	spareBits    = 8
 	outgrownBits = 4
 	leastBits    = 28
 	mostBits     = 51
 )
 
-// outgrown tells whether a map that keeps so many bits is too coarse for so many entries.
+// outgrown reports whether values of the given number of bits are too short for that many entries.
 func outgrown(bits uint8, entries uint64) bool {
 	return bits < mostBits && entries>>(bits-outgrownBits) > 0
 }

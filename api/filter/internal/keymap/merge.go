@@ -9,9 +9,9 @@ import (
 	"slices"
 )
 
-// due are the runs to be merged: the smallest ones, up to the last that is not larger than all
-// before it together. So a map of 2^n tables has up to n runs, and about half as many usually,
-// and merging writes an entry about n/2 times.
+// due returns the runs to merge next: the longest prefix of the size-ordered runs whose last run is no larger than
+// the others combined. With this policy, a map of 2^n flushed tables has at most n runs and typically n/2, and each
+// entry is rewritten about n/2 times.
 func (m *Map) due() []*run {
 	runs := *m.runs.Load()
 	n, sum := 0, uint64(0)
@@ -24,7 +24,7 @@ func (m *Map) due() []*run {
 	return runs[:n]
 }
 
-// merge merges runs as long as some are due.
+// merge merges runs until none are due. It runs in the background.
 func (m *Map) merge() {
 	for {
 		m.warm()
@@ -45,16 +45,17 @@ func (m *Map) merge() {
 		}
 		m.cfg.Logger.Warn("runs of keys cannot be merged: lookups become slower", "dir", m.cfg.Dir, "err", err)
 		m.mu.Lock()
-		m.merging = false // the next table tries again
+		m.merging = false // the next new run triggers a retry
 		m.mu.Unlock()
 		return
 	}
 }
 
-// atOnce is about how many entries merging takes into memory.
+// atOnce is the approximate number of entries that a merge holds in memory at a time.
 const atOnce = 1 << 19
 
-// unite makes one run of several. live are the nodes that the saved state is about.
+// unite merges runs into one. It drops the entries of nodes that are needed neither now nor by the saved state,
+// whose nodes are given by live.
 func (m *Map) unite(runs []*run, live []bool) error {
 	n, wide := uint64(0), uint8(0)
 	for _, r := range runs {
@@ -72,7 +73,7 @@ func (m *Map) unite(runs []*run, live []bool) error {
 	step := uint64(m.Space()) >> bits.Len64(n/atOnce)
 	for from := uint64(0); from < uint64(m.Space()); from += step {
 		var all []uint64
-		for _, r := range runs { // the smallest first
+		for _, r := range runs { // smallest first
 			next, err := r.entries(from, from+step)
 			if err == nil && m.closing.Load() {
 				err = fs.ErrClosed
@@ -96,12 +97,12 @@ func (m *Map) unite(runs []*run, live []bool) error {
 		return err
 	}
 	for _, old := range runs {
-		_ = os.Remove(filepath.Join(m.cfg.Dir, old.name)) // Open removes what stays
+		_ = os.Remove(filepath.Join(m.cfg.Dir, old.name)) // on failure, the next Open removes it
 	}
 	return nil
 }
 
-// union merges ascending numbers; what is in both is in it once.
+// union merges two sorted slices. A number that is in both appears only once.
 func union(a, b []uint64) []uint64 {
 	if len(a) == 0 {
 		return b

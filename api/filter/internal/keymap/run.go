@@ -15,47 +15,48 @@ import (
 	"sync/atomic"
 )
 
-// ErrDamaged: a file is not as it was written.
+// ErrDamaged means that a run file is corrupt or unreadable.
 var ErrDamaged = errors.New("file of keys is damaged")
 
-// perBlock is about how many entries a block has at least. A lookup reads half a block, and the
-// index has eight bytes for each.
+// perBlock is the minimum average number of entries per block. A lookup decodes half a block on average, and the
+// in-memory index takes eight bytes per block.
 const perBlock = 128
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// run is a file of entries in order. It does not change, except that its blocks come into memory.
+// run is a file of sorted entries. It is immutable except for mem.
 type run struct {
 	name  string
-	n     uint64                 // entries
-	shift uint8                  // values of a block agree above so many bits
-	wide  uint8                  // bits of a node's number
-	ends  []uint64               // where each block ends in the file
-	file  *os.File               // closed when the run is not used any more
-	mem   atomic.Pointer[[]byte] // all blocks; nil: they are read from the file
+	n     uint64                 // number of entries
+	shift uint8                  // a value is in block number value>>shift
+	wide  uint8                  // bits used for a node number in this run
+	ends  []uint64               // file offset of the end of each block
+	file  *os.File               // closed when the run is garbage collected
+	mem   atomic.Pointer[[]byte] // all blocks, or nil if they are read from the file
 }
 
-// runWriter writes a run. Its file counts once a manifest names it.
+// runWriter writes a run. The file survives a restart only if the manifest lists it.
 type runWriter struct {
 	*run
-	buf    *bufio.Writer // keeps its first error
-	blocks int           // that the run will have
-	block  []byte        // room for its checksum, and its entries so far
-	last   uint64        // the entry before, packed
+	buf    *bufio.Writer // write errors are sticky, and are checked by end
+	blocks int           // total number of blocks in the run
+	block  []byte        // the current block: space for the checksum, then entries
+	last   uint64        // the previous entry in packed form, the base of the next delta
 }
 
-// newRun begins a run of up to n entries, with values of so many bits and nodes of at most wide.
+// newRun creates a run for up to n entries whose values have valueBits bits and whose node numbers fit in wide
+// bits.
 func newRun(dir string, valueBits, wide uint8, n uint64) (*runWriter, error) {
 	f, err := os.CreateTemp(dir, "keys-*")
 	if err != nil {
 		return nil, err
 	}
-	more := min(uint8(max(bits.Len64(n/perBlock), 1)-1), valueBits) // bits of a block's number
+	more := min(uint8(max(bits.Len64(n/perBlock), 1)-1), valueBits) // bits in a block number
 	r := &run{name: filepath.Base(f.Name()), shift: valueBits - more, wide: wide, file: f}
 	return &runWriter{run: r, buf: bufio.NewWriterSize(f, 1<<20), blocks: 1 << more, block: make([]byte, 4)}, nil
 }
 
-// add writes entries, which ascend and are above those before.
+// add writes entries, which must be sorted and greater than all earlier ones.
 func (w *runWriter) add(entries []uint64) {
 	w.n += uint64(len(entries))
 	for _, e := range entries {
@@ -82,7 +83,7 @@ func (w *runWriter) endBlock() {
 	w.last = uint64(len(w.ends)) << w.shift << w.wide
 }
 
-// end writes the index and makes all durable.
+// end writes the block index, syncs the file and returns the finished run.
 func (w *runWriter) end() (*run, error) {
 	for len(w.ends) < w.blocks {
 		w.endBlock()
@@ -111,7 +112,7 @@ func (w *runWriter) discard() {
 	_ = os.Remove(w.file.Name())
 }
 
-// openRun reads the index of a run with values of so many bits.
+// openRun opens a run whose values have valueBits bits, and reads its block index.
 func openRun(path string, valueBits uint8) (*run, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -126,7 +127,7 @@ func openRun(path string, valueBits uint8) (*run, error) {
 }
 
 func (r *run) readIndex(valueBits uint8) error {
-	const tail = 12 // the checksum and where the index begins
+	const tail = 12 // size of the index checksum and the index offset
 	size, err := r.file.Seek(0, io.SeekEnd)
 	if err != nil || size < tail {
 		return errors.Join(ErrDamaged, err)
@@ -147,7 +148,7 @@ func (r *run) readIndex(valueBits uint8) error {
 	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(index[len(body):]) {
 		return fmt.Errorf("%w: wrong checksum of the index", ErrDamaged)
 	}
-	// The checksum is right, so the index is as it was written.
+	// The index is intact, but may belong to a map with different parameters.
 	n, read := binary.Uvarint(body)
 	if body = body[max(read, 0):]; len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
 		return fmt.Errorf("%w: index of another map", ErrDamaged)
@@ -166,12 +167,12 @@ func (r *run) readIndex(valueBits uint8) error {
 	return nil
 }
 
-// size is how many bytes the blocks have.
+// size returns the total size of the blocks in bytes.
 func (r *run) size() int64 { return int64(r.ends[len(r.ends)-1]) }
 
 func (r *run) indexBytes() int64 { return int64(8 * len(r.ends)) }
 
-// span is where a block is in the file.
+// span returns the file offsets of a block.
 func (r *run) span(block uint64) (begin, end uint64) {
 	if block > 0 {
 		begin = r.ends[block-1]
@@ -179,7 +180,7 @@ func (r *run) span(block uint64) (begin, end uint64) {
 	return begin, r.ends[block]
 }
 
-// read reads a part of the file, into buf if that is large enough.
+// read returns the bytes [begin, end) of the file, reusing buf if it is large enough.
 func (r *run) read(buf []byte, begin, end uint64) ([]byte, error) {
 	b := slices.Grow(buf[:0], int(end-begin))[:end-begin]
 	if n, err := r.file.ReadAt(b, int64(begin)); n < len(b) {
@@ -195,7 +196,7 @@ func check(block []byte) error {
 	return nil
 }
 
-// load has all blocks in memory, once they are found to be right.
+// load reads all blocks into memory and verifies their checksums.
 func (r *run) load() error {
 	if r.mem.Load() != nil {
 		return nil
@@ -217,7 +218,7 @@ func (r *run) load() error {
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// appendNodes appends the nodes of a value.
+// appendNodes appends to dst the nodes that have an entry for value.
 func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 	b := value >> r.shift
 	begin, end := r.span(b)
@@ -243,7 +244,7 @@ func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 	for block = block[4:]; len(block) > 0; {
 		d, n := uint64(block[0]), 1
 		if d >= 0x80 {
-			if len(block) > 1 && block[1] < 0x80 { // most have two bytes
+			if len(block) > 1 && block[1] < 0x80 { // fast path: most deltas take two bytes
 				d, n = d&0x7f|uint64(block[1])<<7, 2
 			} else if d, n = binary.Uvarint(block); n <= 0 {
 				return dst, fmt.Errorf("%w: no number", ErrDamaged)
@@ -261,7 +262,7 @@ func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 	return dst, nil
 }
 
-// entries returns the entries with values from one on, up to another.
+// entries returns the entries whose values are in [from, to).
 func (r *run) entries(from, to uint64) ([]uint64, error) {
 	first, last := from>>r.shift, (to-1)>>r.shift
 	begin, _ := r.span(first)
