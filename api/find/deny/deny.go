@@ -1,32 +1,31 @@
-// Package deny applies a denylist: a text file that lists what a node must not answer
-// lookups for.
+// Package deny implements denylists. A denylist is a text file that lists content and providers that a node must
+// not return in lookups. It has one entry per line, optionally followed by a reason:
 //
-//	# comment                                     a line each; a reason may follow
-//	multihash   bafy... takedown 2026-114         a multihash, or a CID that has it
-//	double-hash Vc...                             the same, not told in clear
-//	provider    12D3KooW... spam                  all results of a provider
-//	context     12D3KooW... YmFn malware          its results under a context ID, base64
+//	# comment
+//	multihash   bafy... takedown 2026-114    a multihash, or a CID that contains it
+//	double-hash Vc...                        the same, hashed to avoid disclosing it
+//	provider    12D3KooW... spam             all results of a provider
+//	context     12D3KooW... YmFn malware     a provider's results for a context ID (base64)
 //
-// Files in IPFS's compact format are lists too, and their rules may stand among these
-// entries. Of the rules that apply to a key the last counts, so that an exception lifts
-// those above it; it does not lift the entries here. What an index cannot apply, such as
-// rules for paths, is counted ([List.Left]) and keeps nothing else out.
+// A file may also contain rules in IPFS's compact denylist format, alone or mixed with such entries. If several
+// compact rules match a key, the last one wins, so an exception overrides the rules above it. It never overrides
+// the entries shown here. Rules that an index cannot apply, such as those for paths, are counted (see [List.Left])
+// and otherwise ignored.
 //
-// [List.Finder] applies it to a [find.Finder]: a denied key is a
-// *find.DeniedError, and no indexer is asked about it; results of denied providers
-// and contexts are left out, and if nothing else remains that is a
-// *find.DeniedError too. Multihashes come first, then double hashes, providers,
-// contexts; of several entries for the same thing the first in the file counts.
+// [List.Finder] applies a list to a [find.Finder]. A lookup of a denied key returns a *find.DeniedError without
+// querying any indexer. Results from denied providers and contexts are removed, and if no results remain, the
+// lookup also returns a *find.DeniedError. Entries are checked in the order multihash, double hash, provider,
+// context. Among duplicate entries, the first in the file wins.
 //
-// What it promises:
+// # Guarantees
 //
-//   - A list that does not parse is not taken, as a whole: at start that is an
-//     error, and later the list before it stays in force. So it does when the new one
-//     is empty or has lost most of its entries, until the file confirms it.
-//   - A change of the file is in force within 5 s ([List.Run]), for all lookups
-//     that begin then; one under way goes on as it began.
-//   - The file is bounded (256 MiB, 4 KiB an entry, 5 million entries), and so is
-//     what lookups write to the log: ten a minute.
+//   - A file that does not parse is rejected entirely. At startup this is an error; on a reload, the previous list
+//     stays in effect. The previous list also stays in effect if the new one has fewer than half as many entries,
+//     until a line "# confirm N entries" confirms the new count.
+//   - While [List.Run] is running, a change to the file takes effect within 5 s. Lookups that are in progress keep
+//     using the list that they started with.
+//   - A file is limited to 256 MiB, 5 million entries and 4 KiB per entry. At most ten denied lookups per minute
+//     are logged.
 package deny
 
 import (
@@ -44,44 +43,44 @@ import (
 )
 
 const (
-	// lookEvery is the time between two looks at the file. It is read once it
-	// was the same at two looks: one half written is none.
+	// lookEvery is the interval at which the file is polled. A changed file is read only when two consecutive polls
+	// see the same version, to avoid reading it half written.
 	lookEvery = time.Second
-	// restlessAfter is how many looks in a row may see another file.
+	// restlessAfter is the number of consecutive polls that see a new version, after which an error is logged.
 	restlessAfter = 60
-	// ticking is how long after a change another one may leave the same time on
-	// the file, generously.
+	// ticking is a generous upper bound for the resolution of modification times. Two changes within this interval
+	// may leave the same timestamp.
 	ticking = 2 * time.Second
 )
 
-// Config is what a List is made of.
+// Config configures a List.
 type Config struct {
 	File string
-	// Taken, if not nil, is called after a list was taken, but for the first.
+	// Taken, if not nil, is called whenever a changed list takes effect. It is not called for the initial list.
 	Taken func()
 	// Logger may be nil.
 	Logger *slog.Logger
 }
 
-// List is a denylist in force. It is safe for concurrent use, and a
-// prometheus.Collector of its own figures. A nil List denies nothing.
+// List is a denylist that is loaded from a file. It is safe for concurrent use, and is a prometheus.Collector for
+// its own metrics. A nil List denies nothing.
 type List struct {
 	file    string
 	taken   func()
 	log     *slog.Logger
 	now     atomic.Pointer[set]
-	unlike  atomic.Pointer[string] // nil: the list in force is that of the file; see failed
+	unlike  atomic.Pointer[string] // nil if the list in effect matches the file; see failed
 	metrics *figures
-	named   atomic.Int64 // denied lookups of this minute
+	named   atomic.Int64 // number of denied lookups in the current minute
 
-	mu       sync.Mutex // of those below; one reading at a time
+	mu       sync.Mutex // serializes reloads and guards the fields below
 	looks    filestamp.Looks
-	seen     filestamp.Stamp // at the last look
-	restless int             // looks in a row that saw another file
-	problem  string          // with the file, logged and not over; "" for none
+	seen     filestamp.Stamp // the file's version at the last poll
+	restless int             // number of consecutive polls that saw a new version
+	problem  string          // the logged, unresolved error with the file, or ""
 }
 
-// Open reads the file of cfg. An error names file, line and remedy.
+// Open loads the denylist from cfg.File. A parse error names the file, the line and the remedy.
 func Open(cfg Config) (*List, error) {
 	l := &List{file: cfg.File, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), metrics: newFigures()}
 	l.now.Store(&set{})
@@ -92,7 +91,7 @@ func Open(cfg Config) (*List, error) {
 	return l, nil
 }
 
-// Run looks at the file again and again, until ctx ends.
+// Run polls the file and reloads it when it changes, until ctx is done.
 func (l *List) Run(ctx context.Context) error {
 	look, minute := time.Tick(lookEvery), time.Tick(time.Minute)
 	for {
@@ -107,7 +106,7 @@ func (l *List) Run(ctx context.Context) error {
 	}
 }
 
-// Reload reads the file now. After an error what was read before is in force.
+// Reload reads the file immediately. On error, the previous list stays in effect.
 func (l *List) Reload() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,12 +115,13 @@ func (l *List) Reload() error {
 		return err
 	}
 	if info, err := os.Stat(l.file); err == nil && time.Since(info.ModTime()) < ticking {
-		l.looks.Failed() // the file may change and look the same, so it is read again
+		// The file is so recent that another change could keep its timestamp, so make a later poll read it again.
+		l.looks.Failed()
 	}
 	return nil
 }
 
-// reload is Reload. The caller holds l.mu.
+// reload reads the file and puts it into effect. The caller must hold l.mu.
 func (l *List) reload() error {
 	stamp := filestamp.Stamp{}.And(l.file)
 	next, err := readFile(l.file)
@@ -160,8 +160,8 @@ func (l *List) reload() error {
 	return nil
 }
 
-// look reads the file if it is not the one read last, and was the same at the
-// look before.
+// look polls the file once. It reloads the file if it differs from the version last read and has not changed since
+// the previous poll.
 func (l *List) look() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -184,16 +184,16 @@ func (l *List) look() {
 	}
 }
 
-// failed notes that the list in force is not that of the file; shrunk says so if that
-// is because it has lost entries.
+// failed records that the list in effect does not match the file. If the reason is that the file has lost too many
+// entries, shrunk is the message for operators; otherwise it is empty.
 func (l *List) failed(shrunk string) {
 	l.metrics.failures.Inc()
 	l.metrics.stale.Set(1)
 	l.unlike.Store(&shrunk)
 }
 
-// Stale says in words that the list in force is not that of the file, which cannot be
-// read or does not parse; empty: it is not so, or there is no list.
+// Stale returns a message for operators if the previous list is still in effect because the file cannot be read or
+// parsed. Otherwise, or if l is nil, it returns "".
 func (l *List) Stale() string {
 	if l == nil {
 		return ""
@@ -204,8 +204,8 @@ func (l *List) Stale() string {
 	return "what was read of " + l.file + " before is in force"
 }
 
-// Shrunk says in words that the file has lost most of its entries, and that the list
-// before is in force; empty: it is not so, or there is no list.
+// Shrunk returns a message for operators if the previous list is still in effect because the file has lost most of
+// its entries. Otherwise, or if l is nil, it returns "".
 func (l *List) Shrunk() string {
 	if l == nil {
 		return ""
@@ -216,8 +216,7 @@ func (l *List) Shrunk() string {
 	return ""
 }
 
-// Left says in words how many rules of the list in force an index cannot apply; empty:
-// none.
+// Left returns a summary of the rules in the current list that an index cannot apply, or "" if there are none.
 func (l *List) Left() string {
 	if l == nil {
 		return ""
@@ -225,7 +224,7 @@ func (l *List) Left() string {
 	return l.now.Load().left.String()
 }
 
-// say logs a problem, once.
+// say logs err unless it is the same as the previous unresolved error.
 func (l *List) say(err error) {
 	if l.problem == err.Error() {
 		return
@@ -234,8 +233,7 @@ func (l *List) say(err error) {
 	l.log.Error("denylist not taken; the one read before stays in force", "err", err, "sha256", cmp.Or(l.now.Load().sum, "none"))
 }
 
-// MemoryBytes is about what the list takes in memory; twice that while it is read
-// anew.
+// MemoryBytes returns the approximate memory used by the list. A reload temporarily needs twice as much.
 func (l *List) MemoryBytes() int64 {
 	if l == nil {
 		return 0

@@ -13,16 +13,18 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 )
 
-// finder is a Finder with a list applied.
+// finder applies a denylist to a Finder.
 type finder struct {
 	find.Finder
 	list  *List
 	peers bool
 }
 
-// Finder is f without what the list denies. With peers, Provider does not return
-// denied providers either. An indexer does return them, since the next owner of a
-// publisher asks for them. Providers and Stats are those of f.
+// Finder returns a Finder that wraps f and removes what the list denies. Its Providers and Stats methods are not
+// filtered.
+//
+// If peers is true, the Provider method also rejects denied providers. Indexers pass false, because the next owner
+// of a publisher needs that information during a handoff.
 func (l *List) Finder(f find.Finder, peers bool) find.Finder {
 	if l == nil {
 		return f
@@ -30,7 +32,7 @@ func (l *List) Finder(f find.Finder, peers bool) find.Finder {
 	return &finder{f, l, peers}
 }
 
-// Find asks no indexer about a denied key.
+// Find implements find.Finder. It does not query the underlying Finder for a denied key.
 func (f *finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
 	s := f.list.now.Load()
 	if s.len() == 0 {
@@ -43,7 +45,7 @@ func (f *finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 			return
 		}
 		passed := false
-		var first *match // of what was left out
+		var first *match // the lowest match among the removed results
 		for r, err := range f.Finder.Find(ctx, mh) {
 			if err == nil && f.list.leavesOut(s, &r, &first) {
 				continue
@@ -59,7 +61,7 @@ func (f *finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 	}
 }
 
-// FindBatch asks no indexer about denied keys.
+// FindBatch looks up the keys that are not denied, and filters their results.
 func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b find.Batch, err error) {
 	s := f.list.now.Load()
 	var ask []multihash.Multihash
@@ -84,7 +86,7 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 		switch {
 		case first == nil || len(r.ProviderResults) > 0:
 		case len(b.Missing) > 0:
-			b.Unknown = append(b.Unknown, r.Multihash) // a missing backend may have another result
+			b.Unknown = append(b.Unknown, r.Multihash) // an unavailable backend may have an allowed result
 		default:
 			deny(r.Multihash, first)
 		}
@@ -93,7 +95,8 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	return b, err
 }
 
-// leavesOut tells whether s denies a result. first is the first match, in an order that does not depend on time.
+// leavesOut reports whether s denies r. If so, it counts the result and updates *first to the lowest match so far,
+// as ordered by match.before.
 func (l *List) leavesOut(s *set, r *find.ProviderResult, first **match) bool {
 	m := s.result(r)
 	if m == nil {
@@ -106,7 +109,7 @@ func (l *List) leavesOut(s *set, r *find.ProviderResult, first **match) bool {
 	return true
 }
 
-// Provider says nothing of a denied provider, where that is wanted.
+// Provider implements find.Finder. If f.peers is set, it returns a *find.DeniedError for a denied provider.
 func (f *finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	if f.peers {
 		if m := f.list.now.Load().provider(id); m != nil {
@@ -117,7 +120,7 @@ func (f *finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	return f.Finder.Provider(ctx, id)
 }
 
-// denied notes a question that the list denies.
+// denied counts a denied lookup, and logs it subject to namedAtMost.
 func (l *List) denied(m *match) {
 	l.metrics.denied.WithLabelValues(string(kindNames[m.kind])).Inc()
 	if l.named.Add(1) <= namedAtMost {
@@ -125,18 +128,18 @@ func (l *List) denied(m *match) {
 	}
 }
 
-// namedAtMost is how many denied lookups of a minute are in the log: clients must not fill it.
+// namedAtMost is the maximum number of denied lookups logged per minute, so that clients cannot flood the log.
 const namedAtMost = 10
 
-// figures count what a list denies. They belong to no registry: the parts of a
-// process that share a list each collect them in theirs.
+// figures holds the metrics of a List. They are not registered with a daemon's registry here, because several
+// components of a process can share a list, and each registers it with its own.
 type figures struct {
 	entries  *prometheus.GaugeVec   `metric:"signpost_denylist_entries" labels:"kind" help:"Entries of the denylist in force, by kind: multihash, double-hash, provider or context."`
 	denied   *prometheus.CounterVec `metric:"signpost_denylist_denied_total" labels:"kind" help:"Lookups of keys and peers that this daemon's denylist denied, by kind of the entry."`
 	leftOut  *prometheus.CounterVec `metric:"signpost_denylist_left_out_results_total" labels:"kind" help:"Results that this daemon's denylist left out of answers, by kind of the entry: provider or context."`
 	failures prometheus.Counter     `metric:"signpost_denylist_reload_failures_total" help:"Times that the daemon could not take a changed denylist. The log names the line and the remedy."`
 	stale    prometheus.Gauge       `metric:"signpost_denylist_stale" help:"1 while the denylist in force is older than the file, which cannot be read, does not parse or has lost most of its entries. The log says what to correct."`
-	all      *prometheus.Registry   // as one collector
+	all      *prometheus.Registry   // contains all metrics, so that they can be collected together
 }
 
 func newFigures() *figures {
@@ -151,7 +154,7 @@ func newFigures() *figures {
 	return m
 }
 
-// read notes that a list is in force, and that of the file.
+// read updates the metrics after s has been loaded from the file.
 func (m *figures) read(s *set) {
 	for k, n := range s.counts() {
 		m.entries.WithLabelValues(string(kindNames[k])).Set(float64(n))
@@ -159,8 +162,8 @@ func (m *figures) read(s *set) {
 	m.stale.Set(0)
 }
 
-// Describe and Collect make a List a prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (l *List) Describe(ch chan<- *prometheus.Desc) { l.metrics.all.Describe(ch) }
 
-// Collect gives the figures of the list.
+// Collect implements prometheus.Collector.
 func (l *List) Collect(ch chan<- prometheus.Metric) { l.metrics.all.Collect(ch) }

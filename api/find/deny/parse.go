@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// limits bound a file.
+// limits holds the maximum size of a denylist file.
 type limits struct {
 	bytes   int64
 	entries int
@@ -31,19 +31,19 @@ type limits struct {
 var fileLimits = limits{bytes: 256 << 20, entries: 5_000_000}
 
 const (
-	maxLine      = 2 << 20 // of comments, headers and compact rules, as their format has it
+	maxLine      = 2 << 20 // for comments, headers and compact rules; set by the compact format
 	maxEntry     = 4 << 10
-	maxReason    = 1000 // bytes; a client reads 1 KiB of a body
-	maxContextID = 64   // of the IPNI specification
-	shownText    = 80   // of what is wrong, in an error
+	maxReason    = 1000 // in bytes; clients read only 1 KiB of an error body
+	maxContextID = 64   // set by the IPNI specification
+	shownText    = 80   // how much invalid text an error message quotes
 )
 
-// errChanging: there is no telling what was read.
+// errChanging means that the file changed during the read, so the data may be inconsistent.
 var errChanging = errors.New("the file was changed while it was read; read it again")
 
-// readFile reads a list.
+// readFile reads and parses a denylist file.
 func readFile(name string) (*set, error) {
-	// Not opened before it is known to be a file: opening a pipe waits.
+	// Check the file type first, because opening a named pipe would block.
 	info, err := os.Stat(name)
 	switch {
 	case err != nil:
@@ -65,15 +65,15 @@ func readFile(name string) (*set, error) {
 	return s, nil
 }
 
-// parser is a list being read.
+// parser holds the state of parse.
 type parser struct {
 	set    *set
 	limits limits
-	places map[string]int32 // of reasons
-	rules  uint32           // compact rules so far
+	places map[string]int32 // index of each reason in set.reasons
+	rules  uint32           // number of compact rules added so far
 }
 
-// parse reads a list. Its error begins with ":LINE: " or ": ".
+// parse parses a denylist. Its errors start with ":LINE: " or ": ", so that the caller can prepend the file name.
 func parse(r io.Reader, limits limits) (*set, error) {
 	p := parser{set: &set{confirmed: -1}, limits: limits, places: make(map[string]int32)}
 	for k := range p.set.entries {
@@ -84,7 +84,9 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	lines := bufio.NewScanner(io.TeeReader(limited, hash))
 	lines.Split(scanLines)
 	lines.Buffer(make([]byte, 0, maxEntry), maxLine+2)
-	var header error // of a line that is wrong, unless a header ends below it
+	// header is the error for a line that may belong to a YAML header. It is discarded if the end of a header
+	// follows.
+	var header error
 	n, read, from := 0, 0, 0
 	for lines.Scan() {
 		n++
@@ -130,7 +132,7 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	return p.set, nil
 }
 
-// scanLines is bufio.ScanLines for lines that may end in CR alone, too.
+// scanLines is like bufio.ScanLines, but also accepts a lone CR as a line ending.
 func scanLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	if end := bytes.IndexAny(data, "\r\n"); end >= 0 && end+1 < len(data) && data[end] == '\r' && data[end+1] != '\n' {
 		return end + 1, data[:end], nil
@@ -142,7 +144,7 @@ func tooMuch(l limits) error {
 	return fmt.Errorf(": more than %d bytes; keep fewer entries, or shorter reasons", l.bytes)
 }
 
-// line takes one line.
+// line parses line number n.
 func (p *parser) line(n int, line string) error {
 	switch {
 	case line == "":
@@ -193,7 +195,7 @@ func (p *parser) line(n int, line string) error {
 
 const wanted = "want multihash KEY, double-hash KEY, provider PEERID or context PEERID BASE64, and a reason if there is one"
 
-// confirmation takes the comment "confirm N entries".
+// confirmation records N if the comment has the form "# confirm N entries".
 func (p *parser) confirmation(line string) {
 	words := strings.Fields(strings.TrimLeft(line[:min(len(line), maxEntry)], "#"))
 	if len(words) != 3 || words[0] != "confirm" || words[2] != "entries" {
@@ -204,13 +206,12 @@ func (p *parser) confirmation(line string) {
 	}
 }
 
-// entry takes an entry that no exception lifts.
+// entry adds an entry in the native format, which exceptions cannot override.
 func (p *parser) entry(k kind, d digest, reason string) error {
 	return p.add(k, d, entry{rank: always}, reason)
 }
 
-// add takes an entry with its reason, unless there is one for the same thing that
-// counts more.
+// add adds an entry with its reason, unless the set has one for the same digest with an equal or higher rank.
 func (p *parser) add(k kind, d digest, e entry, reason string) error {
 	if rest, ok := strings.CutPrefix(reason, "# "); ok {
 		reason = rest
@@ -233,7 +234,7 @@ func (p *parser) add(k kind, d digest, e entry, reason string) error {
 	return nil
 }
 
-// place is where a reason stands in the list.
+// place interns a reason and returns its index in set.reasons.
 func (p *parser) place(reason string) int32 {
 	place, known := p.places[reason]
 	if !known {
@@ -246,7 +247,7 @@ func (p *parser) place(reason string) int32 {
 	return place
 }
 
-// parseContextID reads base64, standard or for URLs, padded or not.
+// parseContextID decodes standard or URL-safe base64, with or without padding.
 func parseContextID(text string) ([]byte, error) {
 	raw := strings.TrimRight(text, "=")
 	b, err := base64.RawStdEncoding.DecodeString(raw)
@@ -259,7 +260,7 @@ func parseContextID(text string) ([]byte, error) {
 	return b, nil
 }
 
-// cutWord is the first word of a line, and what follows.
+// cutWord splits s into its first word and the rest.
 func cutWord(s string) (word, rest string) {
 	s = strings.TrimLeft(s, " \t")
 	if n := strings.IndexAny(s, " \t"); n >= 0 {
@@ -268,30 +269,30 @@ func cutWord(s string) (word, rest string) {
 	return s, ""
 }
 
-// shown is a word of a file as an error has it.
+// shown sanitizes, truncates and quotes s for an error message.
 func shown(s string) string { return fmt.Sprintf("%q", api.PlainText(s, shownText)) }
 
-// IPFS's compact denylist format, whose files are taken as they are. Source:
-// https://github.com/ipfs/specs/blob/main/src/compact-denylist-format.md
+// The rest of this file parses IPFS's compact denylist format, so that such files can be used unmodified. It is
+// specified at https://github.com/ipfs/specs/blob/main/src/compact-denylist-format.md
 
 const (
-	// maxHeader is how far a line of YAML may stand before the end of its header.
+	// maxHeader is the maximum number of bytes between a YAML line and the end of its header.
 	maxHeader = 1 << 20
-	// maxFunctions bounds the hash functions of a list: each costs every lookup.
+	// maxFunctions limits the number of hash functions in a list, because every lookup has to compute each of them.
 	maxFunctions = 8
 )
 
 // headerEnd is the line that ends a header.
 const headerEnd = "---"
 
-// inHeader tells whether a line that is no entry may be one of a header: a key of
-// YAML, or what belongs to one. A misspelt entry is neither.
+// inHeader reports whether a line that is not a valid entry could belong to a YAML header: a key, a list item or an
+// indented line. A misspelled entry is none of these.
 func inHeader(line string) bool {
 	word, _ := cutWord(line)
 	return strings.HasSuffix(word, ":") || word == "-" || strings.TrimLeft(line, " \t") != line
 }
 
-// checkVersion reads the line of a header that has the version of the format.
+// checkVersion returns an error if line is a header line that declares an unsupported format version.
 func checkVersion(line string) error {
 	value, ok := strings.CutPrefix(line, "version:")
 	version, _ := cutWord(value)
@@ -301,13 +302,14 @@ func checkVersion(line string) error {
 	return fmt.Errorf("version %s of IPFS's denylist format; want version 1", shown(version))
 }
 
-// isRule tells whether a line is a rule of the compact format.
+// isRule reports whether line is a rule in the compact format.
 func isRule(line string) bool {
 	rule, _ := cutException(line)
 	return strings.HasPrefix(rule, "/")
 }
 
-// cutException takes off what makes a rule an exception. Kubo reads + and - like !.
+// cutException removes the prefix that marks a rule as an exception, and reports whether there was one. Like Kubo,
+// it accepts "+" and "-" as well as "!".
 func cutException(rule string) (rest string, is bool) {
 	if strings.IndexByte("!+-", rule[0]) < 0 {
 		return rule, false
@@ -315,12 +317,12 @@ func cutException(rule string) (rest string, is bool) {
 	return rule[1:], true
 }
 
-// leftRules counts the compact rules that do not apply here, as an index is asked for
-// keys, and not for what is below them or for names.
+// leftRules counts the compact rules that are ignored. An index looks up only multihashes, so it cannot apply rules
+// for paths or names.
 type leftRules struct {
 	paths, names int
 	unclear      int
-	line         int // the first unclear one
+	line         int // line number of the first rule that was not understood
 }
 
 func (l leftRules) String() string {
@@ -336,7 +338,7 @@ func (l leftRules) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// rule takes a compact rule, or counts it as one that does not apply.
+// rule adds a compact rule, or counts it in set.left if it cannot be applied.
 func (p *parser) rule(n int, line string) error {
 	word, hints := cutWord(line)
 	key, exception := cutException(word)
@@ -378,7 +380,8 @@ var (
 	errName = errors.New("no CID")
 )
 
-// ruleCID is what /ipfs/CID denies. /ipfs/CID/* denies the CID and all below it.
+// ruleCID returns the digest for a rule of the form /ipfs/CID or /ipld/CID. A trailing /* is allowed, because that
+// denies the CID itself as well as the paths below it.
 func ruleCID(key string) (d digest, err error) {
 	text, ok := strings.CutPrefix(key, "/ipfs/")
 	if !ok {
@@ -397,7 +400,7 @@ func ruleCID(key string) (d digest, err error) {
 	return digestOf(mh), nil
 }
 
-// doubleHash reads a double hash in one of its forms; see saltDoubleHash.
+// doubleHash parses a double hash and records its form in set.doubles. See saltDoubleHash for the forms.
 func (p *parser) doubleHash(text string) (d digest, err error) {
 	if b, err := hex.DecodeString(text); err == nil && len(b) == sha256.Size {
 		p.set.doubles.legacy = true
@@ -424,7 +427,8 @@ func (p *parser) doubleHash(text string) (d digest, err error) {
 	return digest(decoded.Digest[:16]), nil
 }
 
-// wholeHash tells whether a multihash is all that a function gives, and enough of it.
+// wholeHash reports whether mh is the untruncated output of a known hash function, and at least as long as a
+// digest.
 func wholeHash(mh *multihash.DecodedMultihash) bool {
 	size, known := multihash.DefaultLengths[mh.Code]
 	return known && mh.Length == size && size >= len(digest{})

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// kind counts the kinds of entries, in the order in which they are looked at.
+// kind enumerates the kinds of entries, in the order in which they are checked.
 type kind int
 
 const (
@@ -27,27 +27,25 @@ const (
 
 var kindNames = [kinds]find.DenyKind{find.DenyMultihash, find.DenyDoubleHash, find.DenyProvider, find.DenyContext}
 
-// digest stands for what an entry names: the first half of a SHA-256. To find
-// something else that has a digest of the list takes 2^128 tries over the number
-// of entries.
+// digest identifies the subject of an entry by the first 128 bits of a SHA-256. Finding a collision with any entry
+// of a list takes 2^128 attempts divided by the number of entries.
 type digest [16]byte
 
-// set is a list as it is looked up in. It is not changed once it is in force.
+// set is a parsed denylist. It is immutable once it is in effect.
 type set struct {
 	entries   [kinds]map[digest]entry
 	reasons   []string
 	doubles   doubleForms
 	sum       string // SHA-256 of the file, in hex
-	texts     int64  // bytes of reasons
+	texts     int64  // total size of reasons in bytes
 	left      leftRules
-	confirmed int // entries that the file says it has; -1: it does not say
+	confirmed int // N from a "# confirm N entries" line, or -1 if there is none
 }
 
-// entry is what a list says of one thing. Of several that apply to a key the one with
-// the highest rank counts.
+// entry is one entry or rule of a list. If several match a key, the one with the highest rank wins.
 type entry struct {
-	rank   uint32 // of a compact rule its place among them, from 1; always: all others
-	reason int32  // its place in set.reasons; excepted: a rule that the thing is not denied
+	rank   uint32 // for a compact rule, its ordinal starting at 1; otherwise the constant always
+	reason int32  // index in set.reasons, or the constant excepted for an exception
 }
 
 const (
@@ -55,24 +53,26 @@ const (
 	excepted = -1
 )
 
-// doubleForms are the forms of double hashes in a list.
+// doubleForms records which forms of double hash occur in a list, so that lookups compute only those.
 type doubleForms struct {
 	salted, legacy bool
-	functions      []uint64 // multihash codes of those that the text of a multihash is hashed with
+	functions      []uint64 // multihash codes of the functions applied to the base58 text
 }
 
-// The ways to hash a multihash twice.
+// A double hash has one of three forms:
 //
-// salted: IPNI's reader privacy, the second multihash is 0x56, 32, and this.
-// functions, legacy: IPIP-383 and what came before it, a denylist of IPFS: of the
-// multihash as text, and of a CID version 1 as text, whose codec has to be guessed.
+//   - salted, from IPNI's reader privacy: a multihash with code 0x56 whose digest is the SHA-256 of saltDoubleHash
+//     followed by the multihash.
+//   - functions, from IPIP-383: a hash of the multihash's base58 text.
+//   - legacy, from the IPFS denylists that preceded IPIP-383: the SHA-256 of a CIDv1 as text. A lookup has only the
+//     multihash, so it tries each of legacyCodecs.
 var (
 	saltDoubleHash = append([]byte("CR_DOUBLEHASH"), make([]byte, 64-len("CR_DOUBLEHASH"))...)
 	legacyCodecs   = []uint64{cid.DagProtobuf, cid.Raw, cid.DagCBOR, cid.DagJSON}
 )
 
-// maxTextMultihash is how long a multihash may be to be hashed as text, which
-// takes time in the square of it. No index has a longer one.
+// maxTextMultihash is the length of the longest multihash that is hashed as text. Base58 encoding takes quadratic
+// time, and no index stores a longer multihash.
 const maxTextMultihash = 256
 
 func salted(mh multihash.Multihash) [32]byte {
@@ -94,10 +94,10 @@ func ofPeerContext(id peer.ID, contextID []byte) digest {
 	return digestOf(binary.AppendUvarint(nil, uint64(len(id))), []byte(id), contextID)
 }
 
-// match is an entry that applies.
+// match describes the entry that denied a key or result.
 type match struct {
 	kind   kind
-	text   string // what was matched, for the log; of a double hash nothing else
+	text   string // what matched, for the log; for a double hash, only the hash itself
 	reason string
 }
 
@@ -105,7 +105,7 @@ func (m *match) err() *find.DeniedError {
 	return &find.DeniedError{Kind: kindNames[m.kind], Reason: m.reason}
 }
 
-// before orders matches, so that the reason given does not depend on which indexer answers first.
+// before defines an order on matches, so that the reported reason does not depend on which indexer responds first.
 func (m *match) before(o *match) bool {
 	if m.kind != o.kind {
 		return m.kind < o.kind
@@ -113,9 +113,8 @@ func (m *match) before(o *match) bool {
 	return m.text < o.text
 }
 
-// emptyBlock and emptyDirectory are never denied: software asks for them all the time,
-// and they have no content. The first is that of no bytes, the second that of a UnixFS
-// directory without entries.
+// emptyBlock and emptyDirectory are the multihashes of zero bytes and of an empty UnixFS directory. They are never
+// denied, because they have no content and software requests them constantly.
 var (
 	emptyBlock     = sha256Multihash("")
 	emptyDirectory = sha256Multihash("\x0a\x02\x08\x01")
@@ -126,9 +125,9 @@ func sha256Multihash(block string) string {
 	return "\x12\x20" + string(sum[:])
 }
 
-// key is the entry that denies mh; nil for none.
+// key returns the match that denies mh, or nil if mh is allowed.
 func (s *set) key(mh multihash.Multihash) *match {
-	var last entry // of those that apply
+	var last entry // the matching entry with the highest rank
 	if len(s.entries[ofMultihash]) > 0 {
 		last = s.entries[ofMultihash][digestOf(mh)]
 	}
@@ -150,7 +149,7 @@ func (s *set) key(mh multihash.Multihash) *match {
 	return &match{ofMultihash, mh.B58String(), s.reasons[last.reason]}
 }
 
-// of are the double hashes of mh, of the forms in the list: the first 32 bytes of each.
+// of returns the double hashes of mh in each form that the list uses, truncated to 32 bytes.
 func (f *doubleForms) of(mh multihash.Multihash) (sums [][32]byte) {
 	if f.salted {
 		sums = append(sums, salted(mh))
@@ -172,19 +171,19 @@ func (f *doubleForms) of(mh multihash.Multihash) (sums [][32]byte) {
 	return sums
 }
 
-// hashWith is the begin of a hash, filled up with zeros if that is shorter.
+// hashWith hashes text with the given multihash function, and truncates or zero-pads the digest to 32 bytes.
 func hashWith(code uint64, text []byte) (sum [32]byte) {
 	if code == multihash.SHA2_256 {
 		return sha256.Sum256(text)
 	}
-	if h, err := multihash.GetHasher(code); err == nil { // the parser has tried
+	if h, err := multihash.GetHasher(code); err == nil { // the parser accepts only known codes
 		h.Write(text)
 		copy(sum[:], h.Sum(nil))
 	}
 	return sum
 }
 
-// provider is the entry that denies all of a provider; nil for none.
+// provider returns the match that denies a provider entirely, or nil.
 func (s *set) provider(id peer.ID) *match {
 	if len(s.entries[ofProvider]) == 0 {
 		return nil
@@ -195,7 +194,7 @@ func (s *set) provider(id peer.ID) *match {
 	return nil
 }
 
-// result is the entry that denies a result; nil for none.
+// result returns the match that denies r by its provider or context ID, or nil.
 func (s *set) result(r *find.ProviderResult) *match {
 	if m := s.provider(r.Provider.ID); m != nil || len(s.entries[ofContext]) == 0 {
 		return m
@@ -213,10 +212,10 @@ func (s *set) len() (n int) {
 	return n
 }
 
-// counts is a number for each kind.
+// counts holds the number of entries of each kind.
 type counts [kinds]int
 
-// LogValue names the kinds there are some of.
+// LogValue implements slog.LogValuer. It omits kinds without entries.
 func (c counts) LogValue() slog.Value {
 	var attrs []slog.Attr
 	for k, n := range c {
@@ -237,13 +236,13 @@ func (s *set) counts() (c counts) {
 	return c
 }
 
-// shrunk tells whether next has lost everything, or most of it, without saying so.
+// shrunk reports whether next has fewer than half as many entries as s, and does not confirm its number of entries.
 func (s *set) shrunk(next *set) bool {
 	was, is := s.len(), next.len()
 	return is != next.confirmed && was > 0 && (is == 0 || 2*is < was)
 }
 
-// entryBytes is what an entry takes: 24 bytes, in a map that is half full.
+// entryBytes is the approximate memory per entry: 24 bytes of key and value, in a map that is half full.
 const entryBytes = 57
 
 func (s *set) bytes() int64 { return int64(s.len())*entryBytes + s.texts + int64(len(s.reasons))*16 }
