@@ -11,11 +11,10 @@ import (
 	"github.com/signpost-index/signpost/ingest/metadata"
 )
 
-// maxFilterNames bounds the names in one filter. There are about forty
-// multiaddr protocols.
+// maxFilterNames is the maximum number of names in one filter parameter. There are about forty multiaddr protocols.
 const maxFilterNames = 64
 
-// unknownName stands for "says nothing about it" in a filter.
+// unknownName is the filter name that matches records without addresses or without protocols.
 const unknownName = "unknown"
 
 var (
@@ -23,12 +22,11 @@ var (
 	errLongFilter = errors.New("invalid filter query parameter: too many names")
 )
 
-// filter is what a client wants of the records (IPIP-484): names of protocols that addresses
-// have, or with a "!" must not have, and of transfer protocols. Without names it wants all.
+// filter selects records as specified by IPIP-484. addrs lists multiaddr protocols that an address should have or,
+// if prefixed with "!", must not have. protocols lists transfer protocols. An empty list matches everything.
 type filter struct{ addrs, protocols []string }
 
-// parseFilter reads filter-addrs and filter-protocols. Each may be given once;
-// an empty one filters nothing.
+// parseFilter parses the filter-addrs and filter-protocols parameters. Each may occur at most once.
 func parseFilter(query url.Values) (f filter, err error) {
 	if f.addrs, err = filterNames(query["filter-addrs"]); err == nil {
 		f.protocols, err = filterNames(query["filter-protocols"])
@@ -55,8 +53,7 @@ func filterNames(values []string) (names []string, err error) {
 	return names, nil
 }
 
-// all returns the records that are wanted, with the addresses that are.
-// records is reused.
+// all returns the matching records, each with only its matching addresses. It overwrites records.
 func (f *filter) all(records []record) []record {
 	kept := records[:0]
 	for _, r := range records {
@@ -67,9 +64,8 @@ func (f *filter) all(records []record) []record {
 	return kept
 }
 
-// address leaves the wanted addresses in r and reports whether r is wanted. A
-// peer without an address is wanted only by "unknown"; one that loses all its
-// addresses to the filter never is.
+// address removes the addresses of r that do not match, and reports whether to keep r. A peer that had no addresses
+// is kept only if the filter is empty or includes "unknown". A peer whose addresses were all removed is never kept.
 func (f *filter) address(r *record) bool {
 	if len(f.addrs) == 0 || len(r.addrs) == 0 {
 		return len(f.addrs) == 0 || slices.Contains(f.addrs, unknownName)
@@ -78,9 +74,9 @@ func (f *filter) address(r *record) bool {
 	return len(r.addrs) > 0
 }
 
-// wants reports whether an address speaks none of the unwanted protocols and,
-// if there are wanted ones, one of those. What a /dnsaddr leads to is not known, so
-// it may speak any of them. With "unknown" alone no address is wanted.
+// wants reports whether an address with the given protocols matches. It must have none of the negated protocols
+// and, if the filter lists any others, at least one of those. A /dnsaddr matches every name that is not negated,
+// because its target is not known. A filter of only "unknown" matches no address.
 func (f *filter) wants(spoken []multiaddr.Protocol) bool {
 	var wanted, unwanted, ok bool
 	for _, name := range f.addrs {
@@ -98,8 +94,8 @@ func (f *filter) wants(spoken []multiaddr.Protocol) bool {
 	return ok || unwanted && !wanted
 }
 
-// protocol reports whether r speaks one of the wanted transfer protocols, or
-// none at all where that is wanted.
+// protocol reports whether r has one of the requested transfer protocols. A record without protocols matches
+// "unknown".
 func (f *filter) protocol(r *record) bool {
 	if len(f.protocols) == 0 || len(r.protocols) == 0 {
 		return len(f.protocols) == 0 || slices.Contains(f.protocols, unknownName)

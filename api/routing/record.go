@@ -15,18 +15,17 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// record is one "peer" record: a peer, where it is, and what it speaks.
+// record is a "peer" record: a peer with its addresses and transfer protocols.
 type record struct {
 	id    peer.ID
 	addrs []multiaddr.Multiaddr
-	// protocols is sorted by code, each code once. Empty if the metadata
-	// could not be read.
+	// protocols is sorted by code and has no duplicate codes. It is empty if the metadata could not be parsed.
 	protocols []metadata.Record
 }
 
-// MarshalJSON writes the record as indexstar does, keys sorted: Addrs, ID,
-// Protocols, Schema, and for each protocol a field of its name with its
-// complete metadata record in base64. Protocols is left out if there are none.
+// MarshalJSON encodes the record as indexstar does, with sorted keys: Addrs, ID, Protocols, Schema, and one field
+// per protocol. That field has the protocol's name and holds its complete metadata record in base64. Protocols is
+// omitted if it is empty.
 func (r record) MarshalJSON() ([]byte, error) {
 	fields := map[string]any{"Schema": "peer", "ID": r.id.String(), "Addrs": text.All(r.addrs)}
 	if len(r.protocols) > 0 {
@@ -40,8 +39,8 @@ func (r record) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// key is what makes a record a repetition of another: the peer and its
-// protocols with their bytes; not the addresses.
+// key returns the identity of r for deduplication. It covers the peer ID and the protocol metadata, but not the
+// addresses.
 func (r *record) key() string {
 	b := append([]byte(nil), r.id...)
 	for _, p := range r.protocols {
@@ -51,7 +50,7 @@ func (r *record) key() string {
 	return string(b)
 }
 
-// add puts p among the protocols; there is none of its code yet.
+// add inserts p into r.protocols, which must not contain its code yet.
 func (r *record) add(p metadata.Record) {
 	i, _ := slices.BinarySearchFunc(r.protocols, p.Code, func(p metadata.Record, c metadata.Code) int {
 		return cmp.Compare(p.Code, c)
@@ -59,16 +58,15 @@ func (r *record) add(p metadata.Record) {
 	r.protocols = slices.Insert(r.protocols, i, p)
 }
 
-// merge makes records of results, one peer after the other: one record for a
-// peer as long as its protocols' parameters agree, and a further one for each
-// parameter that contradicts. All records of a peer have all its addresses.
-// The order and repetition of results make no difference.
+// merge groups results into records, ordered by peer. A peer gets a single record, unless it has several different
+// metadata values for one protocol. Each further value then goes into a further record. Every record of a peer has
+// all of the peer's addresses. The output does not depend on the order of the results or on duplicates.
 func merge(results []find.ProviderResult) []record {
 	records := []record{}
-	first := 0 // of the records of the current peer
-	// A protocol goes to the first record of the peer that has no other bytes for
-	// it. So those that have some for a code are the first so many, and placed
-	// tells which have which: a peer may have thousands.
+	first := 0 // index of the current peer's first record
+	// Each metadata value goes into the peer's first record that has none for its protocol. A peer may have
+	// thousands of records, so avoid searching them: having counts the records that have each protocol, which are
+	// always the first ones, and placed holds the values already added.
 	having, placed := make(map[metadata.Code]int), make(map[string]bool)
 	for n, result := range find.Merge(results) {
 		if n == 0 || records[first].id != result.Provider.ID {
@@ -80,7 +78,7 @@ func merge(results []find.ProviderResult) []record {
 		records[first].addrs = find.UnionAddrs(records[first].addrs, result.Provider.Addrs)
 		protocols, _ := metadata.Parse(result.Metadata)
 		for _, p := range protocols {
-			if placed[string(p.Bytes)] { // they begin with the code
+			if placed[string(p.Bytes)] { // Bytes includes the protocol code
 				continue
 			}
 			placed[string(p.Bytes)] = true

@@ -1,26 +1,26 @@
-// Package routing is the part of the Delegated Routing V1 HTTP API that an index can
-// answer: the providers of a CID, and the addresses of a provider.
+// Package routing implements the subset of the Delegated Routing V1 HTTP API that an index can serve: the providers
+// of a CID, and the addresses of a provider.
 //
 //	GET /routing/v1/providers/{cid}
 //	GET /routing/v1/peers/{peer ID}
 //
-// It is a thin layer over a [find.Finder]. A find's results, which are by
-// provider and context ID, become "peer" records, which are by peer:
+// It is a thin layer over a [find.Finder]. A Finder returns one result per provider and context ID, which this
+// package groups into "peer" records:
 //
-//	results of a find            records
+//	find results                 records
 //	P ctx-1 bitswap         ┐
 //	P ctx-2 bitswap+gateway ├──► P bitswap, gateway
 //	P ctx-3 (unreadable)    ┘
 //	Q ctx-1 graphsync(x)    ──► Q graphsync(x)
-//	Q ctx-2 graphsync(y)    ──► Q graphsync(y)    other parameters, other record
+//	Q ctx-2 graphsync(y)    ──► Q graphsync(y)    different parameters, separate record
 //
-// That is the JSON answer, of at most 100 records. The NDJSON answer has a
-// record for each result as it comes, without repetitions.
+// A JSON response is grouped as shown, and has at most 100 records. An NDJSON response streams a record for each
+// result as it arrives, and skips duplicates.
 //
-// Where the reference frontend, indexstar, departs from the specification
-// (https://specs.ipfs.tech/routing/http-routing-v1/ with IPIP-484 and IPIP-513), this
-// package follows the specification: if nothing is found, the answer is 200 with an
-// empty list. If nothing is found and a backend did not answer, it is 503.
+// Where indexstar, the reference frontend, differs from the specification
+// (https://specs.ipfs.tech/routing/http-routing-v1/ with IPIP-484 and IPIP-513), this package follows the
+// specification. If nothing is found, the response is 200 with an empty list. If nothing is found and a backend did
+// not respond, it is 503.
 package routing
 
 import (
@@ -47,23 +47,23 @@ const (
 	providersPath  = "/routing/v1/providers"
 	peersPath      = "/routing/v1/peers"
 	maxRequestBody = 8 << 10
-	maxCIDText     = 2048 // base58 takes time in the square of its length
+	maxCIDText     = 2048 // limited because base58 decoding takes quadratic time
 )
 
 const served = "not served here: this is a content index and answers " + providersPath + "/{cid} and " + peersPath + "/{peer ID}"
 
-// maxRecords bounds a JSON answer. Source: the specification, and indexstar's
-// DELEGATED_ROUTING_MAX_JSON_ENTRIES.
+// maxRecords is the maximum number of records in a JSON response. The value comes from the specification and from
+// indexstar's DELEGATED_ROUTING_MAX_JSON_ENTRIES.
 const maxRecords = 100
 
-// How long caches may keep an answer: content is found minutes after it was published,
-// and gone when it was taken down. An empty answer is never given in place of an error.
+// Cache-Control values. They are short, so that new content appears and removed content disappears within minutes.
+// cacheEmpty has no stale-if-error, because a cache must never serve an empty result in place of an error.
 const (
 	cacheFound = "public, max-age=60, stale-while-revalidate=60, stale-if-error=120"
 	cacheEmpty = "public, max-age=5"
 )
 
-// Config is how a handler behaves.
+// Config configures NewHandler.
 type Config struct {
 	// Logger may be nil.
 	Logger *slog.Logger
@@ -71,7 +71,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// handler serves one Finder. It holds no state of requests.
+// handler serves the API from one Finder. It keeps no per-request state.
 type handler struct {
 	finder find.Finder
 	log    *slog.Logger
@@ -79,8 +79,8 @@ type handler struct {
 	took   prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to answer a delegated routing request for providers in full."`
 }
 
-// NewHandler serves the delegated routing API over f. Its paths begin with
-// /routing/v1/; all others are 404.
+// NewHandler returns a handler that serves the delegated routing API from f. It responds with 404 to paths outside
+// /routing/v1/.
 func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h := &handler{finder: f, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
 	metrics.Fill(cfg.Registerer, h)
@@ -88,7 +88,7 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	mux.HandleFunc(providersPath, h.serveNoCID)
 	mux.HandleFunc(providersPath+"/{$}", h.serveNoCID)
 	mux.HandleFunc(providersPath+"/{cid}", h.serveProviders)
-	mux.HandleFunc(providersPath+"/{cid...}", h.serveProviders) // a path or URL that was pasted
+	mux.HandleFunc(providersPath+"/{cid...}", h.serveProviders) // accepts a pasted path or URL
 	mux.HandleFunc(peersPath+"/{peer}", h.servePeer)
 	refuse := func(pattern string, status int) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
@@ -98,20 +98,21 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	}
 	refuse("/routing/v1/ipns/", http.StatusNotImplemented)
 	refuse("/routing/v1/dht/", http.StatusNotImplemented)
-	refuse("/routing/v1/encrypted/", http.StatusNotFound) // to clients, an index that has nothing
+	refuse("/routing/v1/encrypted/", http.StatusNotFound) // clients treat 404 as "no results"
 	refuse("/routing/v1/", http.StatusBadRequest)
 	refuse("/", http.StatusNotFound)
 	return http.MaxBytesHandler(mux, maxRequestBody)
 }
 
-// cors lets web pages read what is answered.
+// cors sets the headers that allow cross-origin requests from browsers.
 func cors(w http.ResponseWriter) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	w.Header().Set("Access-Control-Allow-Methods", "GET, OPTIONS")
 }
 
-// method lets GET pass. A PUT is a client that wants to provide, which the
-// specification no longer has.
+// method sets the common response headers and reports whether the caller should handle the request. It responds to
+// methods other than GET itself. PUT gets 501: it comes from clients that try to provide content, which the current
+// specification does not support.
 func method(w http.ResponseWriter, r *http.Request) bool {
 	cors(w)
 	w.Header().Set("Vary", "Accept")
@@ -127,14 +128,14 @@ func method(w http.ResponseWriter, r *http.Request) bool {
 	return api.Method(w, r, http.MethodGet, http.MethodOptions)
 }
 
-// serveNoCID answers requests that name no CID.
+// serveNoCID rejects a providers request without a CID.
 func (h *handler) serveNoCID(w http.ResponseWriter, r *http.Request) {
 	if method(w, r) {
 		api.Error(w, http.StatusBadRequest, "missing CID: want "+providersPath+"/{cid}")
 	}
 }
 
-// serveProviders answers GET /routing/v1/providers/{cid}.
+// serveProviders handles GET /routing/v1/providers/{cid}.
 func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 	defer prometheus.NewTimer(h.took).ObserveDuration()
 	if !method(w, r) {
@@ -156,7 +157,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// wanted reads what a client wants, or has refused it.
+// wanted parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is false.
 func wanted(w http.ResponseWriter, r *http.Request) (f filter, ndjson, ok bool) {
 	_, ndjson, err := api.ParseAccept(r)
 	if err != nil {
@@ -170,8 +171,7 @@ func wanted(w http.ResponseWriter, r *http.Request) (f filter, ndjson, ok bool) 
 	return f, ndjson, true
 }
 
-// parseCID reads the text of any CID, or what a person has pasted; only its multihash
-// counts.
+// parseCID returns the multihash of a CID. It also accepts the pasted forms that find.ParseCID accepts.
 func parseCID(s string) (multihash.Multihash, error) {
 	if len(s) > maxCIDText {
 		return nil, errors.New("too long")
@@ -186,7 +186,7 @@ func parseCID(s string) (multihash.Multihash, error) {
 	return c.Hash(), nil
 }
 
-// list answers when all is known.
+// list collects all results before it responds.
 func (h *handler) list(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, filter filter, ndjson bool) {
 	var partial *find.PartialError
 	results, full, err := answer.Gather(h.finder.Find(r.Context(), mh), new(find.Budget).Take)
@@ -200,8 +200,7 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request, mh multihash.Mult
 	h.send(w, r, "Providers", filter.all(merge(results)), partial, ndjson)
 }
 
-// send answers with records that are all known: as lines, or under a name in one JSON
-// object.
+// send writes a complete list of records, either as NDJSON or as a JSON object with the single field name.
 func (h *handler) send(w http.ResponseWriter, r *http.Request, name string, records []record, partial *find.PartialError, ndjson bool) {
 	header, outcome := w.Header(), "found"
 	switch {
@@ -246,12 +245,12 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, name string, reco
 	answer.Compressed(w, r, func(w http.ResponseWriter, _ *http.Request) { api.JSON(w, http.StatusOK, body) })
 }
 
-// fail answers for an err that leaves nothing to answer with.
+// fail writes the error response for a lookup that produced no usable results.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h.note(r, answer.Refuse(w, err), err)
 }
 
-// note counts how an answer ended, and logs errors of this node. A client that left is none.
+// note counts the outcome of a request. It logs failures, unless the client canceled the request.
 func (h *handler) note(r *http.Request, outcome string, err error) {
 	h.answer.WithLabelValues(outcome).Inc()
 	if outcome == "failed" && r.Context().Err() == nil {
@@ -259,8 +258,8 @@ func (h *handler) note(r *http.Request, outcome string, err error) {
 	}
 }
 
-// stream answers with a line for each record, as it comes. The header is
-// written with the first line, or when it is known that there is none.
+// stream writes one NDJSON line per record as the results arrive. It delays the response header until there is a
+// first record or the lookup has ended.
 func (h *handler) stream(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, filter filter) {
 	s := h.newStream(w, r)
 	var end error
@@ -273,10 +272,10 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, mh multihash.Mu
 			continue
 		}
 		for _, rec := range filter.all(merge([]find.ProviderResult{result})) {
-			// What is found later, or not, is not known yet: not to be cached.
+			// Later results may be missing because of an error, so the response must not be cached.
 			s.Begin("no-store", true)
 			if !s.send(&rec) {
-				return // the client has gone
+				return // the client has disconnected
 			}
 		}
 	}
@@ -291,10 +290,10 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, mh multihash.Mu
 	}
 }
 
-// stream writes the records of one NDJSON answer.
+// stream writes the records of one NDJSON response.
 type stream struct {
 	*answer.Lines
-	seen map[string]struct{} // keys of the records sent
+	seen map[string]struct{} // keys of the records already sent
 }
 
 func (h *handler) newStream(w http.ResponseWriter, r *http.Request) *stream {
@@ -302,7 +301,7 @@ func (h *handler) newStream(w http.ResponseWriter, r *http.Request) *stream {
 	return &stream{answer.NewLines(w, note), make(map[string]struct{})}
 }
 
-// send sends a record that was not sent before. It is false if the client has gone.
+// send writes rec unless it is a duplicate. It returns false if the client has disconnected.
 func (s *stream) send(rec *record) bool {
 	key := rec.key()
 	if _, dup := s.seen[key]; dup {
@@ -311,13 +310,13 @@ func (s *stream) send(rec *record) bool {
 	s.seen[key] = struct{}{}
 	line, err := json.Marshal(rec)
 	if err != nil {
-		return true // names and base64: it does not happen
+		return true // unreachable: a record contains only strings
 	}
 	return s.Send(append(line, '\n'))
 }
 
-// servePeer answers GET /routing/v1/peers/{peer ID}: where a provider that the
-// index knows is, one record, or none. The ID may be base58 or a CID.
+// servePeer handles GET /routing/v1/peers/{peer ID}. The response has one record with the provider's addresses, or
+// none if the index does not know the provider. The ID may be in base58 or a CID.
 func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	if !method(w, r) {
 		return
