@@ -1,13 +1,13 @@
-// Package relay serves an index to storetheindex as its remote value store, which its
-// configuration calls relayx: multihashes by provider and context ID. Advertisements,
-// providers' addresses and progress stay at storetheindex.
+// Package relay lets storetheindex use a Signpost index as its remote value store, which its configuration calls
+// relayx. The index stores multihashes by provider and context ID. storetheindex keeps the advertisements, provider
+// addresses and sync progress.
 //
 //	GET    /ipni/v0/relay/find/{multihash}
 //	PUT    /ipni/v0/relay/ingest/{provider}/{context ID}
 //	DELETE /ipni/v0/relay/ingest/{provider}/{context ID}
 //
-// Requests can be repeated: a PUT adds multihashes and replaces the metadata, and 202 says
-// that the change is on disk. An error is JSON with the field "error".
+// Requests are idempotent. A PUT adds multihashes and replaces the metadata. Status 202 means that the change is
+// durable. An error response is a JSON object with the field "error".
 package relay
 
 import (
@@ -39,47 +39,48 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 )
 
-// Path is where the relay is: the client's URL ends with it.
+// Path is the base path of the relay API. The URL configured in the client must end with it.
 const Path = "/ipni/v0/relay"
 
 const (
-	// maxBody is more than the largest entry chunk takes, and maxBodies bounds the bodies
-	// that are read or decoded at a time. With what is decoded they take 2.5 times as much.
+	// maxBody limits one request body, and is large enough for the largest entry chunk. maxBodies limits the total
+	// size of the bodies being processed. Including the decoded data, they use 2.5 times that much memory.
 	maxBody   = 16 << 20
 	maxBodies = 64 << 20
-	// maxEntries and maxDigest are what an indexer takes of an entry chunk.
+	// maxEntries and maxDigest match an indexer's limits for the number of entries in a chunk and for the digest
+	// length.
 	maxEntries = 1 << 18
 	maxDigest  = 128
-	// maxKey bounds the text of a multihash or CID.
+	// maxKey is the maximum length of a multihash or CID in text form.
 	maxKey = 512
 )
 
-// ErrNoContent wraps the error of a Store that takes no new multihashes at the moment.
+// ErrNoContent is wrapped by the errors of a Store that currently accepts no new multihashes.
 var ErrNoContent = errors.New("no new multihashes are taken")
 
-// Value is what multihashes lead to.
+// Value is the provider record that a multihash maps to.
 type Value struct {
 	Provider  peer.ID `json:"p"`
 	ContextID []byte  `json:"c"`
 	Metadata  []byte  `json:"m"`
 }
 
-// Store keeps the index. What a method has changed is on disk, and found, when it returns
-// nil.
+// Store is the index behind the relay. When a method returns nil, its change is durable and visible to Find.
 type Store interface {
-	// Find returns only what was Put here: storetheindex removes what leads to a provider
-	// that it does not know.
+	// Find returns the values of a multihash. It must return only values that were stored with Put, because
+	// storetheindex deletes values whose provider it does not know.
 	Find(context.Context, multihash.Multihash) ([]Value, error)
-	// Put adds multihashes, maybe none, and replaces the metadata of all that are there. It
-	// keeps nothing of its arguments.
+	// Put maps the multihashes, if any, to the value, and replaces the metadata for its provider and context ID. It
+	// does not retain its arguments.
 	Put(context.Context, Value, []multihash.Multihash) error
+	// Remove deletes the value with the given provider and context ID.
 	Remove(ctx context.Context, provider peer.ID, contextID []byte) error
 }
 
-// Config of a handler. The zero value is that of a listener on loopback.
+// Config configures NewHandler. The zero value is suitable for a loopback listener.
 type Config struct {
-	// Token returns the password that clients have to send, with any user name. Nil: none, and
-	// only clients that [api.GuardLocal] lets in are served.
+	// Token returns the password that clients must send with basic authentication. The user name is ignored. If
+	// Token is nil, there is no authentication, and only clients that [api.GuardLocal] accepts are served.
 	Token func() string
 	// Logger may be nil.
 	Logger *slog.Logger
@@ -95,13 +96,13 @@ type handler struct {
 	requests *prometheus.CounterVec `metric:"signpost_relay_requests_total" labels:"method status" help:"Requests of storetheindex to --listen-relay, by method and status. If 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why."`
 }
 
-// NewHandler serves s.
+// NewHandler returns a handler that serves the relay API from s.
 func NewHandler(s Store, cfg Config) http.Handler {
 	h := &handler{store: s, cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), bodies: semaphore.NewWeighted(maxBodies)}
 	metrics.Fill(cfg.Registerer, h)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ipni/v0/relay/find/{multihash}", h.find)
-	// An empty context ID leaves no segment in the path.
+	// The routes without {context} are for the empty context ID.
 	mux.HandleFunc("PUT /ipni/v0/relay/ingest/{provider}", h.put)
 	mux.HandleFunc("PUT /ipni/v0/relay/ingest/{provider}/{context}", h.put)
 	mux.HandleFunc("DELETE /ipni/v0/relay/ingest/{provider}", h.remove)
@@ -114,8 +115,8 @@ func NewHandler(s Store, cfg Config) http.Handler {
 	return h.authorized(mux)
 }
 
-// authorized lets requests with the token pass. Go's HTTP client sends it if it is the
-// password in the URL.
+// authorized rejects requests whose basic authentication password is not the token. Go's HTTP client sends that
+// password automatically if it is part of the URL.
 func (h *handler) authorized(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
@@ -143,7 +144,7 @@ func (h *handler) find(w http.ResponseWriter, r *http.Request) {
 	if values == nil {
 		values = []Value{}
 	}
-	for i := range values { // no null on the wire
+	for i := range values { // encode an empty context ID as "" rather than null
 		values[i].ContextID = append([]byte{}, values[i].ContextID...)
 	}
 	h.count(r, http.StatusOK)
@@ -152,7 +153,7 @@ func (h *handler) find(w http.ResponseWriter, r *http.Request) {
 	}{values})
 }
 
-// parseKey reads a multihash in base58, or a CID.
+// parseKey parses a base58 multihash or a CID.
 func parseKey(text string) (multihash.Multihash, error) {
 	if len(text) > maxKey {
 		return nil, fmt.Errorf("a multihash of %d characters", len(text))
@@ -174,11 +175,11 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	size := r.ContentLength
-	if size < 0 || size > maxBody { // MaxBytesReader refuses what is more
+	if size < 0 || size > maxBody { // MaxBytesReader rejects larger bodies below
 		size = maxBody
 	}
 	if err := h.bodies.Acquire(r.Context(), size); err != nil {
-		return // the client has gone
+		return // the client has disconnected
 	}
 	defer h.bodies.Release(size)
 	var body struct {
@@ -190,7 +191,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", large.Limit))
 		return
 	}
-	if err == nil && bytes.Count(text, []byte(",")) > maxEntries { // a long list of nothing takes much memory
+	// Count the entries before decoding, because a long list of empty entries would use a lot of memory.
+	if err == nil && bytes.Count(text, []byte(",")) > maxEntries {
 		err = fmt.Errorf("more than %d entries", maxEntries)
 	}
 	if err == nil {
@@ -206,7 +208,7 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// multihashes leaves out entries that are no multihash, or one with a longer digest than maxDigest.
+// multihashes returns the entries that are valid multihashes with a digest of at most maxDigest bytes.
 func multihashes(entries [][]byte) []multihash.Multihash {
 	mhs := make([]multihash.Multihash, 0, len(entries))
 	for _, entry := range entries {
@@ -217,10 +219,9 @@ func multihashes(entries [][]byte) []multihash.Multihash {
 	return mhs
 }
 
-// remove removes one context. The client asks in the same way to remove a whole provider and
-// to remove the empty context ID, which any advertisement can make it do: so it is always the
-// latter. Of a provider that it has given up, the client removes each context that a lookup
-// meets.
+// remove deletes one context. The client sends the same request to delete a whole provider and to delete the empty
+// context ID. Any advertisement can trigger the latter, so the request is always interpreted that way. A deleted
+// provider's values are still cleaned up, because the client removes each of its contexts when a lookup returns it.
 func (h *handler) remove(w http.ResponseWriter, r *http.Request) {
 	v, err := parseRecord(r)
 	if err != nil {
@@ -230,7 +231,7 @@ func (h *handler) remove(w http.ResponseWriter, r *http.Request) {
 	h.changed(w, r, h.store.Remove(r.Context(), v.Provider, v.ContextID))
 }
 
-// parseRecord reads what a path names.
+// parseRecord parses the provider and context ID in the request path.
 func parseRecord(r *http.Request) (v Value, err error) {
 	if v.Provider, err = peer.Decode(r.PathValue("provider")); err != nil {
 		return v, fmt.Errorf("provider: %w", err)
@@ -241,7 +242,8 @@ func parseRecord(r *http.Request) (v Value, err error) {
 	return v, nil
 }
 
-// changed answers a change. The store may have taken longer than an answer may.
+// changed writes the response to a PUT or DELETE. It first extends the write deadline, which may have passed while
+// the store was working.
 func (h *handler) changed(w http.ResponseWriter, r *http.Request, err error) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	if err != nil {
@@ -252,7 +254,7 @@ func (h *handler) changed(w http.ResponseWriter, r *http.Request, err error) {
 	w.WriteHeader(http.StatusAccepted)
 }
 
-// failed answers 500.
+// failed responds with status 500, and logs err if it is unexpected.
 func (h *handler) failed(w http.ResponseWriter, r *http.Request, err error) {
 	if !errors.Is(err, ErrNoContent) && r.Context().Err() == nil {
 		h.log.Error("relay request failed", "method", r.Method, "path", r.URL.Path, "err", err)
@@ -265,7 +267,8 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, status int, text 
 	api.JSON(w, status, map[string]string{"error": text})
 }
 
-// count counts an answer. A client may name any method.
+// count counts a response. Unknown methods share one label value, so that clients cannot create arbitrary time
+// series.
 func (h *handler) count(r *http.Request, status int) {
 	method := r.Method
 	if !slices.Contains([]string{http.MethodGet, http.MethodPut, http.MethodDelete}, method) {
@@ -274,9 +277,8 @@ func (h *handler) count(r *http.Request, status int) {
 	h.requests.WithLabelValues(method, strconv.Itoa(status)).Inc()
 }
 
-// elsewhere answers what the relay does not have. A client whose URL lacks the path would
-// take 404 for a multihash that is not found; newer clients take 501 for a feature that is
-// not supported.
+// elsewhere handles unknown paths. It avoids 404, which a client with a misconfigured URL would interpret as
+// "multihash not found". Below Path it responds with 501, which newer clients interpret as an unsupported feature.
 func (h *handler) elsewhere(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(r.URL.Path, Path+"/") {
 		h.fail(w, r, http.StatusNotImplemented, "not supported")
