@@ -1,6 +1,6 @@
-// Package announce has all names of its subpackages message (announces, and how they
-// go by HTTP) and gossip. Import package message alone if your program needs no
-// gossip: this package comes with all of libp2p.
+// Package announce re-exports its subpackages message (announce messages and their HTTP transport) and gossip (their
+// libp2p transport). It depends on all of libp2p, so programs that do not need gossip should import package message
+// instead.
 package announce
 
 import (
@@ -14,20 +14,20 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 )
 
-// See package message.
+// These constants are documented in package [message].
 const (
 	DefaultSeen     = message.DefaultSeen
 	MaxMessageBytes = message.MaxMessageBytes
 )
 
-// See package message.
+// These errors are documented in package [message].
 var (
 	ErrMalformed   = message.ErrMalformed
 	ErrNotAllowed  = message.ErrNotAllowed
 	ErrUnavailable = message.ErrUnavailable
 )
 
-// See package message.
+// These types are documented in package [message].
 type (
 	Announce         = message.Announce
 	Key              = message.Key
@@ -38,27 +38,27 @@ type (
 	UnavailableError = message.UnavailableError
 )
 
-// DecodeCBOR is [message.DecodeCBOR].
+// DecodeCBOR calls [message.DecodeCBOR].
 func DecodeCBOR(b []byte) (*Message, error) { return message.DecodeCBOR(b) }
 
-// DecodeJSON is [message.DecodeJSON].
+// DecodeJSON calls [message.DecodeJSON].
 func DecodeJSON(b []byte) (*Message, error) { return message.DecodeJSON(b) }
 
-// KeyOf is [message.KeyOf].
+// KeyOf calls [message.KeyOf].
 func KeyOf(publisher peer.AddrInfo, head cid.Cid) Key { return message.KeyOf(publisher, head) }
 
-// NewSeen is [message.NewSeen].
+// NewSeen calls [message.NewSeen].
 func NewSeen(n int) *Seen { return message.NewSeen(n) }
 
-// NewSender is [message.NewSender].
+// NewSender calls [message.NewSender].
 func NewSender(hc *http.Client) *Sender { return message.NewSender(hc) }
 
-// NewHandler is [message.NewHandler].
+// NewHandler calls [message.NewHandler].
 func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 	return message.NewHandler(fn)
 }
 
-// NewProbingHandler is [message.NewProbingHandler].
+// NewProbingHandler calls [message.NewProbingHandler].
 func NewProbingHandler(fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error)) http.Handler {
 	return message.NewProbingHandler(fn, probe)
 }
@@ -69,11 +69,11 @@ const DefaultTopic = gossip.DefaultTopic
 // ErrClosed is [gossip.ErrClosed].
 var ErrClosed = gossip.ErrClosed
 
-// See package gossip.
+// These types are documented in package [gossip].
 type (
 	Gossip       = gossip.Node
 	GossipConfig = gossip.Config
 )
 
-// OpenGossip is [gossip.Open].
+// OpenGossip calls [gossip.Open].
 func OpenGossip(cfg GossipConfig) (*Gossip, error) { return gossip.Open(cfg) }

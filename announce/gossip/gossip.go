@@ -1,6 +1,7 @@
-// Package gossip sends and receives announces by libp2p gossip (gossipsub). A [Node]
-// takes part in one topic: [Node.Run] hands over the announces of others,
-// [Node.Publish] sends one, and [Node.Republish] passes on one that came by HTTP.
+// Package gossip sends and receives announces over libp2p gossipsub.
+//
+// A [Node] participates in one topic. [Node.Run] delivers incoming announces to a callback, [Node.Publish] sends an
+// announce, and [Node.Republish] forwards one that arrived over HTTP.
 package gossip
 
 import (
@@ -33,47 +34,47 @@ import (
 // /indexer/ingest/<network>.
 const DefaultTopic = "/indexer/ingest/mainnet"
 
-// userAgent names this program to gossip peers.
+// userAgent is the libp2p user agent that the node reports to its peers.
 const userAgent = "signpost"
 
 // ErrClosed is returned by the methods of a [Node] after [Node.Close].
 var ErrClosed = errors.New("gossip is closed")
 
-// directConnectTicks is a parameter of the topic that the reference implementation's
-// peers have too.
+// directConnectTicks is the number of gossipsub heartbeats between attempts to reconnect to direct peers. The value
+// matches the reference implementation.
 const directConnectTicks = 30
 
 const (
-	// maxWaiting is how many announces wait for a busy receiver. A dropped announce is made
-	// up for by the next one, or by polling.
+	// maxWaiting is the number of announces that are queued while the callback of Run is busy. Further announces are
+	// dropped, which is safe because the next announce or poll discovers the same advertisements.
 	maxWaiting = 128
-	// peerCheck is how often WaitForPeer looks.
+	// peerCheck is the polling interval of WaitForPeer.
 	peerCheck = 20 * time.Millisecond
-	// keepAliveInterval is how long a TCP or WebSocket connection may be silent before the node pings the peer. Yamux closes the
-	// connection if the ping is not answered within 10 seconds. Announces sent on a dropped connection are lost until then.
+	// keepAliveInterval is how long a TCP or WebSocket connection may be idle before the node pings the peer. Yamux
+	// closes the connection if the ping is not answered within 10 seconds. Announces sent on a dropped connection are
+	// lost until then.
 	keepAliveInterval = 3 * time.Second
 )
 
-// Config of a [Node]. Key is required.
+// Config configures a [Node]. Only Key is required.
 type Config struct {
-	// Key is the node's identity. Its peer ID is the From of all messages that the
-	// node publishes.
+	// Key is the node's identity. Its peer ID is the sender (From) of all messages that the node publishes.
 	Key crypto.PrivKey
-	// Listen holds the multiaddrs to listen on, for example
-	// /ip4/0.0.0.0/tcp/3003 or /ip4/0.0.0.0/udp/3003/quic-v1. Empty: dial only.
+	// Listen holds the multiaddrs to listen on, for example /ip4/0.0.0.0/tcp/3003 or /ip4/0.0.0.0/udp/3003/quic-v1. If
+	// it is empty, the node only makes outgoing connections.
 	Listen []string
 	// Topic is the gossip topic; empty means [DefaultTopic].
 	Topic string
-	// Peers are dialled at start, and again while they are not connected, with pauses that grow
-	// from five seconds to a minute.
+	// Peers are dialed at startup and redialed whenever they are disconnected, with a backoff that grows from five
+	// seconds to a minute.
 	Peers []peer.AddrInfo
-	// Logger gets the connects and losses of Peers; nil logs nothing.
+	// Logger records when Peers connect and disconnect. Nil disables logging.
 	Logger *slog.Logger
-	// Registerer gets the metrics; nil registers none.
+	// Registerer is where the node registers its metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
 
-// Validate reports the first setting that cannot work.
+// Validate returns an error for the first invalid setting.
 func (c *Config) Validate() error {
 	if c.Key == nil {
 		return errors.New("gossip: no key")
@@ -94,25 +95,24 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// Node is a peer that takes part in one topic. It relays only messages that decode and
-// name a publisher. It is safe for concurrent use.
+// Node is a libp2p peer that participates in one gossip topic. It relays only messages that are well formed and
+// identify a publisher. It is safe for concurrent use.
 type Node struct {
 	host    host.Host
 	topic   *pubsub.Topic
 	log     *slog.Logger
 	metrics *gossipMetrics
-	// registerer has the metrics; nil: none has.
+	// registerer is where metrics is registered, or nil if it is not registered.
 	registerer prometheus.Registerer
 
-	ctx     context.Context // ends with Close; bounds pubsub, which takes no other stop
+	ctx     context.Context // canceled by Close; pubsub can only be stopped through its context
 	cancel  context.CancelFunc
 	dialers sync.WaitGroup
-	closing func() error // of Close, once
+	closing func() error // implements Close; runs only once
 }
 
-// Open starts a libp2p host, joins the topic and begins to dial the
-// configured peers; it does not wait for them. The host offers no NAT, relay or
-// discovery service. Close it with [Node.Close].
+// Open starts a libp2p host, joins the topic and dials the configured peers in the background. The host offers no NAT,
+// relay or discovery service. The caller must call [Node.Close].
 func Open(cfg Config) (*Node, error) {
 	return open(cfg, redialEvery)
 }
@@ -163,7 +163,7 @@ func newHost(cfg Config) (host.Host, error) {
 	return libp2p.New(
 		libp2p.Identity(cfg.Key),
 		listen,
-		reachability, // known from the configuration: no peer is asked to dial us back
+		reachability, // set explicitly, so that no peer is asked to dial us back
 		libp2p.Transport(tcp.NewTCPTransport),
 		libp2p.Transport(libp2pquic.NewTransport),
 		libp2p.Transport(websocket.New),
@@ -171,7 +171,7 @@ func newHost(cfg Config) (host.Host, error) {
 		libp2p.UserAgent(userAgent),
 		libp2p.DisableRelay(),
 		libp2p.DisableIdentifyAddressDiscovery(),
-		libp2p.DisableMetrics(), // they would go to the process-wide registerer
+		libp2p.DisableMetrics(), // libp2p would register them with the global registerer
 		libp2p.Ping(false),
 	)
 }
@@ -188,7 +188,7 @@ func (g *Node) join(topic string) error {
 	if err != nil {
 		return err
 	}
-	// Inline: decoding is cheaper than a goroutine.
+	// Validate inline, because decoding a message is cheaper than starting a goroutine.
 	if err := ps.RegisterTopicValidator(topic, g.validate, pubsub.WithValidatorInline(true)); err != nil {
 		return err
 	}
@@ -196,15 +196,16 @@ func (g *Node) join(topic string) error {
 	return err
 }
 
-// messageID makes equal announces one message, whichever peer relays them: BLAKE2b-256
-// over the data alone. All peers of the topic must agree on it.
+// messageID returns the BLAKE2b-256 hash of the message's data. The sender is not hashed, so pubsub deduplicates
+// identical announces from different peers. All peers of the topic must use the same function.
 func messageID(m *pb.Message) string {
 	sum := blake2b.Sum256(m.GetData())
 	return string(sum[:])
 }
 
-// validate decodes a message once, before it is relayed. What Run delivers becomes its
-// ValidatorData.
+// validate is the topic validator, which pubsub calls before it relays a message. It rejects malformed messages. Unless
+// this node republished the message itself, validate stores the decoded announce in ValidatorData, so that Run can
+// deliver it without decoding it again.
 func (g *Node) validate(_ context.Context, _ peer.ID, msg *pubsub.Message) pubsub.ValidationResult {
 	var a message.Announce
 	m, err := message.DecodeCBOR(msg.GetData())
@@ -223,11 +224,11 @@ func (g *Node) validate(_ context.Context, _ peer.ID, msg *pubsub.Message) pubsu
 	return pubsub.ValidationAccept
 }
 
-// Run subscribes to the topic and calls fn with every announce, one at a time,
-// until ctx ends (then it returns nil) or the node is closed ([ErrClosed]).
-// fn does not get what this node has re-published. An error of fn means that it
-// refused the announce; it is logged at debug level. While fn is busy, up to 128
-// announces wait, and further ones are dropped.
+// Run subscribes to the topic and calls fn for each announce, one at a time. It returns nil when ctx is done, or
+// [ErrClosed] when the node is closed.
+//
+// Announces that this node republished are not delivered. An error from fn means that it refused the announce, and is
+// logged at debug level. While fn is busy, up to 128 announces are queued and further ones are dropped.
 func (g *Node) Run(ctx context.Context, fn func(ctx context.Context, a message.Announce) error) error {
 	waiting := make(chan message.Announce, maxWaiting)
 	sub, err := g.topic.Subscribe(pubsub.WithMessageFilter(func(msg *pubsub.Message) bool {
@@ -238,7 +239,7 @@ func (g *Node) Run(ctx context.Context, fn func(ctx context.Context, a message.A
 				g.metrics.dropped.Inc()
 			}
 		}
-		return false // the subscription's own queue does not tell what it drops
+		return false // bypass the subscription's own queue, which does not report dropped messages
 	}))
 	if g.ctx.Err() != nil {
 		return ErrClosed
@@ -268,8 +269,8 @@ func (g *Node) Run(ctx context.Context, fn func(ctx context.Context, a message.A
 	}
 }
 
-// Publish sends m to the known peers of the topic. There may be none yet: see
-// [Node.WaitForPeer]. The addresses of m should have no /p2p part.
+// Publish sends m to the known peers of the topic. Right after Open there may be none; see [Node.WaitForPeer]. The
+// addresses in m should have no /p2p component.
 func (g *Node) Publish(ctx context.Context, m *message.Message) error {
 	data, err := m.EncodeCBOR()
 	if err != nil {
@@ -284,8 +285,8 @@ func (g *Node) Publish(ctx context.Context, m *message.Message) error {
 	return nil
 }
 
-// Republish passes a direct announce on to the topic, naming its publisher as
-// OrigPeer and without ExtraData. It refuses an announce that came by gossip.
+// Republish forwards an announce that arrived over HTTP to the topic. The message names the publisher in OrigPeer and
+// has no ExtraData. Republish returns an error for an announce that arrived by gossip.
 func (g *Node) Republish(ctx context.Context, a message.Announce) error {
 	if !a.Direct {
 		return fmt.Errorf("republish announce of %s: it came by gossip", a.Head)
@@ -293,8 +294,8 @@ func (g *Node) Republish(ctx context.Context, a message.Announce) error {
 	return g.Publish(ctx, &message.Message{Cid: a.Head, Addrs: a.Publisher.Addrs, OrigPeer: a.Publisher.ID.String()})
 }
 
-// WaitForPeer waits until the node can send to a peer of the topic, so that a
-// publication reaches at least that one.
+// WaitForPeer blocks until the node is connected to a peer of the topic, so that a following Publish has at least one
+// recipient.
 func (g *Node) WaitForPeer(ctx context.Context) error {
 	for g.Peers() == 0 {
 		select {
@@ -308,24 +309,23 @@ func (g *Node) WaitForPeer(ctx context.Context) error {
 	return nil
 }
 
-// ID is this node's peer ID.
+// ID returns the node's peer ID.
 func (g *Node) ID() peer.ID { return g.host.ID() }
 
-// Host is the libp2p host of the node. Callers may serve other protocols on it. It is
-// closed with the node.
+// Host returns the node's libp2p host. Callers may serve other protocols on it. It is closed with the node.
 func (g *Node) Host() host.Host { return g.host }
 
-// Addrs returns the addresses this node listens on, each with /p2p/<ID>, ready
-// to be another node's gossip peer. Empty if it does not listen.
+// Addrs returns the node's listen addresses, each ending in /p2p/<ID> so that another node can use it as a gossip peer.
+// It returns nil if the node does not listen.
 func (g *Node) Addrs() []multiaddr.Multiaddr {
 	addrs := g.host.Addrs()
 	if len(addrs) == 0 {
 		return nil
 	}
-	full, _ := peer.AddrInfoToP2pAddrs(&peer.AddrInfo{ID: g.host.ID(), Addrs: addrs}) // fails only for an ID that is not one
+	full, _ := peer.AddrInfoToP2pAddrs(&peer.AddrInfo{ID: g.host.ID(), Addrs: addrs}) // fails only for an invalid ID
 	return full
 }
 
-// Close leaves the topic, closes all connections and waits for what Open
-// started. It is safe to call twice.
+// Close leaves the topic, closes all connections and waits for the goroutines that Open started. It may be called more
+// than once.
 func (g *Node) Close() error { return g.closing() }

@@ -7,15 +7,16 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 )
 
-// Outcomes of a gossiped message, values of the metric's label.
+// Values of the "outcome" label of the message counter.
 const (
-	outcomeTaken     = "taken"     // the receiver took it
-	outcomeRefused   = "refused"   // the receiver returned an error
-	outcomeOwn       = "own"       // our own re-publication
+	outcomeTaken     = "taken"     // the callback of Run accepted the announce
+	outcomeRefused   = "refused"   // the callback of Run returned an error
+	outcomeOwn       = "own"       // this node republished the announce itself
 	outcomeMalformed = "malformed" // neither delivered nor relayed
 )
 
-// gossipMetrics are the metrics of a node. The registry has all of them, and is one collector.
+// gossipMetrics holds the metrics of a node. The embedded Registry contains all of them, so they can be registered and
+// unregistered as a single collector.
 type gossipMetrics struct {
 	*prometheus.Registry
 	messages     *prometheus.CounterVec `metric:"signpost_announce_gossip_messages_total" labels:"outcome" help:"Announces received by gossip, by outcome: taken, refused (by this daemon), own (sent by this daemon) or malformed."`
@@ -24,7 +25,7 @@ type gossipMetrics struct {
 	losses       prometheus.Counter     `metric:"signpost_announce_gossip_lost_connections_total" help:"Lost connections to peers of --gossip-peer. The daemon connects again by itself."`
 }
 
-// newGossipMetrics takes what counts the topic's peers.
+// newGossipMetrics creates the metrics of a node. The peers function returns the current number of topic peers.
 func newGossipMetrics(peers func() int) *gossipMetrics {
 	m := &gossipMetrics{Registry: prometheus.NewRegistry()}
 	metrics.Fill(m.Registry, m)
@@ -40,8 +41,8 @@ func newGossipMetrics(peers func() int) *gossipMetrics {
 
 func (m *gossipMetrics) count(outcome string) { m.messages.WithLabelValues(outcome).Inc() }
 
-// Dropped counts the announces that were dropped because the receiver was busy.
+// Dropped returns the counter of announces that were dropped because the callback of Run was busy.
 func (g *Node) Dropped() prometheus.Collector { return g.metrics.dropped }
 
-// Peers is how many connected peers take part in the topic.
+// Peers returns the number of connected peers that participate in the topic.
 func (g *Node) Peers() int { return len(g.topic.ListPeers()) }

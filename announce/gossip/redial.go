@@ -13,19 +13,20 @@ import (
 )
 
 const (
-	// dialTimeout bounds one attempt over all addresses of a peer.
+	// dialTimeout limits one connection attempt, across all addresses of the peer.
 	dialTimeout = 30 * time.Second
-	// redialEvery is how often a node looks whether a peer is connected. If not, the node dials it, with
-	// pauses that double up to mostPause times as much, until a connection lasts.
+	// redialEvery is the interval at which the node checks that a configured peer is connected. If it is not, the node
+	// redials with a backoff that doubles up to mostPause*redialEvery. The backoff is reset once a connection survives
+	// until the next check.
 	redialEvery = 5 * time.Second
 	mostPause   = 12
 )
 
-// keepPeers starts one goroutine a peer that keeps us connected to it until g.ctx ends.
+// keepPeers starts one goroutine per peer that maintains the connection until g.ctx is done.
 func (g *Node) keepPeers(peers []peer.AddrInfo, every time.Duration) {
 	for _, p := range peers {
 		if p.ID == g.host.ID() {
-			continue // the same list of peers may serve a whole pool
+			continue // skip this node, so that all nodes of a pool can share one peer list
 		}
 		g.host.Peerstore().AddAddrs(p.ID, p.Addrs, peerstore.PermanentAddrTTL)
 		g.host.ConnManager().Protect(p.ID, "gossip-peer")
@@ -33,10 +34,9 @@ func (g *Node) keepPeers(peers []peer.AddrInfo, every time.Duration) {
 	}
 }
 
-// keepConnected dials one peer whenever it is not connected, until g.ctx ends.
-// It logs when that state flips.
+// keepConnected redials a peer whenever it is disconnected, until g.ctx is done. It logs only changes of state.
 func (g *Node) keepConnected(id peer.ID, every time.Duration) {
-	connected, unreachable := false, false // as logged last
+	connected, unreachable := false, false // the most recently logged state
 	for pause := every / 2; g.ctx.Err() == nil; {
 		if connected && g.host.Network().Connectedness(id) != network.Connected {
 			connected = false
@@ -70,7 +70,7 @@ func (g *Node) dial(id peer.ID) error {
 	ctx, cancel := context.WithTimeout(g.ctx, dialTimeout)
 	defer cancel()
 	if s, ok := g.host.Network().(*swarm.Swarm); ok {
-		s.Backoff().Clear(id) // the pauses here are the only ones
+		s.Backoff().Clear(id) // keepConnected has its own backoff
 	}
 	return g.host.Connect(ctx, peer.AddrInfo{ID: id})
 }

@@ -12,8 +12,8 @@ import (
 	cbg "github.com/whyrusleeping/cbor-gen"
 )
 
-// Limits of the reference implementation's decoder, so that all indexers take the
-// same messages (announce/message of github.com/ipni/go-libipni).
+// These limits match the decoder of the reference implementation (announce/message in github.com/ipni/go-libipni), so
+// that all indexers accept the same messages.
 const (
 	maxAddrs      = 8192
 	maxByteString = 2 << 20
@@ -24,8 +24,8 @@ const (
 	cborNull      = 0xf6
 )
 
-// EncodeCBOR returns the message in its canonical CBOR form. It is an error if
-// the message has no CID or exceeds a limit that receivers have.
+// EncodeCBOR returns the canonical CBOR encoding of the message. It returns an error if the message has no CID or
+// exceeds a limit that receivers enforce.
 func (m *Message) EncodeCBOR() ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (m *Message) EncodeCBOR() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// check holds what both encodings demand of a message.
+// check validates a message before it is encoded as CBOR or JSON.
 func (m *Message) check() error {
 	if slices.ContainsFunc(m.Addrs, func(a multiaddr.Multiaddr) bool { return len(a) == 0 }) {
 		return fmt.Errorf("encode announce of %s: empty address", m.Cid)
@@ -64,7 +64,7 @@ func (m *Message) check() error {
 	return nil
 }
 
-// checkLimits holds what decoders of all indexers demand.
+// checkLimits checks the constraints that the decoders of all indexers enforce.
 func checkLimits(head cid.Cid, addrs int, origPeer string) error {
 	switch {
 	case !head.Defined():
@@ -79,12 +79,11 @@ func checkLimits(head cid.Cid, addrs int, origPeer string) error {
 	return nil
 }
 
-// DecodeCBOR reads a message from its CBOR form. Bytes after it are ignored, as
-// the reference does; CBOR null in place of ExtraData is accepted, which the
-// reference does not. An address with a protocol this program does not know is
-// left out, a malformed address makes the whole message malformed. Headers must
-// be in their shortest form. The message keeps no part of b. Errors match
-// [ErrMalformed].
+// DecodeCBOR decodes a CBOR message. The result does not alias b. Errors match [ErrMalformed].
+//
+// CBOR headers must be in their shortest form. Trailing bytes are ignored, as in the reference implementation. Unlike
+// the reference implementation, DecodeCBOR accepts null for ExtraData. An address with an unknown protocol is skipped,
+// but a malformed address makes the entire message malformed.
 func DecodeCBOR(b []byte) (*Message, error) {
 	m, addrs, err := decodeCBOR(cbg.NewCborReader(bytes.NewReader(b)))
 	if err != nil {
@@ -146,9 +145,8 @@ func arrayHeader(r *cbg.CborReader, otherwise string) (uint64, error) {
 	return n, err
 }
 
-// parseAddrs turns binary multiaddrs into addresses, leaving out those that are well formed
-// up to a protocol that this program does not know. Package multiaddr has no error value for
-// that, so its text decides, as in the reference implementation.
+// parseAddrs parses binary multiaddrs and skips those that contain an unknown protocol. Package multiaddr has no
+// sentinel error for that case, so parseAddrs matches the error text, as the reference implementation does.
 func parseAddrs(raw [][]byte) ([]multiaddr.Multiaddr, error) {
 	var addrs []multiaddr.Multiaddr
 	for _, b := range raw {

@@ -12,46 +12,44 @@ import (
 )
 
 var (
-	// ErrNotAllowed is what a handler's function returns if policy or assignment
-	// excludes the publisher: HTTP 403.
+	// ErrNotAllowed is returned by the callback of [NewHandler] if policy or assignment excludes the publisher. The
+	// handler responds with HTTP 403.
 	ErrNotAllowed = errors.New("announce not allowed")
-	// ErrUnavailable is what a handler's function returns if it cannot take the
-	// announce now, but may later: HTTP 503.
+	// ErrUnavailable is returned by the callback of [NewHandler] if it temporarily cannot accept the announce. The
+	// handler responds with HTTP 503.
 	ErrUnavailable = errors.New("announces cannot be taken now")
 )
 
-// UnavailableError is an [ErrUnavailable] that tells the sender why, and what to
-// do.
+// UnavailableError is an [ErrUnavailable] with an explanation and a retry delay for the sender.
 type UnavailableError struct {
-	Text       string        // for the sender; one line
-	RetryAfter time.Duration // 0 means the usual
+	Text       string        // one line, sent as the response body
+	RetryAfter time.Duration // zero means the default of 30 seconds
 }
 
 func (e *UnavailableError) Error() string        { return e.Text }
 func (e *UnavailableError) Is(target error) bool { return target == ErrUnavailable }
 
-// retryAfterSeconds is the Retry-After header of a 503. Announces are repeated by
-// publishers anyway, so this only has to keep eager ones from hammering.
+// retryAfterSeconds is the default Retry-After header of a 503 response. Publishers repeat their announces anyway, so
+// it only needs to prevent rapid retries.
 const retryAfterSeconds = "30"
 
-// NewHandler serves PUT /announce and its deprecated alias PUT
-// /ingest/announce; other paths are 404. fn is called with each well-formed
-// announce, from many goroutines at once, and decides the answer: nil is 204,
-// [ErrNotAllowed] 403, [ErrUnavailable] 503 with Retry-After and the text of an
-// [UnavailableError] if it is one, anything else 500
-// with an empty line for a body (fn is the place to log it). A message that is
-// malformed, too large, or breaks the rules of [Message.Direct] is 400 and never
-// reaches fn.
+// NewHandler returns a handler for PUT /announce and its deprecated alias PUT /ingest/announce. Other paths return 404.
 //
-// The body is JSON if the media type is application/json, whatever its letter case
-// and parameters, and CBOR otherwise.
+// The request body is decoded as JSON if its media type is application/json (ignoring case and parameters), and as CBOR
+// otherwise. A message that is malformed, is too large or violates the rules of [Message.Direct] is rejected with 400.
+// For every other message the handler calls fn, possibly concurrently. The result of fn determines the response:
+//
+//   - nil: 204.
+//   - [ErrNotAllowed]: 403.
+//   - [ErrUnavailable]: 503 with a Retry-After header. If the error is an [UnavailableError], its text is the body.
+//   - Any other error: 500 with an empty line as the body. The handler does not log the error, so fn should.
 func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 	return NewProbingHandler(fn, nil)
 }
 
-// NewProbingHandler is NewHandler, and also serves the query probe=true: after fn has
-// taken the announce, the handler calls probe, and answers 200 with the result as
-// JSON. An error of probe is 503.
+// NewProbingHandler is like [NewHandler], but also supports the query parameter probe=true. For such a request, it
+// calls probe after fn has accepted the announce, and responds with 200 and the result as JSON. If probe fails, it
+// responds with 503.
 func NewProbingHandler(fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error)) http.Handler {
 	h := &handler{fn: fn, probe: probe}
 	mux := http.NewServeMux()
@@ -95,7 +93,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// unavailable answers 503, with the text of an UnavailableError only.
+// unavailable responds with 503. It reveals the text of err only if err is an UnavailableError.
 func unavailable(w http.ResponseWriter, err error) {
 	text, after := ErrUnavailable.Error(), retryAfterSeconds
 	if forSender, ok := errors.AsType[*UnavailableError](err); ok {
@@ -115,18 +113,17 @@ func (h *handler) probed(w http.ResponseWriter, r *http.Request, a Announce) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // the client is gone
+	_ = json.NewEncoder(w).Encode(v) // an error means that the client has disconnected
 }
 
-// readAnnounce reads the request's body to its end, which must come within
-// MaxMessageBytes.
+// readAnnounce reads and decodes the request body, which must not exceed MaxMessageBytes.
 func readAnnounce(w http.ResponseWriter, r *http.Request) (Announce, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxMessageBytes))
 	if err != nil {
 		return Announce{}, malformedf("read announce message: %w", err)
 	}
 	decode := DecodeCBOR
-	// The media type is good even if a parameter is not.
+	// Ignore the error: ParseMediaType returns the media type even if a parameter is invalid.
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType == "application/json" {
 		decode = DecodeJSON
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// wireMessage is the JSON form of a message, as the reference implementation writes
-// it: all four keys, addresses and extra data in base64, null if empty.
+// wireMessage is the JSON form of a message, as the reference implementation writes it. All four keys are always
+// present. Addresses and extra data are in base64, or null if empty.
 type wireMessage struct {
 	Cid       cid.Cid
 	Addrs     [][]byte
@@ -15,9 +15,8 @@ type wireMessage struct {
 	OrigPeer  string
 }
 
-// MarshalJSON returns the message as the JSON object that PUT /announce takes.
-// It is an error if the message has no CID or exceeds a limit that receivers
-// have.
+// MarshalJSON returns the message as the JSON object that PUT /announce accepts. It returns an error if the message has
+// no CID or exceeds a limit that receivers enforce.
 func (m *Message) MarshalJSON() ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
@@ -32,7 +31,7 @@ func (m *Message) MarshalJSON() ([]byte, error) {
 	return json.Marshal(w)
 }
 
-// UnmarshalJSON is [DecodeJSON] into m, which is unchanged after an error.
+// UnmarshalJSON decodes b into m using [DecodeJSON]. On error, m is unchanged.
 func (m *Message) UnmarshalJSON(b []byte) error {
 	decoded, err := DecodeJSON(b)
 	if err != nil {
@@ -42,10 +41,9 @@ func (m *Message) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// DecodeJSON reads a message from its JSON form. Keys are matched without
-// regard to case, and unknown ones are ignored; nothing but white space may
-// follow. Addresses are treated as by [DecodeCBOR], and its limits hold. Errors
-// match [ErrMalformed].
+// DecodeJSON decodes a JSON message. Keys are case-insensitive and unknown keys are ignored. Only white space may
+// follow the object. The limits and the handling of addresses are the same as in [DecodeCBOR]. Errors match
+// [ErrMalformed].
 func DecodeJSON(b []byte) (*Message, error) {
 	var w wireMessage
 	if err := json.Unmarshal(b, &w); err != nil {

@@ -1,11 +1,11 @@
-// Package message has announces: the note "advertisement X of publisher P can be
-// fetched at these addresses", which makes an indexer look at a chain. It encodes
-// and decodes them, sends them by HTTP ([Sender]), receives them by HTTP
-// ([NewHandler]) and recognises repetitions ([Seen]). Package gossip sends and
-// receives them by libp2p gossip.
+// Package message implements announce messages and their HTTP transport.
 //
-// An announce by HTTP is a PUT /announce with a body in CBOR or JSON. By gossip it
-// is always CBOR: one definite-length array of three or four elements.
+// An announce says "advertisement X of publisher P can be fetched at these addresses", and prompts an indexer to sync
+// that publisher's chain. This package encodes and decodes announces, sends them ([Sender]) and receives them
+// ([NewHandler]) over HTTP, and detects duplicates ([Seen]). Package gossip sends and receives them over libp2p.
+//
+// Over HTTP, an announce is a PUT /announce request with a CBOR or JSON body. Over gossip it is always CBOR. The CBOR
+// form is a definite-length array of three or four elements:
 //
 //	83|84              array header: with OrigPeer four elements, else three
 //	d8 2a 58 nn 00 …   Cid: tag 42, byte string of 00 and the binary CID
@@ -13,14 +13,12 @@
 //	40 | 4n …          ExtraData: byte string, opaque
 //	7n …               OrigPeer: text, peer ID of the publisher of a re-published message
 //
-// An announce is not signed and proves nothing. The signed head and the signatures
-// in the chain show later which peer published the advertisement. This package promises
-// only that an announce is well formed and bounded. Policy and the sync itself are
-// the caller's.
+// An announce is unsigned and proves nothing. Authorship is established later, during the sync, by the signed head and
+// the signatures in the chain. This package guarantees only that an announce is well formed and of bounded size. The
+// caller is responsible for policy and for the sync.
 //
-// Errors about a message that cannot be used match [ErrMalformed]. A handler's
-// function returns [ErrNotAllowed] or [ErrUnavailable]. A [Sender] returns a
-// [StatusError] if the receiver refuses the announce.
+// Errors for invalid messages match [ErrMalformed]. The callback of a handler refuses an announce by returning
+// [ErrNotAllowed] or [ErrUnavailable]. A [Sender] returns a [StatusError] if the receiver refuses the announce.
 package message
 
 import (
@@ -34,60 +32,60 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	_ "github.com/signpost-index/signpost/internal/httpath" // publishers announce such addresses
+	_ "github.com/signpost-index/signpost/internal/httpath" // registers the httpath multiaddr protocol
 )
 
-// MaxMessageBytes is the size of the largest encoded message, by HTTP and by gossip.
+// MaxMessageBytes is the maximum size of an encoded message, over both HTTP and gossip.
 const MaxMessageBytes = 1 << 20
 
-// ErrMalformed matches every error about a message that does not decode, or that
-// breaks the rules of HTTP or gossip announces.
+// ErrMalformed matches every error for a message that cannot be decoded or that violates the rules for HTTP or gossip
+// announces.
 var ErrMalformed = errors.New("malformed announce message")
 
-// malformed is an ErrMalformed whose text is the whole error text. By HTTP the
-// text is the body of the 400 answer, and publishers' logs and tests know the
-// reference implementation's words, so those are kept where they exist.
+// malformed wraps an error so that it matches ErrMalformed without changing its text. The text becomes the body of the
+// 400 response. It uses the reference implementation's wording where there is one, because publishers' logs and tests
+// expect it.
 type malformed struct{ error }
 
 func (e malformed) Unwrap() []error { return []error{ErrMalformed, e.error} }
 
 func malformedf(format string, args ...any) error { return malformed{fmt.Errorf(format, args...)} }
 
-// Message is one announce message as sent.
+// Message is an announce as it appears on the wire.
 type Message struct {
 	// Cid is the announced advertisement.
 	Cid cid.Cid
-	// Addrs say where the publisher serves its chain. By HTTP each ends in
-	// /p2p/<publisher>; by gossip they carry no /p2p part.
+	// Addrs are the addresses at which the publisher serves its chain. Over HTTP, each ends in /p2p/<publisher>. Over
+	// gossip, they have no /p2p component.
 	Addrs []multiaddr.Multiaddr
-	// ExtraData is opaque, meant for gateways; indexers ignore it and do not
-	// forward it. Empty and absent are the same.
+	// ExtraData is opaque data intended for gateways. Indexers ignore it and do not forward it. Empty and absent are
+	// equivalent.
 	ExtraData []byte
 	// OrigPeer is the publisher's peer ID as text, set only by an indexer or
 	// assigner that re-publishes a direct announce on gossip.
 	OrigPeer string
 }
 
-// Announce is the content of an announce message that came by HTTP or by gossip.
+// Announce is the content of a validated announce message, independent of its transport.
 type Announce struct {
 	// Head is the announced advertisement. It need not be the newest.
 	Head cid.Cid
-	// Publisher serves the chain at its addresses, which have no /p2p part. Without
-	// addresses, the receiver has to know them already.
+	// Publisher identifies the publisher and where it serves its chain. The addresses have no /p2p component. If there
+	// are none, the receiver must already know them.
 	Publisher peer.AddrInfo
 	// Direct is true if the announce came by HTTP. Only such announces may be
 	// re-published on gossip.
 	Direct bool
 }
 
-// Direct reads the message by the rules of PUT /announce: there is at least one
-// address, each ends in /p2p/<publisher>, and all name the same publisher. An
-// address of only that part names the publisher and no place. OrigPeer and
-// ExtraData are ignored. Errors match [ErrMalformed]. The reference implementation
-// has the same rules.
+// Direct validates a message that arrived over HTTP and converts it to an Announce. Errors match [ErrMalformed].
+//
+// As in the reference implementation, the message must have at least one address, and every address must end in
+// /p2p/<publisher> with the same publisher. An address that consists only of that component identifies the publisher
+// without giving a location. OrigPeer and ExtraData are ignored.
 func (m *Message) Direct() (Announce, error) {
 	if len(m.Addrs) == 0 {
-		// Spelled as the reference does.
+		// The misspelling matches the reference implementation.
 		return Announce{}, malformedf("must specify location to fetch on direct announcments")
 	}
 	a := Announce{Head: m.Cid, Direct: true}
@@ -109,11 +107,11 @@ func (m *Message) Direct() (Announce, error) {
 	return a, nil
 }
 
-// Gossiped reads the message by the rules of gossip: the publisher is OrigPeer
-// if that is set, else from, the signer of the pubsub message. There may be no
-// address. A /p2p part naming the publisher is cut off; an address that names
-// another peer is not the publisher's and is left out. Errors match
-// [ErrMalformed].
+// Gossiped validates a message that arrived by gossip and converts it to an Announce. Errors match [ErrMalformed].
+//
+// The publisher is OrigPeer if that is set, and otherwise the parameter from, which is the signer of the pubsub
+// message. Addresses are optional. A /p2p component that names the publisher is stripped, and an address that names
+// another peer is skipped.
 func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 	publisher := from
 	if m.OrigPeer != "" {
@@ -137,10 +135,10 @@ func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 	return a, nil
 }
 
-// directMessage is the message that tells a by HTTP: every address ends in
-// /p2p/<publisher>, and if none is known that part stands alone.
+// directMessage converts an announce to the message that is sent over HTTP. It appends /p2p/<publisher> to every
+// address. If there are no addresses, that component becomes the only address.
 func directMessage(a Announce) (*Message, error) {
-	// From bytes, as peer.AddrInfoToP2pAddrs goes through base58 twice more.
+	// Build the component from bytes. peer.AddrInfoToP2pAddrs would need two more base58 conversions.
 	publisher, addrs := a.Publisher.ID, []multiaddr.Multiaddr(nil)
 	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))), publisher...))
 	if err = cmp.Or(publisher.Validate(), err); err != nil {

@@ -9,16 +9,14 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// DefaultSeen is how many announces a receiver remembers. The reference
-// implementation remembers 64 CIDs.
+// DefaultSeen is the default capacity of a [Seen]. For comparison, the reference implementation remembers 64 CIDs.
 const DefaultSeen = 4096
 
-// Key identifies an announce by its publisher, head and addresses. The head alone
-// would not do: announces are not signed, so a forged one with the same head could
-// suppress the true one.
+// Key identifies an announce by its publisher, head and addresses. The head alone is not sufficient: announces are
+// unsigned, so a forged announce with the same head could suppress the genuine one.
 type Key [sha256.Size]byte
 
-// KeyOf returns the key of an announce of head by publisher, at its addresses.
+// KeyOf returns the key of an announce with the given publisher, addresses and head.
 func KeyOf(publisher peer.AddrInfo, head cid.Cid) (k Key) {
 	h := sha256.New()
 	part := func(b []byte) {
@@ -37,29 +35,27 @@ func KeyOf(publisher peer.AddrInfo, head cid.Cid) (k Key) {
 // Key returns the announce's key.
 func (a Announce) Key() Key { return KeyOf(a.Publisher, a.Head) }
 
-// Seen remembers the most recent announces, so that an announce that arrives several
-// times causes one sync. It is safe for concurrent use.
+// Seen is an LRU set of recent announces. Receivers use it so that an announce that arrives several times triggers only
+// one sync. It is safe for concurrent use.
 type Seen struct{ keys *lru.Cache[Key, struct{}] }
 
-// NewSeen returns a memory of the last n announces; n below 1 means [DefaultSeen].
+// NewSeen returns a Seen that holds up to n announces. If n is less than 1, it uses [DefaultSeen].
 func NewSeen(n int) *Seen {
 	if n < 1 {
 		n = DefaultSeen
 	}
-	keys, _ := lru.New[Key, struct{}](n) // fails for sizes below 1 only
+	keys, _ := lru.New[Key, struct{}](n) // fails only if n < 1
 	return &Seen{keys: keys}
 }
 
-// Add remembers k, dropping the announce not made for longest if the memory is
-// full. It reports whether k was new.
+// Add records k and reports whether it is new. If the set is full, Add evicts the least recently seen key.
 func (s *Seen) Add(k Key) bool {
 	_, seen, _ := s.keys.PeekOrAdd(k, struct{}{})
 	if seen {
-		s.keys.Get(k) // it was made lately
+		s.keys.Get(k) // mark k as recently used
 	}
 	return !seen
 }
 
-// Forget makes k new again: for an announce whose sync failed, so that a
-// repeated one is a retry. Forgetting an unknown key does nothing.
+// Forget removes k, if present. Call it after a failed sync, so that a repeated announce triggers a retry.
 func (s *Seen) Forget(k Key) { s.keys.Remove(k) }

@@ -15,25 +15,25 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// sendTimeout bounds one send if the caller's context does not. It is the default
-// of the reference implementation.
+// sendTimeout limits a request if neither the context nor the HTTP client has a deadline. It matches the default of the
+// reference implementation.
 const sendTimeout = time.Minute
 
 const (
-	// maxAnswerBytes is how much of an error response is read.
+	// maxAnswerBytes is the maximum number of bytes read from an error response.
 	maxAnswerBytes = 1 << 10
 	// maxProbeBytes bounds the result of a probe, which describes up to 16 addresses.
 	maxProbeBytes = 256 << 10
 )
 
-// userAgent names this program to receivers.
+// userAgent is the User-Agent header of announce requests.
 const userAgent = "signpost"
 
-// StatusError is the answer of a receiver that did not take an announce.
+// StatusError is returned when a receiver responds to an announce with an HTTP status other than 200 or 204.
 type StatusError struct {
-	URL  string // where the announce went, without user and password
+	URL  string // request URL, without user name and password
 	Code int    // HTTP status
-	Body string // beginning of the answer's text, trimmed
+	Body string // start of the response body, with surrounding white space removed
 }
 
 func (e *StatusError) Error() string {
@@ -44,8 +44,8 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s: %q", text, e.Body)
 }
 
-// Is makes errors.Is work as on the receiving side: 403 is [ErrNotAllowed], 503
-// is [ErrUnavailable], 400 is [ErrMalformed].
+// Is maps the status code back to the receiver's error: 403 matches [ErrNotAllowed], 503 matches [ErrUnavailable], and
+// 400 matches [ErrMalformed].
 func (e *StatusError) Is(target error) bool {
 	switch target {
 	case ErrNotAllowed:
@@ -63,31 +63,30 @@ type Sender struct {
 	hc *http.Client
 }
 
-// NewSender returns a sender that uses hc, or if that is nil
-// [http.DefaultClient]. The caller's context and hc's own timeout bound a send;
-// without either it ends after a minute.
+// NewSender returns a Sender that uses hc, or [http.DefaultClient] if hc is nil. Each request is limited by the
+// deadline of its context and by hc.Timeout. If neither is set, it times out after one minute.
 func NewSender(hc *http.Client) *Sender {
 	return &Sender{hc: cmp.Or(hc, http.DefaultClient)}
 }
 
-// Send announces a, in CBOR, to the indexer or assigner at baseURL with PUT
-// /announce. Any path baseURL has is replaced by that one, as the reference's
-// client does; its query stays. /p2p/<publisher> is added to every address; with
-// no address it stands alone. An answer of 200 or 204 is success, any other a
-// [StatusError].
+// Send sends an announce in CBOR to the indexer or assigner at baseURL, with a PUT request. If baseURL has no path,
+// Send uses /announce. Otherwise it keeps the path, without trailing slashes. The query is preserved.
+//
+// Send appends /p2p/<publisher> to every address. If there are no addresses, it sends that component alone. Any
+// response other than 200 or 204 results in a [StatusError].
 func (s *Sender) Send(ctx context.Context, baseURL string, a Announce) error {
 	_, err := s.send(ctx, baseURL, a, false, cborType, (*Message).EncodeCBOR)
 	return err
 }
 
-// SendProbe is [Sender.Send] that asks the receiver to probe the publisher, and
-// returns its verdict, JSON; nil if it took the announce and does not probe.
+// SendProbe is like [Sender.Send], but also asks the receiver to probe the publisher. It returns the probe result as
+// JSON, or nil if the receiver accepted the announce but does not support probing.
 func (s *Sender) SendProbe(ctx context.Context, baseURL string, a Announce) ([]byte, error) {
 	return s.send(ctx, baseURL, a, true, cborType, (*Message).EncodeCBOR)
 }
 
-// SendJSON is [Sender.Send] with a JSON body, which few receivers besides
-// storetheindex and this one understand.
+// SendJSON is like [Sender.Send], but sends a JSON body. Few receivers other than storetheindex and Signpost support
+// JSON.
 func (s *Sender) SendJSON(ctx context.Context, baseURL string, a Announce) error {
 	_, err := s.send(ctx, baseURL, a, false, "application/json", (*Message).MarshalJSON)
 	return err
@@ -95,7 +94,7 @@ func (s *Sender) SendJSON(ctx context.Context, baseURL string, a Announce) error
 
 const cborType = "application/octet-stream"
 
-// send returns the body of an answer of 200.
+// send sends an announce and returns the response body if the status is 200.
 func (s *Sender) send(ctx context.Context, baseURL string, a Announce, probe bool, contentType string, encode func(*Message) ([]byte, error)) ([]byte, error) {
 	m, err := directMessage(a)
 	if err != nil {
@@ -127,7 +126,7 @@ func (s *Sender) send(ctx context.Context, baseURL string, a Announce, probe boo
 	req.Header.Set("User-Agent", userAgent)
 	resp, err := s.hc.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("announce: %w", err) // names method and URL itself
+		return nil, fmt.Errorf("announce: %w", err) // err already includes the method and URL
 	}
 	defer resp.Body.Close()
 	if probe && resp.StatusCode == http.StatusOK {
