@@ -1,6 +1,5 @@
-// Package ipnisync has all names of its subpackages ipnihttp (the publisher protocol, and how it
-// goes over HTTP) and streams (how it goes over libp2p). Import package ipnihttp alone if your
-// program needs no streams: this package comes with all of libp2p.
+// Package ipnisync re-exports its subpackages ipnihttp (the publisher protocol over HTTP) and streams (its libp2p
+// transport). It depends on all of libp2p, so programs that do not need streams should import package ipnihttp instead.
 package ipnisync
 
 import (
@@ -18,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 )
 
-// See package ipnihttp.
+// These constants are documented in package [ipnihttp].
 const (
 	BlocksPath        = ipnihttp.BlocksPath
 	DefaultMaxTimeout = ipnihttp.DefaultMaxTimeout
@@ -32,7 +31,7 @@ const (
 	Path              = ipnihttp.Path
 )
 
-// See package ipnihttp.
+// These problem codes are documented in package [ipnihttp].
 const (
 	ProblemAd             = ipnihttp.ProblemAd
 	ProblemAdHash         = ipnihttp.ProblemAdHash
@@ -62,7 +61,7 @@ const (
 	ProblemUnreachable    = ipnihttp.ProblemUnreachable
 )
 
-// See package ipnihttp.
+// These errors are documented in package [ipnihttp].
 var (
 	ErrBadHead        = ipnihttp.ErrBadHead
 	ErrNoAddress      = ipnihttp.ErrNoAddress
@@ -74,7 +73,7 @@ var (
 	ErrTooLarge       = ipnihttp.ErrTooLarge
 )
 
-// See package ipnihttp.
+// These types are documented in package [ipnihttp].
 type (
 	AddressVerdict = ipnihttp.AddressVerdict
 	Block          = ipnihttp.Block
@@ -92,37 +91,37 @@ type (
 	Verdict        = ipnihttp.Verdict
 )
 
-// DecodeList is [ipnihttp.DecodeList].
+// DecodeList calls [ipnihttp.DecodeList].
 func DecodeList(body []byte) ([]cid.Cid, error) { return ipnihttp.DecodeList(body) }
 
-// FromURL is [ipnihttp.FromURL].
+// FromURL calls [ipnihttp.FromURL].
 func FromURL(u *url.URL) (multiaddr.Multiaddr, error) { return ipnihttp.FromURL(u) }
 
-// ToURL is [ipnihttp.ToURL].
+// ToURL calls [ipnihttp.ToURL].
 func ToURL(a multiaddr.Multiaddr) (*url.URL, error) { return ipnihttp.ToURL(a) }
 
-// NewBudget is [ipnihttp.NewBudget].
+// NewBudget calls [ipnihttp.NewBudget].
 func NewBudget(bytes int64) *Budget { return ipnihttp.NewBudget(bytes) }
 
-// NewClient is [ipnihttp.NewClient].
+// NewClient calls [ipnihttp.NewClient].
 func NewClient(cfg ClientConfig) *Client { return ipnihttp.NewClient(cfg) }
 
-// NewHTTPClient is [ipnihttp.NewHTTPClient].
+// NewHTTPClient calls [ipnihttp.NewHTTPClient].
 func NewHTTPClient(allowPrivate bool) *http.Client { return ipnihttp.NewHTTPClient(allowPrivate) }
 
-// NewHandler is [ipnihttp.NewHandler].
+// NewHandler calls [ipnihttp.NewHandler].
 func NewHandler(src Source) http.Handler { return ipnihttp.NewHandler(src) }
 
-// NewMemory is [ipnihttp.NewMemory].
+// NewMemory calls [ipnihttp.NewMemory].
 func NewMemory(key crypto.PrivKey, topic string) *Memory { return ipnihttp.NewMemory(key, topic) }
 
-// OpenStreams is [streams.Open].
+// OpenStreams calls [streams.Open].
 func OpenStreams(allowPrivate bool) (*Streams, error) { return streams.Open(allowPrivate) }
 
-// ListenStreams is [streams.Listen].
+// ListenStreams calls [streams.Listen].
 func ListenStreams(h host.Host) (net.Listener, error) { return streams.Listen(h) }
 
-// ServeStreams is [streams.Serve].
+// ServeStreams calls [streams.Serve].
 func ServeStreams(ctx context.Context, ln net.Listener, handler http.Handler) error {
 	return streams.Serve(ctx, ln, handler)
 }

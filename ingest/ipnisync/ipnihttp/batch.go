@@ -11,30 +11,34 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// BlocksPath and CIDs with commas between them are several blocks in one answer. For each CID
-// it has the block's length plus one as a uvarint, and the block. A zero stands for a block
-// that the publisher does not have, or that is larger than 16 KiB.
+// BlocksPath is the path prefix of the batch endpoint, which returns several blocks in one response. The prefix is
+// followed by a comma-separated list of CIDs.
+//
+// For each CID, the response contains the block's length plus one as a uvarint, followed by the block. A value of zero
+// means that the publisher does not have the block or that the block is larger than 16 KiB.
 const BlocksPath = "/signpost/v1/blocks/"
 
-// blocksHeader comes with a block of a publisher that has BlocksPath.
+// blocksHeader is the header that a publisher sets on block responses to signal that it supports BlocksPath.
 const blocksHeader = "X-Signpost-Blocks"
 
 const (
-	// MaxBlocks is how many blocks one request asks for: its URL has 6 KB then.
+	// MaxBlocks is the maximum number of blocks in one batch request. At this limit the URL is about 6 KB long.
 	MaxBlocks     = 100
 	maxBatched    = 16 << 10
 	maxBatchBytes = MaxBlocks * (maxBatched + binary.MaxVarintLen16)
 )
 
-// ServesBlocks tells whether the publisher is known to serve many blocks of a kind with one request.
+// ServesBlocks reports whether the publisher is known to support batch requests (see [BlocksPath]).
 func (p *Publisher) ServesBlocks(Hint) bool {
 	return p.peer.manyServed.Load() && !p.peer.manyRefused.Load()
 }
 
-// Blocks fetches at most [MaxBlocks] small blocks with one request. It returns nil if the
-// publisher is not known to serve that, and nil for each block that does not come, as it is
-// missing or large: ask for these with Fetch. The budget may be nil, and is free again when
-// Blocks returns. Bytes are not verified, as those of Fetch.
+// Blocks fetches up to [MaxBlocks] small blocks in one request. It returns nil if the publisher is not known to support
+// batch requests. Otherwise it returns one element per CID. An element is nil if the block is missing or too large, or
+// if the request failed; the caller should fetch those blocks with [Publisher.Fetch].
+//
+// The budget may be nil. Memory reserved from it is released before Blocks returns. As with Fetch, the blocks are not
+// verified against their CIDs.
 func (p *Publisher) Blocks(ctx context.Context, cids []cid.Cid, hint Hint, budget *Budget) [][]byte {
 	e := p.current()
 	if len(cids) > MaxBlocks || !p.ServesBlocks(hint) || e.root == nil {
@@ -59,8 +63,8 @@ func (p *Publisher) Blocks(ctx context.Context, cids []cid.Cid, hint Hint, budge
 	return blocks
 }
 
-// splitBlocks returns copies of the n blocks of an answer, nil for those that it lacks. ok is false if
-// body is no such answer.
+// splitBlocks parses a batch response and returns copies of its n blocks, with nil for each omitted block. ok is false
+// if body is malformed.
 func splitBlocks(body []byte, n int) (blocks [][]byte, ok bool) {
 	blocks = make([][]byte, n)
 	for i := range blocks {
@@ -77,7 +81,7 @@ func splitBlocks(body []byte, n int) (blocks [][]byte, ok bool) {
 	return blocks, len(body) == 0
 }
 
-// serveBlocks answers GET BlocksPath + CIDs.
+// serveBlocks serves a batch request. list is the comma-separated list of CIDs that follows BlocksPath.
 func (h *handler) serveBlocks(w http.ResponseWriter, r *http.Request, list string) {
 	texts := strings.SplitN(list, ",", MaxBlocks+1)
 	if len(texts) > MaxBlocks {

@@ -10,55 +10,55 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// freeBytes is what each body may take without asking its budget: enough for
-// nearly every advertisement, and nothing that trickles holds more.
+// freeBytes is how much memory each response body may use without charging the budget. It is enough for almost every
+// advertisement, and a response that trickles in never holds more.
 const freeBytes = 64 << 10
 
-// Budget bounds the memory of bodies over all fetches that share it, whatever
-// the publishers. A body takes its memory in steps as its bytes come, never on
-// the word of a Content-Length alone, so a slow publisher holds little; and it
-// keeps it until [Block.Release]. The first 64 KiB of each are not counted.
-// Safe for concurrent use.
+// Budget limits the total memory of response bodies across all fetches that share it, regardless of publisher. It is
+// safe for concurrent use.
 //
-// Bodies that each hold some memory and wait for more cannot block each other
-// for good: apart from the common memory there is a lane, room for one whole
-// block, which one of them gets as soon as it is free.
+// A fetch reserves memory incrementally as data arrives. It does not reserve the declared Content-Length up front, so a
+// slow publisher ties up little memory. The memory stays reserved until [Block.Release]. The first 64 KiB of each body
+// are not counted.
+//
+// Incremental reservation could deadlock if every fetch held some memory and waited for more. To prevent that, the
+// budget sets aside an overflow slot, called the lane, which is large enough for any block. One waiting fetch at a time
+// acquires the lane and can then run to completion:
 //
 //	┌────────────────────────────────┬──────────────────┐
-//	│ common: taken in steps         │ lane: one body,  │
+//	│ common: reserved incrementally │ lane: one body,  │
 //	│                                │ MaxBlockBytes    │
 //	└────────────────────────────────┴──────────────────┘
 //
-// The caller's part is not to hold blocks while it waits for one that must come
-// first, unless it knows that the ones held leave the lane free: the lane's
-// block may be the one it keeps.
+// A fetched block may occupy the lane until it is released. A caller must therefore not hold blocks while it waits for
+// another block that it needs first, unless it knows that none of the held blocks occupies the lane.
 type Budget struct {
 	common, lane *semaphore.Weighted
 	used         atomic.Int64
 }
 
-// lookAgain is how often a body that waits for the lane looks whether there is common memory again.
+// lookAgain is the interval at which a fetch that waits for the lane checks whether common memory has become free.
 const lookAgain = 50 * time.Millisecond
 
-// NewBudget returns a budget of so many bytes, the lane's schema.MaxBlockBytes
-// included: with less than that only one body at a time goes beyond 64 KiB.
+// NewBudget returns a budget of the given size in bytes, of which schema.MaxBlockBytes are set aside for the lane. With
+// a smaller size, only one body at a time can exceed 64 KiB.
 func NewBudget(bytes int64) *Budget {
 	return &Budget{common: semaphore.NewWeighted(max(bytes-schema.MaxBlockBytes, 0)), lane: semaphore.NewWeighted(1)}
 }
 
-// Used is how many bytes are taken now.
+// Used returns the number of bytes currently reserved.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// reservation is the memory of one body. It belongs to one goroutine at a time. A nil one is without
-// bound.
+// reservation is the memory reserved for one response body. It is not safe for concurrent use. A nil reservation
+// imposes no limit.
 type reservation struct {
 	b     *Budget
-	bytes int64 // taken of the common memory
+	bytes int64 // reserved from the common memory
 	lane  bool
 }
 
-// grow returns once the body may take total bytes. On an error, which is that
-// of ctx, it has what it had before.
+// grow blocks until the reservation covers total bytes. If ctx is done first, it returns the context's error and leaves
+// the reservation unchanged.
 func (r *reservation) grow(ctx context.Context, total int64) error {
 	if r == nil || r.lane || total <= r.bytes {
 		return nil
@@ -68,7 +68,7 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 		err := r.b.lane.Acquire(wait, 1)
 		cancel()
 		if err == nil {
-			r.release() // the lane has room for all of it
+			r.release() // the lane covers the entire body, so return the common memory
 			r.lane = true
 			r.b.used.Add(schema.MaxBlockBytes)
 			return nil
@@ -80,7 +80,7 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 	return nil
 }
 
-// take takes common memory until the body has total bytes of it, if there is as much.
+// take tries to grow the reservation to total bytes of common memory without blocking, and reports whether it did.
 func (r *reservation) take(total int64) bool {
 	more := total - r.bytes
 	if !r.b.common.TryAcquire(more) {
@@ -91,7 +91,7 @@ func (r *reservation) take(total int64) bool {
 	return true
 }
 
-// release gives everything back; it may be called again.
+// release returns all reserved memory to the budget. It is idempotent.
 func (r *reservation) release() {
 	if r == nil {
 		return
@@ -111,8 +111,8 @@ func (r *reservation) leaveLane() {
 	}
 }
 
-// settle says that the body is whole and takes total bytes: it leaves the lane
-// to others if there is room.
+// settle is called when the body is complete and occupies total bytes. If the reservation holds the lane and there is
+// enough common memory, settle moves it there to free the lane for other fetches.
 func (r *reservation) settle(total int64) {
 	if r != nil && r.lane && r.take(total) {
 		r.leaveLane()

@@ -6,11 +6,11 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// spareBuffers are those of large bodies, by their size in steps of freeBytes. New memory for each block
-// would cost page faults, and have the collector run several times a second.
+// spareBuffers pools the buffers of large bodies. Pool i holds buffers with a capacity of i*freeBytes. Allocating a new
+// buffer for every block would cause page faults and several garbage collections per second.
 var spareBuffers [schema.MaxBlockBytes/freeBytes + 1]sync.Pool
 
-// bufferSize is size, or the next size of spare buffers if they serve it.
+// bufferSize rounds size up to the next pooled buffer size. Sizes outside the pooled range are returned unchanged.
 func bufferSize(size int64) int64 {
 	if size <= freeBytes || size > schema.MaxBlockBytes {
 		return size
@@ -18,7 +18,7 @@ func bufferSize(size int64) int64 {
 	return (size + freeBytes - 1) / freeBytes * freeBytes
 }
 
-// spareOf is the pool of buffers of a size; nil if there is none.
+// spareOf returns the pool for buffers of the given capacity, or nil if that capacity is not pooled.
 func spareOf(size int) *sync.Pool {
 	if size < freeBytes || size > schema.MaxBlockBytes || size%freeBytes != 0 {
 		return nil
@@ -36,7 +36,7 @@ func newBuffer(size int) []byte {
 	return make([]byte, 0, size)
 }
 
-// recycle keeps a buffer for a later body. Nothing may refer to its bytes any more.
+// recycle returns a buffer to its pool. The caller must not retain any reference to it.
 func recycle(b []byte) {
 	if spare := spareOf(cap(b)); spare != nil {
 		spare.Put(&b)

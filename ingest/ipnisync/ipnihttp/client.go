@@ -17,70 +17,67 @@ import (
 )
 
 const (
-	// connectTimeout leaves time for a second address within a caller's
-	// patience. It holds for name and connection together, and for TLS again.
+	// connectTimeout limits DNS resolution and the TCP connection together, and applies again to the TLS handshake. It
+	// is short so that a caller has time to try a second address.
 	connectTimeout = 5 * time.Second
 	idleTimeout    = 90 * time.Second
-	maxRedirects   = 10 // Go's own default, said here because it is a promise
+	maxRedirects   = 10 // same as the net/http default, but explicit because it is documented
 	maxHeaderBytes = 64 << 10
-	maxDrainBytes  = 16 << 10 // of an error's body, to keep the connection
+	maxDrainBytes  = 16 << 10 // how much of an error response is read so that the connection can be reused
 
-	// maxConnsPerHost bounds the HTTP/1.1 connections to one host and port, which
-	// may serve many publishers: none that hangs can take all of it.
+	// maxConnsPerHost limits the HTTP/1.1 connections to one host and port. A host may serve many publishers, so the
+	// limit is high enough that a single hanging publisher cannot use all connections.
 	maxConnsPerHost = 2 * maxInFlight
 	maxIdlePerHost  = maxInFlight
 	maxIdleConns    = 512
-	// streamWindowBytes is what the library may buffer of one HTTP/2 answer that
-	// is not read. The default is 4 MiB, which would be outside any Budget.
+	// streamWindowBytes is how much unread data net/http may buffer for one HTTP/2 response. This memory is not charged
+	// to any Budget, so it is set well below the default of 4 MiB.
 	streamWindowBytes = 256 << 10
-	// pingAfter is the silence after which an HTTP/2 connection is tested, so
-	// that a dead one does not swallow request after request.
+	// pingAfter is how long an HTTP/2 connection may be silent before it is health-checked. Without the check, requests
+	// would keep being sent on a dead connection.
 	pingAfter, pingTimeout = 15 * time.Second, 10 * time.Second
 
-	// maxPeers bounds the publishers whose requests are counted together; the ones unused for
-	// longest are forgotten.
+	// maxPeers is the maximum number of publishers for which a Client keeps a peerState. The least recently used ones
+	// are evicted.
 	maxPeers = 4096
 )
 
 // ClientConfig is the configuration of a [Client].
 type ClientConfig struct {
-	// AllowPrivate permits connections to private, loopback and other addresses
-	// that are not on the public Internet. Without it they end in
-	// [ErrPrivateAddress]: announces are unsigned, so an attacker could otherwise make
-	// this program send requests inside the operator's network. For streams it is
-	// package streams that is told.
+	// AllowPrivate permits connections to private, loopback and other addresses that are not on the public Internet. If
+	// it is false, such connections fail with [ErrPrivateAddress]. Announces are unsigned, so an attacker could
+	// otherwise make the client send requests into the operator's network. This field does not affect libp2p streams;
+	// package streams has its own setting.
 	AllowPrivate bool
-	// RateBytes bounds what is read of one publisher's bodies, bytes a second
-	// after decompression, whatever its addresses and however many Publisher
-	// objects stand for it. Zero means no bound.
+	// RateBytes limits the download rate from each publisher, in bytes per second after decompression. The limit is
+	// shared by all addresses and all Publisher values with the same peer ID. Zero means no limit.
 	RateBytes int64
-	// MaxTimeout is the longest that a request waits for a response to begin, or for a body to continue.
-	// The timeout for a publisher starts at 20 s and triples each time it expires, up to this limit.
-	// Zero or negative means [DefaultMaxTimeout].
+	// MaxTimeout is the maximum time that a request waits for the response headers or for more of the body. The timeout
+	// for a publisher starts at 20 s and triples each time it expires, up to this limit. Zero or negative means
+	// [DefaultMaxTimeout].
 	MaxTimeout time.Duration
-	// Streams reaches publishers over libp2p streams. It belongs to the caller,
-	// who closes it after the Client. Nil: only HTTP addresses can be used.
+	// Streams is used to reach publishers over libp2p streams. If it is nil, only HTTP addresses can be used. The
+	// caller owns it and must close it after closing the Client.
 	Streams *Streams
-	// UserAgent is the header sent; empty means "signpost".
+	// UserAgent is the User-Agent header of requests. Empty means "signpost".
 	UserAgent string
-	// Roots are the authorities that may sign the certificates of publishers, asked for
-	// at each new connection. Nil, or if it returns nil: those of the system.
+	// Roots returns the certificate authorities that are trusted for publishers' TLS certificates. It is called for
+	// each new connection. If Roots is nil or returns nil, the system roots are used.
 	Roots func() *x509.CertPool
 }
 
-// Client fetches from any number of publishers over one pool of connections. It uses
-// no proxy, since it could not check which address a proxy dials. It is safe for
-// concurrent use.
+// Client fetches from any number of publishers over a shared connection pool. It never uses a proxy, because it could
+// not check which address the proxy connects to. It is safe for concurrent use.
 type Client struct {
 	http      *http.Client // over TCP
 	overlay   *http.Client // over libp2p streams; nil without Streams
 	streams   *Streams
 	userAgent string
-	pause     time.Duration // before the first retry
+	pause     time.Duration // backoff before the first retry
 	peers     *memo.Memo[peer.ID, *peerState]
 }
 
-// NewClient returns a client. [Client.Close] it when done.
+// NewClient returns a new Client. The caller should call [Client.Close] when done.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.MaxTimeout <= 0 {
 		cfg.MaxTimeout = DefaultMaxTimeout
@@ -121,21 +118,21 @@ func guarded(allowPrivate bool, roots func() *x509.CertPool) *http.Client {
 	}}
 }
 
-// dialTLS is how connections with TLS are made if other authorities than the system's
-// count; else nil.
+// dialTLS returns a TLS dial function that trusts the certificate authorities returned by roots. If roots is nil, it
+// returns nil, which selects the default behavior of net/http.
 func dialTLS(dialer *net.Dialer, roots func() *x509.CertPool) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	if roots == nil {
 		return nil
 	}
 	both := *dialer
-	both.Timeout *= 2 // the handshake counts too
+	both.Timeout *= 2 // the timeout also covers the TLS handshake
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		d := tls.Dialer{NetDialer: &both, Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots(), NextProtos: []string{"h2", "http/1.1"}}}
 		return d.DialContext(ctx, network, addr)
 	}
 }
 
-// errRedirects marks an answer that leads nowhere; it does not pass by itself.
+// errRedirects indicates too many redirects or a redirect to a forbidden target. The request is not retried.
 var errRedirects = errors.New("redirected too often or elsewhere")
 
 func boundRedirects(_ *http.Request, via []*http.Request) error {
@@ -145,11 +142,11 @@ func boundRedirects(_ *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// HTTP is what c fetches with over TCP, for other URLs from untrusted sources. The caller
-// has to bound time and the size of bodies.
+// HTTP returns the client that c uses over TCP. It enforces the same address restrictions, so it is suitable for other
+// URLs from untrusted sources. The caller must limit request time and response size.
 func (c *Client) HTTP() *http.Client { return c.http }
 
-// Close closes the connections that are not in use.
+// Close closes idle connections.
 func (c *Client) Close() {
 	c.http.CloseIdleConnections()
 	if c.overlay != nil {
@@ -157,9 +154,9 @@ func (c *Client) Close() {
 	}
 }
 
-// NewHTTPClient returns a client for URLs from untrusted sources, which trusts the
-// authorities of the system. Without allowPrivate it connects to addresses on the public
-// Internet only, also after DNS lookups and redirects, and otherwise returns
-// [ErrPrivateAddress]. It uses no proxy. The caller has to bound time and the size of
-// bodies.
+// NewHTTPClient returns an HTTP client for URLs from untrusted sources. It trusts the system's certificate authorities
+// and never uses a proxy. The caller must limit request time and response size.
+//
+// Unless allowPrivate is true, the client connects only to addresses on the public Internet, and fails with
+// [ErrPrivateAddress] otherwise. The check applies after DNS resolution and to every redirect.
 func NewHTTPClient(allowPrivate bool) *http.Client { return guarded(allowPrivate, nil) }

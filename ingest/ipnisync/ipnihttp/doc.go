@@ -1,43 +1,47 @@
-// Package ipnihttp is the publisher protocol, ipni-sync over HTTP: how an
-// advertisement chain is fetched from its publisher, and how it is served.
+// Package ipnihttp implements the client and server sides of ipni-sync over HTTP, the protocol by which an indexer
+// fetches an advertisement chain from its publisher:
 //
 //	GET {base}/ipni/v1/ad/head    the signed head, dag-json
 //	GET {base}/ipni/v1/ad/{cid}   a block: advertisement, entry chunk or HAMT node
 //
-// On the fetching side a [Client] holds the connections, and a [Publisher] made
-// by it is one publisher at its addresses:
+// The protocol is specified in https://github.com/ipni/specs/blob/main/IPNI_HTTP_PROVIDER.md. Where the specification
+// is silent, this package follows go-libipni. doc/reference/wire.md lists the differences.
+//
+// # Fetching
+//
+// A [Client] owns the connections. [Client.Publisher] returns a [Publisher], which tries a publisher's addresses in
+// order and remembers the one that works:
 //
 //	Client.Publisher(AddrInfo) ──▶ Publisher ──Head, Block──▶ address 1 ✗
 //	                                                     └──▶ address 2 ✓ remembered
 //
-// It promises that what comes back is bounded in size and time, that a head is
-// signed by the publisher's own key, and that no connection goes to an address
-// inside the operator's network (unless [ClientConfig] allows it), whatever a
-// multiaddr, a DNS answer or a redirect says. It does not promise that a block
-// is what its CID says: package schema checks that while decoding.
+// If a publisher has no HTTP address and the Client is configured with [Streams], requests use libp2p streams. Package
+// streams provides that transport; programs that do not import it depend on only a small part of libp2p.
 //
-// A response must begin within 20 s, and its body must deliver 16 KiB every 10 s. When a
-// publisher exceeds either limit, later requests to it wait longer, up to [ClientConfig.MaxTimeout].
-// Memory follows the caller: [Publisher.Fetch] takes it from a [Budget] that all
-// publishers share. What passes in a second is tried again, at most twice.
+// The client guarantees that:
 //
-// [Client.Probe] tells a provider what is wrong with its addresses and its chain.
+//  1. Every response is limited in size and duration.
+//  2. A returned head is signed by the publisher's own key.
+//  3. No connection is made to a non-public address, whether it comes from a multiaddr, a DNS response or a redirect,
+//     unless [ClientConfig.AllowPrivate] is set. Package streams has an equivalent setting for libp2p.
 //
-// A publisher with HTTP addresses is asked there; one that has none is asked
-// over libp2p streams, if the Client was given [Streams]. Package streams opens them; a
-// program that does without needs little of libp2p.
+// It does not guarantee that a block matches its CID. Package schema verifies that when it decodes the block.
 //
-// On the serving side [NewHandler] answers for any [Source], of which [Memory]
-// is the simplest; package streams serves it over libp2p.
+// Response headers must arrive within 20 s, and the body must deliver 16 KiB every 10 s. When a publisher exceeds
+// either limit, later requests to it wait longer, up to [ClientConfig.MaxTimeout]. Transient errors are retried at most
+// twice. The caller controls memory use by passing [Publisher.Fetch] a [Budget] that all publishers share.
 //
-// Sentinels: [ErrNotFound], [ErrNoHead], [ErrBadHead], [ErrTooLarge],
-// [ErrTimeout], [ErrStalled], [ErrPrivateAddress], [ErrNoAddress]; an HTTP answer
-// that is not success is a [StatusError]. Every other error is about the network
-// and may pass.
+// [Client.Probe] diagnoses problems with a publisher's addresses and chain.
 //
-// The protocol is specified in
-// https://github.com/ipni/specs/blob/main/IPNI_HTTP_PROVIDER.md. Where that says
-// nothing, this package does what go-libipni does. doc/reference/wire.md lists departures.
+// # Serving
+//
+// [NewHandler] serves any [Source]; [Memory] is the simplest one. Package streams serves the handler over libp2p.
+//
+// # Errors
+//
+// The sentinel errors are [ErrNotFound], [ErrNoHead], [ErrBadHead], [ErrTooLarge], [ErrTimeout], [ErrStalled],
+// [ErrPrivateAddress] and [ErrNoAddress]. An unsuccessful HTTP response results in a [StatusError]. Any other error is
+// a network error and may be temporary.
 package ipnihttp
 
 import (
@@ -47,52 +51,48 @@ import (
 	"time"
 )
 
-// Path is where every publisher serves its chain, below its base URL. It is
-// the protocol's name as well.
+// Path is the path, relative to a publisher's base URL, under which it serves its chain. It is also the protocol ID.
 const Path = "/ipni/v1/ad"
 
-// HintHeader is the request header that tells a publisher what kind of block
-// is asked for.
+// HintHeader is the request header that tells the publisher what kind of block is requested.
 const HintHeader = "Ipni-Cid-Schema-Type"
 
 // Hint is a value of [HintHeader]. Publishers may ignore it.
 type Hint string
 
-// The hints the protocol knows. Entry chunks and HAMT nodes share one.
+// The hints that the protocol defines. HintEntryChunk is also used for HAMT nodes.
 const (
 	HintAdvertisement Hint = "Advertisement"
 	HintEntryChunk    Hint = "EntryChunk"
 )
 
 var (
-	// ErrNotFound: the publisher answers and does not have the block.
+	// ErrNotFound means that the publisher responded but does not have the block.
 	ErrNotFound = errors.New("not found")
-	// ErrNoHead: the publisher answers and its chain is empty.
+	// ErrNoHead means that the publisher responded but its chain is empty.
 	ErrNoHead = errors.New("publisher has no head")
-	// ErrBadHead: the head is not a signed head, its signature is wrong, or
-	// another key than the publisher's made it.
+	// ErrBadHead means that the signed head is malformed, has an invalid signature, or is not signed by the publisher's
+	// key.
 	ErrBadHead = errors.New("bad signed head")
-	// ErrTooLarge: the answer exceeds its limit, after decompression.
+	// ErrTooLarge means that the decompressed response exceeds its size limit.
 	ErrTooLarge = errors.New("answer too large")
-	// ErrTimeout: the answer did not begin in time.
+	// ErrTimeout means that the response headers did not arrive in time.
 	ErrTimeout = errors.New("no answer in time")
-	// ErrStalled: the body came too slowly.
+	// ErrStalled means that the response body arrived too slowly.
 	ErrStalled = errors.New("answer stalled")
-	// ErrPrivateAddress: the connection would have gone to an IP address that is
-	// not on the public Internet.
+	// ErrPrivateAddress means that a connection was blocked because its IP address is not on the public Internet.
 	ErrPrivateAddress = errors.New("address is not on the public internet")
-	// ErrNoAddress: none of a publisher's addresses can be used.
+	// ErrNoAddress means that none of a publisher's addresses is usable.
 	ErrNoAddress = errors.New("no usable publisher address: it takes an HTTP address such as" +
 		" /ip4/192.0.2.1/tcp/3104/http or /dns/example.com/tcp/443/https," +
 		" or one of libp2p such as /ip4/192.0.2.1/tcp/4001; relays and /unix are not supported")
 )
 
-// StatusError is an HTTP answer other than success. With code 404 it matches
-// [ErrNotFound].
+// StatusError reports an unsuccessful HTTP response. If Code is 404, it matches [ErrNotFound].
 type StatusError struct {
-	URL  string // what was asked for, before redirects
+	URL  string // the requested URL, before redirects
 	Code int
-	// RetryAfter is what the server asked for; zero if it did not.
+	// RetryAfter is the delay from the Retry-After header, or zero if there was none.
 	RetryAfter time.Duration
 }
 
@@ -104,7 +104,7 @@ func (e *StatusError) Error() string {
 	return text
 }
 
-// Is reports whether target is ErrNotFound and this is the answer 404.
+// Is reports whether target is ErrNotFound and the status code is 404.
 func (e *StatusError) Is(target error) bool {
 	return target == ErrNotFound && e.Code == http.StatusNotFound
 }

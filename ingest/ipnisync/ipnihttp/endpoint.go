@@ -14,22 +14,22 @@ import (
 	"github.com/signpost-index/signpost/internal/httpath"
 )
 
-// endpoint is one HTTP address of a publisher, or all of its stream addresses
-// together: libp2p finds out itself which of them works.
+// endpoint is either one HTTP address of a publisher or the set of all its libp2p addresses. The libp2p addresses form
+// a single endpoint because libp2p chooses among them itself.
 type endpoint struct {
 	hc        *http.Client
 	userAgent string
 	peer      *peerState
 	probing   bool         // the endpoint belongs to a Probe
-	rtt       atomic.Int64 // of the last answer, nanoseconds; 0: there was none
+	rtt       atomic.Int64 // round-trip time of the last response in nanoseconds; 0 if there was none
 
 	addr multiaddr.Multiaddr
 	to   *streamTarget           // nil for HTTP
-	root *url.URL                // the address alone; nil for streams
-	base atomic.Pointer[url.URL] // below which it serves; nil until it has served something
+	root *url.URL                // URL form of addr; nil for streams
+	base atomic.Pointer[url.URL] // URL under which the chain is served; nil until a request has succeeded
 }
 
-// httpEndpoint returns nil for an address that is not an HTTP one.
+// httpEndpoint returns the endpoint for addr, or nil if addr is not a direct HTTP address.
 func (c *Client) httpEndpoint(id peer.ID, addr multiaddr.Multiaddr) *endpoint {
 	roots := httpath.Servers([]multiaddr.Multiaddr{addr})
 	if len(roots) == 0 || hasCircuit(addr) {
@@ -39,7 +39,7 @@ func (c *Client) httpEndpoint(id peer.ID, addr multiaddr.Multiaddr) *endpoint {
 	return &endpoint{hc: c.http, userAgent: c.userAgent, peer: c.peers.Of(id), addr: transport, root: roots[0]}
 }
 
-// address is where the publisher was reached.
+// address returns the address at which the publisher was reached.
 func (e *endpoint) address() multiaddr.Multiaddr {
 	if e.to != nil {
 		return e.to.address()
@@ -47,9 +47,11 @@ func (e *endpoint) address() multiaddr.Multiaddr {
 	return e.addr
 }
 
-// ask fetches below the URL that is known to work. Before one is known, it asks with Path, as
-// the protocol says, and without it, as very old publishers have it, if the answer is 404 or 403.
-// Some object stores answer 403 for what is missing.
+// ask fetches a resource from the endpoint, and discovers the base URL if it is not known yet.
+//
+// Discovery first tries the URL that includes Path, as the protocol specifies. If the response is 404 or 403, it tries
+// the URL without Path, which very old publishers use. 403 is included because some object stores return it for missing
+// objects.
 func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 	if e.to != nil {
 		ctx = context.WithValue(ctx, targetKey{}, e.to)
@@ -68,7 +70,7 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 		}
 	}
 	a, err := e.try(ctx, long, r)
-	// Over streams the reference's publisher says 400 if the path is the other one.
+	// Over streams, the reference implementation responds to a wrong path with 400.
 	wrongPath := hasStatus(err, http.StatusNotFound, http.StatusForbidden) || e.to != nil && hasStatus(err, http.StatusBadRequest)
 	if short == nil || !wrongPath {
 		return a, err
@@ -78,13 +80,14 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 	case served(shortErr):
 		return a, shortErr
 	case errors.Is(err, ErrNotFound) && (!answered(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
-		// An old publisher in trouble has not said "not found". Others say that, or 400, or answer with any page.
+		// The short URL failed in a way that suggests an old publisher with a temporary problem, so do not report "not
+		// found". A publisher that does not use the short URL would respond with 404, 400 or an unrelated page.
 		return nil, shortErr
 	}
 	return nil, err
 }
 
-// try asks below one URL and settles for it if the answer is right.
+// try fetches the resource from base. If the response is valid, it remembers base for later requests.
 func (e *endpoint) try(ctx context.Context, base *url.URL, r request) (*answer, error) {
 	a, err := e.get(ctx, base, r)
 	if err == nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// request is what is wanted from a publisher, whichever address serves it.
+// request describes a resource to fetch from a publisher, independent of the address.
 type request struct {
 	resource   string // last element of the path
 	hint       Hint   // may be empty
@@ -25,35 +25,34 @@ type request struct {
 	// forHead marks a request for the signed head. It has its own timeout, and neither uses nor reduces the
 	// publisher's limit of concurrent requests: it may go to an address from a forged announce.
 	forHead bool
-	// check reports whether a body is plausibly the resource. It is used to
-	// find out which address and path work; what they then serve is the
-	// caller's to judge.
+	// check returns an error unless body is plausibly the requested resource. It is used only to discover which address
+	// and path work. After that, the caller is responsible for verifying responses.
 	check func(body []byte) error
 }
 
-// answer is what came: the body, decompressed, and the memory it stands for.
+// answer is a successful response: the decompressed body and its memory reservation.
 type answer struct {
 	body  []byte
 	held  *reservation
-	rtt   time.Duration // from the request to the head of the answer
+	rtt   time.Duration // time from sending the request to receiving the response headers
 	proto string        // such as HTTP/2.0
 }
 
-// release gives the memory back; the body must not be used any more.
+// release returns the body's memory to the budget. The body must not be used afterwards.
 func (a *answer) release() {
 	if a != nil {
 		a.held.release()
 	}
 }
 
-// maxConnectDuration bounds the time until a request has a connection. That is mostly the wait for a
-// connection in use, because dialing has its own timeout.
+// maxConnectDuration limits how long a request waits to obtain a connection. Dialing has its own timeout, so this
+// mainly limits the wait for a busy connection to become available.
 const maxConnectDuration = 2 * time.Minute
 
-// get performs one GET below base. Any status but 200 is a *StatusError.
+// get performs one GET request for r.resource under base. Any status other than 200 results in a *StatusError.
 func (e *endpoint) get(ctx context.Context, base *url.URL, r request) (*answer, error) {
 	u := base.JoinPath(r.resource)
-	if !strings.HasPrefix(u.Path, "/") { // base is a host alone
+	if !strings.HasPrefix(u.Path, "/") { // base has no path
 		u.Path = "/" + u.Path
 	}
 	if r.forHead {
@@ -90,7 +89,7 @@ func (e *endpoint) timed(ctx context.Context, u *url.URL, r request, timeout *ad
 		return a, nil
 	}
 	if cause := context.Cause(wctx); cause != nil && ctx.Err() == nil && !errors.Is(err, ErrStalled) && statusOf(err) == 0 {
-		err = fmt.Errorf("fetch %s: %w", u, cause) // the cause says more than "context canceled"
+		err = fmt.Errorf("fetch %s: %w", u, cause) // more informative than "context canceled"
 	}
 	switch {
 	case errors.Is(err, ErrTimeout):
@@ -124,7 +123,7 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 			cutOff.Reset(limits.answer)
 		}
 	}})
-	// Not http.NewRequest, which parses the URL again.
+	// Avoid http.NewRequest, which would parse the URL again.
 	req := (&http.Request{Method: http.MethodGet, URL: u, Host: u.Host, Header: make(http.Header)}).WithContext(ctx)
 	req.Header.Set("User-Agent", e.userAgent)
 	if r.hint != "" {
@@ -133,7 +132,7 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 	resp, err := e.hc.Do(req)
 	cutOff.Stop()
 	if err != nil {
-		return nil, err // names the URL itself
+		return nil, err // err already includes the URL
 	}
 	defer resp.Body.Close()
 	a := &answer{rtt: time.Since(asked), proto: resp.Proto}
@@ -158,7 +157,8 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 	return a, nil
 }
 
-// retryAfter reads the header of that name: seconds or a date. Zero without.
+// retryAfter parses the Retry-After header, which holds either seconds or a date. It returns zero if the header is
+// missing or invalid.
 func retryAfter(h http.Header) time.Duration {
 	text := h.Get("Retry-After")
 	if n, err := strconv.ParseUint(text, 10, 31); err == nil {
@@ -170,17 +170,16 @@ func retryAfter(h http.Header) time.Duration {
 	return 0
 }
 
-// The initial limits of a body. 16 KiB in 10 s is a fifth of a 64 kbit/s line, so
-// no link that could ever carry an index falls below it; a body that trickles
-// one byte a second is cut off. The bound over all lets 8 MiB through at 28 KB/s.
+// The initial limits for reading a body. A body must deliver stallBytes within every stallWindow. That is a fifth of
+// the capacity of a 64 kbit/s link, so any usable link meets it, but a body that trickles in is aborted.
+// maxBodyDuration limits the entire body, and allows an 8 MiB block at 28 KB/s.
 const (
 	stallWindow     = 10 * time.Second
 	stallBytes      = 16 << 10
 	maxBodyDuration = 5 * time.Minute
 )
 
-// firstBytes is where the buffer of a body of unknown length begins: most
-// advertisements fit in it.
+// firstBytes is the initial buffer size for a body of unknown length. Most advertisements fit in it.
 const firstBytes = 4 << 10
 
 // readBody reads a body of at most limit bytes, and calls cancel if it stalls. Only time spent reading
@@ -191,13 +190,13 @@ func (e *endpoint) readBody(
 	if resp.ContentLength > limit {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrTooLarge, resp.ContentLength, limit)
 	}
-	final, first := limit, int64(firstBytes-1) // final: the most that the body can come to
+	final, first := limit, int64(firstBytes-1) // final is the maximum length of the body
 	if resp.ContentLength >= 0 {
 		final, first = resp.ContentLength, min(resp.ContentLength, freeBytes-1)
 	}
-	buf := newBuffer(int(min(final, first)) + 1) // seeing the end takes room for one byte more
-	var took, all time.Duration                  // since the last stallBytes came, and for the whole body
-	came := 0                                    // in that time
+	buf := newBuffer(int(min(final, first)) + 1) // one extra byte is needed to detect EOF
+	var took, all time.Duration                  // read time in the current stall window, and in total
+	came := 0                                    // bytes read in the current stall window
 	stalled := time.AfterFunc(within.stall, func() { cancel(ErrStalled) })
 	defer stalled.Stop()
 	for {
@@ -233,7 +232,7 @@ func (e *endpoint) readBody(
 		case came >= stallBytes:
 			came, took = 0, 0
 		}
-		// The last bytes count too: small bodies have no others.
+		// Apply the rate limit to the final read too, or small bodies would never be limited.
 		if !wait.For(ctx, e.peer.limiter.ReserveN(time.Now(), n).Delay()) {
 			return nil, ctx.Err()
 		}
@@ -244,7 +243,8 @@ func (e *endpoint) readBody(
 	}
 }
 
-// grow moves a full buffer to one of twice the size, at most about final, that the budget allows.
+// grow copies a full buffer into one of twice the size, capped at final and rounded up to a pooled size. It blocks
+// until the budget has room for the new buffer.
 func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]byte, error) {
 	size := bufferSize(min(int64(2*cap(buf)), final))
 	if err := held.grow(ctx, reserved(int(size))); err != nil {
@@ -254,5 +254,5 @@ func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]by
 	return append(newBuffer(int(size)), buf...), nil
 }
 
-// reserved is what a buffer of size bytes takes of a budget.
+// reserved returns the number of bytes that a buffer of the given size is charged to the budget.
 func reserved(size int) int64 { return max(int64(size)-freeBytes, 0) }

@@ -11,15 +11,16 @@ import (
 	manet "github.com/multiformats/go-multiaddr/net"
 )
 
-// global6 holds all IPv6 unicast addresses of the public Internet; special are
-// the blocks in it that are not, and the one of IPv4 that manet knows a part of. NAT64 (64:ff9b::/96 and 64:ff9b:1::/48), unique
-// local, link-local, loopback and multicast addresses are outside global6.
-// Source: IANA IPv6 Global Unicast Address Assignments, and Special-Purpose
-// Address Registry.
+// global6 contains all public IPv6 unicast addresses. NAT64 (64:ff9b::/96 and 64:ff9b:1::/48), unique local,
+// link-local, loopback and multicast addresses are outside it.
+//
+// special lists the non-public ranges within global6, and one IPv4 range that package manet covers only in part.
+//
+// Source: the IANA registries of IPv6 Global Unicast Address Assignments and of Special-Purpose Addresses.
 var (
 	global6 = netip.MustParsePrefix("2000::/3")
 	special = []netip.Prefix{
-		netip.MustParsePrefix("192.0.0.0/24"),  // protocol assignments, and metadata of some clouds
+		netip.MustParsePrefix("192.0.0.0/24"),  // protocol assignments, and the metadata service of some clouds
 		netip.MustParsePrefix("2001::/23"),     // protocol assignments, and Teredo, which embeds IPv4
 		netip.MustParsePrefix("2001:db8::/32"), // documentation
 		netip.MustParsePrefix("2002::/16"),     // 6to4, which embeds IPv4
@@ -27,8 +28,8 @@ var (
 	}
 )
 
-// IsPublic reports whether ip is an ordinary unicast address of the public
-// Internet. An IPv4 address mapped into IPv6 is judged as IPv4.
+// IsPublic reports whether ip is an ordinary unicast address on the public Internet. An IPv4-mapped IPv6 address is
+// treated as IPv4.
 func IsPublic(ip netip.Addr) bool {
 	ip = ip.Unmap()
 	if slices.ContainsFunc(special, func(block netip.Prefix) bool { return block.Contains(ip) }) {
@@ -41,9 +42,8 @@ func IsPublic(ip netip.Addr) bool {
 	return global6.Contains(ip)
 }
 
-// refusePrivate is a net.Dialer.ControlContext. It sees every address just
-// before it is connected to, after DNS and for each redirect, so a name that
-// changes its meaning between check and use does not help an attacker.
+// refusePrivate is a net.Dialer.ControlContext function that blocks non-public addresses. It runs immediately before
+// each connection, after DNS resolution and for every redirect, so DNS rebinding cannot bypass it.
 func refusePrivate(_ context.Context, network, address string, _ syscall.RawConn) error {
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil || network != "tcp4" && network != "tcp6" {

@@ -13,44 +13,44 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// Source is a chain to be served. Both methods may be called concurrently.
+// Source provides the chain that a handler serves. Its methods may be called concurrently.
 type Source interface {
 	// Head returns the signed head, or [ErrNoHead] for an empty chain.
 	Head(ctx context.Context) (*schema.SignedHead, error)
-	// Block returns the bytes of block c, which the caller may not change, or
-	// [ErrNotFound].
+	// Block returns the bytes of block c, or [ErrNotFound]. The caller must not modify the bytes.
 	Block(ctx context.Context, c cid.Cid) ([]byte, error)
 }
 
-// Cache-Control headers: a head changes, a block never.
+// Cache-Control values. The head must not be cached, whereas blocks are immutable.
 const (
 	headCacheControl  = "no-cache, no-store, must-revalidate"
 	blockCacheControl = "public, max-age=29030400, immutable"
 )
 
-// protocols is the answer to the discovery request of libp2p's HTTP clients.
+// protocols is the response to the protocol discovery request of libp2p HTTP clients.
 const protocols = `{"` + Path + `":{"path":"` + Path + `"}}`
 
-// NewHandler serves src:
+// NewHandler returns a handler that serves src at these paths:
 //
-//	GET, HEAD /ipni/v1/ad/head                 200; 204 with an empty chain
+//	GET, HEAD /ipni/v1/ad/head                 200; 204 if the chain is empty
 //	GET, HEAD /ipni/v1/ad/{cid}                200; 404 for an unknown block
 //	GET, HEAD /signpost/v1/chain/{publisher}   a list of advertisements (ListPath)
 //	GET, HEAD /signpost/v1/blocks/{cid},{cid}  several small blocks (BlocksPath)
-//	GET, HEAD /.well-known/libp2p/protocols    which protocol is where
-//	GET, HEAD /.well-known/libp2p              the same, older path
+//	GET, HEAD /.well-known/libp2p/protocols    libp2p protocol discovery
+//	GET, HEAD /.well-known/libp2p              the same, for older clients
 //
-// Any other path, and a last element that is no CID, is 400; any other method
-// 405; any other failure of src 500 (src is the place to log it). Blocks are
-// sent as stored, whatever their codec. The schema hint is ignored. A publisher
-// below a path of its own wraps the handler in http.StripPrefix.
+// The handler responds with 400 to any other path or an invalid CID, and with 405 to any other method. If src fails
+// with an unexpected error, it responds with 500 and does not log the error, so src should.
+//
+// Blocks are sent unchanged, regardless of their codec. [HintHeader] is ignored. To serve the chain under a path
+// prefix, wrap the handler in [http.StripPrefix].
 func NewHandler(src Source) http.Handler {
 	return &handler{src: src, listing: make(chan struct{}, maxListing)}
 }
 
 type handler struct {
 	src     Source
-	listing chan struct{} // one element for each list that is made
+	listing chan struct{} // semaphore that limits concurrent list requests
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -134,7 +134,7 @@ func contentType(codec uint64) string {
 	return "application/octet-stream"
 }
 
-// serve sends body; conditional and range requests are the library's work.
+// serve writes body to w. http.ServeContent handles conditional and range requests.
 func serve(w http.ResponseWriter, r *http.Request, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -13,24 +13,23 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// Each advertisement names only the one before it, so a reader without a list waits one
-// round trip for each. A list says which advertisements come next, and the reader fetches
-// many at once. It is a hint: the reader accepts an advertisement only if the one after it,
-// or the signed head, names it.
+// Each advertisement links only to its predecessor, so walking a chain normally costs one round trip per advertisement.
+// A list gives the client the CIDs of many predecessors in advance, so that it can fetch them concurrently. The list is
+// only an untrusted hint: the client accepts an advertisement only if its successor or the signed head links to it.
 
-// ListPath, a publisher's ID and ?before=CID is a list of the advertisements before CID in
-// the publisher's chain, the newest first: a CID a line.
+// ListPath is the path prefix of the list endpoint. GET ListPath{publisher}?before={cid} returns the CIDs of the
+// advertisements that precede the given one in the publisher's chain, newest first, one per line.
 const ListPath = "/signpost/v1/chain/"
 
-// MaxListed is how many advertisements one list names at most.
+// MaxListed is the maximum number of advertisements in one list.
 const MaxListed = 1000
 
-// maxListedText is how long a CID may be in a list.
+// maxListedText is the maximum length of a CID in a list, in bytes.
 const maxListedText = 128
 
-// List returns some advertisements before a given one, the newest first; none at the
-// chain's beginning. Most publishers serve no lists: the error then matches [ErrNotFound],
-// or is of another answer.
+// List returns the CIDs of up to [MaxListed] advertisements that precede before, newest first. The result is empty if
+// before is the first advertisement. Most publishers do not support lists. For them, the error matches [ErrNotFound] or
+// describes whatever else they responded with.
 func (p *Publisher) List(ctx context.Context, before cid.Cid) ([]cid.Cid, error) {
 	e := p.current()
 	if e.root == nil {
@@ -49,10 +48,10 @@ func (p *Publisher) List(ctx context.Context, before cid.Cid) ([]cid.Cid, error)
 	return list, nil
 }
 
-// MaxListBytes is how long a list may be.
+// MaxListBytes is the maximum size of a list response.
 const MaxListBytes = MaxListed * maxListedText
 
-// DecodeList decodes the answer to a request for a list.
+// DecodeList decodes the body of a response from [ListPath].
 func DecodeList(body []byte) ([]cid.Cid, error) {
 	list := make([]cid.Cid, 0, MaxListed)
 	for line := range strings.Lines(string(body)) {
@@ -65,11 +64,11 @@ func DecodeList(body []byte) ([]cid.Cid, error) {
 	return list, nil
 }
 
-// maxListing bounds the lists that are made at once: each reads up to MaxListed blocks.
+// maxListing limits the number of lists that are built concurrently, because each reads up to MaxListed blocks.
 const maxListing = 4
 
-// serveList answers GET ListPath + publisher. The advertisement tells the chain, so whose ID is asked
-// for does not matter.
+// serveList serves ListPath. It ignores the publisher ID in the path, because the advertisement in the query already
+// determines the chain.
 func (h *handler) serveList(w http.ResponseWriter, r *http.Request) {
 	before, err := cid.Decode(r.URL.Query().Get("before"))
 	if err != nil {
@@ -91,11 +90,11 @@ func (h *handler) serveList(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "cannot list the chain", http.StatusInternalServerError)
 		return
 	}
-	w.Header().Set("Cache-Control", blockCacheControl) // what is before an advertisement never changes
+	w.Header().Set("Cache-Control", blockCacheControl) // an advertisement's predecessors never change
 	serve(w, r, "text/plain; charset=utf-8", body)
 }
 
-// list walks back from an advertisement. It ends early where a block is missing.
+// list builds the list of advertisements that precede before. It stops early at a missing or undecodable block.
 func (h *handler) list(ctx context.Context, before cid.Cid) ([]byte, error) {
 	var out bytes.Buffer
 	for n, c := 0, before; n <= MaxListed && c.Defined() && ctx.Err() == nil; n++ {

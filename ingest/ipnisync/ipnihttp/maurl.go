@@ -8,14 +8,15 @@ import (
 	"github.com/signpost-index/signpost/internal/httpath"
 )
 
-// ToURL is the URL that a multiaddr stands for: host and port of its leading
-// ip or dns and tcp or udp components, scheme and path from what follows.
-// Without a port the URL has none. Every other component is ignored, /p2p and
-// /sni among them. A multiaddr without scheme component gives an http URL; to
-// be fetched from, an address must say /http or /https.
+// ToURL converts a multiaddr to a URL. The host and port come from the leading ip or dns component and the optional tcp
+// or udp component. The scheme and path come from the components that follow. All other components, including /p2p and
+// /sni, are ignored.
+//
+// A multiaddr without a scheme component yields an http URL. A [Client], however, treats an address as HTTP only if it
+// contains /http or /https.
 func ToURL(a multiaddr.Multiaddr) (*url.URL, error) { return httpath.ToURL(a) }
 
-// FromURL is the multiaddr of an http or https URL: ip4, ip6 or dns, tcp if
-// the URL has a port, the scheme, and http-path if it has a path. A URL with a
-// user, query or fragment is refused, as a multiaddr cannot hold them.
+// FromURL converts an http or https URL to a multiaddr. The result has an ip4, ip6 or dns component, a tcp component if
+// the URL has a port, the scheme, and an http-path component if the URL has a path. FromURL returns an error if the URL
+// has user information, a query or a fragment, because a multiaddr cannot represent them.
 func FromURL(u *url.URL) (multiaddr.Multiaddr, error) { return httpath.FromURL(u) }

@@ -12,20 +12,20 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// Memory is a chain held in memory: a [Source]. Safe for concurrent use.
+// Memory is an in-memory [Source]. It is safe for concurrent use.
 type Memory struct {
 	key   crypto.PrivKey
 	id    peer.ID
 	topic string
 
 	mu     sync.RWMutex
-	blocks map[cid.Cid][]byte // guarded by mu; the slices never change
-	head   *schema.SignedHead // guarded by mu; nil while the chain is empty; replaced, never changed
+	blocks map[cid.Cid][]byte // guarded by mu; the slices are immutable
+	head   *schema.SignedHead // guarded by mu; immutable; nil while the chain is empty
 }
 
-// NewMemory returns an empty chain of the publisher with this key. topic goes
-// into the signed head and may be empty. It panics if the key has no peer ID,
-// which no key of package crypto is without.
+// NewMemory returns an empty chain for the publisher with the given key. The topic is included in the signed head and
+// may be empty. NewMemory panics if no peer ID can be derived from the key, which cannot happen for the key types of
+// package crypto.
 func NewMemory(key crypto.PrivKey, topic string) *Memory {
 	id, err := peer.IDFromPrivateKey(key)
 	if err != nil {
@@ -34,33 +34,31 @@ func NewMemory(key crypto.PrivKey, topic string) *Memory {
 	return &Memory{key: key, id: id, topic: topic, blocks: make(map[cid.Cid][]byte)}
 }
 
-// ID is the publisher's peer ID.
+// ID returns the publisher's peer ID.
 func (m *Memory) ID() peer.ID { return m.id }
 
-// Put stores a block, which may not be changed afterwards, and returns its CID.
+// Put stores a block and returns its CID. The caller must not modify the block afterwards.
 func (m *Memory) Put(block []byte, codec schema.Codec) cid.Cid {
 	c := schema.LinkOf(codec, block)
 	m.PutCID(c, block)
 	return c
 }
 
-// PutCID stores a block under a given CID, matching or not. The block may not
-// be changed afterwards.
+// PutCID stores a block under c without checking that they match. The caller must not modify the block afterwards.
 func (m *Memory) PutCID(c cid.Cid, block []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.blocks[c] = block
 }
 
-// Delete removes a block; removing an unknown one does nothing.
+// Delete removes a block, if present.
 func (m *Memory) Delete(c cid.Cid) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.blocks, c)
 }
 
-// SetHead signs c as the head; cid.Undef makes the chain empty. After an error
-// the head is as before.
+// SetHead signs c and makes it the head. Passing cid.Undef makes the chain empty. On error, the head is unchanged.
 func (m *Memory) SetHead(c cid.Cid) error {
 	var head *schema.SignedHead
 	if c.Defined() {
@@ -75,7 +73,7 @@ func (m *Memory) SetHead(c cid.Cid) error {
 	return nil
 }
 
-// Head returns the signed head, which may not be changed, or [ErrNoHead].
+// Head returns the signed head, or [ErrNoHead]. The caller must not modify the result.
 func (m *Memory) Head(context.Context) (*schema.SignedHead, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -85,8 +83,7 @@ func (m *Memory) Head(context.Context) (*schema.SignedHead, error) {
 	return m.head, nil
 }
 
-// Block returns the bytes of block c, which may not be changed, or
-// [ErrNotFound].
+// Block returns the bytes of block c, or [ErrNotFound]. The caller must not modify the bytes.
 func (m *Memory) Block(_ context.Context, c cid.Cid) ([]byte, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

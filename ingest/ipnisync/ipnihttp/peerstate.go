@@ -10,56 +10,57 @@ import (
 )
 
 const (
-	// readStep is the most that is read of a body at once, so that a publisher's bodies share its
-	// rate evenly.
+	// readStep is the maximum size of one read from a body. Small reads let concurrent responses from a publisher share
+	// its rate limit evenly.
 	readStep = 64 << 10
-	// Requests to one publisher at a time, over all of its addresses; more wait. There are firstInFlight
-	// places. Each request that the publisher could not serve takes one away, down to leastInFlight, and
-	// answersForPlace answers bring one more. 128 hide 32 ms of round trip at 4,000 blocks a second.
+	// The number of concurrent requests to one publisher, across all its addresses, is limited adaptively. The limit
+	// starts at firstInFlight. It decreases by one for each request that the publisher fails to serve, down to
+	// leastInFlight, and increases by one for every answersForPlace responses, up to maxInFlight. The maximum of 128
+	// sustains 4,000 blocks per second at a round-trip time of 32 ms.
 	leastInFlight, firstInFlight, maxInFlight = 4, 32, 128
 	answersForPlace                           = 16
-	// troubleRest is how long a failed request keeps one of the last places.
+	// troubleRest is how long a failed request keeps holding its slot once the limit is at leastInFlight.
 	troubleRest = 5 * time.Second
 )
 
-// peerState is what a Client holds per publisher, shared by all Publisher
-// objects of that peer ID. Safe for concurrent use.
+// peerState is the per-publisher state of a Client. All Publisher values with the same peer ID share it. It is safe for
+// concurrent use.
 type peerState struct {
-	limiter *rate.Limiter       // of bytes read
-	places  *semaphore.Weighted // of maxInFlight, less those taken away
+	limiter *rate.Limiter       // limits the bytes read per second
+	places  *semaphore.Weighted // request slots; maxInFlight in total, of which away are withheld
 
 	headTimeout, blockTimeout adaptiveTimeout
 
-	mu      sync.Mutex // guards the next two
-	away    int        // places taken away
+	mu      sync.Mutex // guards away and answers
+	away    int        // number of slots withheld to lower the concurrency limit
 	answers int
-	// manyServed: the publisher says that it has BlocksPath. manyRefused: something before it
-	// refuses that, or answers instead.
+	// manyServed is set when the publisher signals that it supports BlocksPath. manyRefused is set when a batch request
+	// is rejected or gets an invalid response, for example from a proxy in front of the publisher.
 	manyServed, manyRefused atomic.Bool
 
 	requests, retries, timeouts, stalls, bytes, inFlight atomic.Int64
 }
 
-// Stats is what a Client has seen of one publisher since it first asked it, or
-// since it forgot it among thousands of others.
+// Stats holds a Client's statistics for one publisher. They are reset if the Client evicts the publisher's state, which
+// happens only when it tracks thousands of publishers.
 type Stats struct {
-	// RTT is the time from the last request to the head of its answer, at the
-	// address that served last. Zero while none has answered.
+	// RTT is the time from sending the last request to receiving its response headers, at the address that worked most
+	// recently. It is zero if there has been no response.
 	RTT time.Duration
-	// AnswerTimeout is how long the next request for a block waits for its response to begin.
+	// AnswerTimeout is how long the next block request waits for response headers.
 	AnswerTimeout time.Duration
-	Requests      int64 // HTTP requests, retries and discovery included
-	Retries       int64 // rounds over the addresses that were repeated
-	Timeouts      int64 // requests without an answer in time
-	Stalls        int64 // bodies that came too slowly
-	Bytes         int64 // of bodies, after decompression
-	InFlight      int   // requests now
+	Requests      int64 // HTTP requests, including retries and discovery
+	Retries       int64 // repeated passes over the publisher's addresses
+	Timeouts      int64 // requests whose response headers did not arrive in time
+	Stalls        int64 // responses whose body arrived too slowly
+	Bytes         int64 // body bytes received, after decompression
+	InFlight      int   // requests in progress
 }
 
 func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	limit, burst := rate.Inf, int64(readStep)
 	if rateBytes > 0 {
-		limit, burst = rate.Limit(rateBytes), max(min(rateBytes, 1<<30), readStep) // a second's worth may come at once
+		limit, burst = rate.Limit(rateBytes), max(min(rateBytes, 1<<30), readStep) // allow a burst of one second
 	}
 	s := &peerState{places: semaphore.NewWeighted(maxInFlight), away: maxInFlight - firstInFlight, limiter: rate.NewLimiter(limit, int(burst))}
 	s.places.TryAcquire(int64(s.away))
@@ -68,7 +69,8 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	return s
 }
 
-// leave ends a request. served says whether the publisher could serve it.
+// leave releases the slot of a finished request and adjusts the concurrency limit. served reports whether the publisher
+// was able to handle the request.
 func (s *peerState) leave(served bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,49 +16,46 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// probeTimeout bounds a probe of all addresses, which are asked side by side.
+// probeTimeout limits an entire probe. All addresses are probed concurrently.
 const probeTimeout = 30 * time.Second
 
-// Verdict is what a [Client.Probe] found, for the provider to act on.
+// Verdict is the result of [Client.Probe]. It is intended to help a provider fix its publisher.
 type Verdict struct {
-	// Publisher is the peer ID that was asked for.
+	// Publisher is the peer ID of the probed publisher.
 	Publisher string `json:"publisher"`
-	// OK: an indexer can fetch the chain, at one address at least.
+	// OK reports whether an indexer can fetch the chain from at least one address.
 	OK bool `json:"ok"`
-	// Summary is one sentence for people.
+	// Summary is a one-sentence, human-readable description of the result.
 	Summary string `json:"summary"`
-	// Head is the CID of the newest advertisement; of the first address that is
-	// well, where they differ.
+	// Head is the CID of the newest advertisement. If the addresses disagree, it comes from the first one that works.
 	Head string `json:"head,omitempty"`
-	// Addresses has one element for each address, in the order given, at most 16.
+	// Addresses holds the results for the first 16 addresses, in the order given.
 	Addresses []AddressVerdict `json:"addresses"`
 }
 
-// AddressVerdict is the part of one address.
+// AddressVerdict is the result of probing one address.
 type AddressVerdict struct {
-	// Address is the multiaddr that was given.
+	// Address is the probed multiaddr.
 	Address string `json:"address"`
-	// URL is where the head was asked for; empty for libp2p streams.
+	// URL is the URL from which the head was requested. It is empty for libp2p streams.
 	URL string `json:"url,omitempty"`
-	// OK: head, newest advertisement and the first block of its entries are there
-	// and good.
+	// OK reports whether the head, the newest advertisement and the first block of its entries were all fetched and
+	// found valid.
 	OK bool `json:"ok"`
-	// Problem is the kind of what is wrong; empty if nothing is.
+	// Problem classifies the failure. It is empty if OK is true.
 	Problem Problem `json:"problem,omitempty"`
-	// Text says in words what is wrong and what to do, or what is well.
+	// Text describes the problem and its remedy, or the successful result, in human-readable form.
 	Text string `json:"text"`
-	// Head is the CID of the newest advertisement, once the signed head is good.
+	// Head is the CID of the newest advertisement. It is set only if the signed head is valid.
 	Head string `json:"head,omitempty"`
-	// RTTMillis is the time from asking for the head to the answer, connection
-	// not included, milliseconds.
+	// RTTMillis is the round-trip time of the head request in milliseconds, excluding connection setup.
 	RTTMillis float64 `json:"rtt_ms,omitempty"`
-	// HTTP is the version spoken, such as HTTP/2.0.
+	// HTTP is the protocol version of the response, such as HTTP/2.0.
 	HTTP string `json:"http,omitempty"`
 }
 
-// Probe asks every address of a publisher for the head, its advertisement and
-// the first block of the entries, as an indexer would, and says what is wrong
-// with each. It takes 30 s at most; nothing is tried twice.
+// Probe checks each address of a publisher and reports any problems. Like an indexer, it fetches the signed head, the
+// newest advertisement and the first block of its entries. It takes at most 30 s and does not retry.
 func (c *Client) Probe(ctx context.Context, info peer.AddrInfo) Verdict {
 	v := Verdict{Publisher: info.ID.String(), Addresses: []AddressVerdict{}}
 	if err := info.ID.Validate(); err != nil {
@@ -82,7 +79,8 @@ func (c *Client) Probe(ctx context.Context, info peer.AddrInfo) Verdict {
 	return v
 }
 
-// summarise fills in the fields about all addresses. more is the number of addresses that were not asked.
+// summarise sets OK, Head and Summary from the per-address results. more is the number of addresses that were skipped
+// because they exceed maxAddresses.
 func (v *Verdict) summarise(more int) {
 	var usable, good int
 	var bad *AddressVerdict
@@ -114,18 +112,18 @@ func (v *Verdict) summarise(more int) {
 	}
 }
 
-// probe is the probing of one address.
+// probe holds the state for probing one address.
 type probe struct {
 	id peer.ID
 	v  *AddressVerdict
 }
 
-// fail records what is wrong.
+// fail records a problem and its description in the result.
 func (p *probe) fail(problem Problem, format string, args ...any) {
 	p.v.Problem, p.v.Text = problem, clip(fmt.Sprintf(format, args...))
 }
 
-// clip bounds a text, parts of which come from the publisher.
+// clip truncates a message, which may include arbitrarily long text from the publisher.
 func clip(text string) string {
 	const most = 1000 // bytes
 	if len(text) > most {
@@ -156,7 +154,8 @@ func (p *probe) run(ctx context.Context, c *Client, a multiaddr.Multiaddr) {
 	p.v.Text = fmt.Sprintf("all is well: head %s, %.1f ms, %s", p.v.Head, p.v.RTTMillis, p.v.HTTP)
 }
 
-// endpoint makes of the address what an indexer would, or says why it would not.
+// endpoint returns the endpoint that an indexer would use for the address. If the address is unusable, it records the
+// reason and returns nil.
 func (p *probe) endpoint(c *Client, a multiaddr.Multiaddr) *endpoint {
 	if e := c.httpEndpoint(p.id, a); e != nil {
 		p.v.URL = e.root.JoinPath(Path, "head").String()
@@ -179,7 +178,7 @@ func hasCircuit(a multiaddr.Multiaddr) bool {
 	return err == nil
 }
 
-// head says why there is no signed head.
+// head records why fetching the signed head failed.
 func (p *probe) head(e *endpoint, err error) {
 	var signer *signerError
 	switch {
@@ -198,7 +197,7 @@ func (p *probe) head(e *endpoint, err error) {
 	}
 }
 
-// block fetches a block that the chain names, or says why it does not come.
+// block fetches a block that the chain links to. On failure it records the problem and returns false.
 func (p *probe) block(ctx context.Context, pub *Publisher, what string, c cid.Cid, hint Hint, missing Problem) (block []byte, ok bool) {
 	block, err := pub.Block(ctx, c, hint)
 	switch {
@@ -214,8 +213,7 @@ func (p *probe) block(ctx context.Context, pub *Publisher, what string, c cid.Ci
 	return block, err == nil
 }
 
-// advertisement fetches and judges the newest advertisement; nil if it is not
-// fit.
+// advertisement fetches and validates the newest advertisement. On failure it records the problem and returns nil.
 func (p *probe) advertisement(ctx context.Context, pub *Publisher, c cid.Cid) *schema.Advertisement {
 	block, ok := p.block(ctx, pub, "advertisement", c, HintAdvertisement, ProblemAdMissing)
 	if !ok {
@@ -246,7 +244,7 @@ func (p *probe) advertisement(ctx context.Context, pub *Publisher, c cid.Cid) *s
 	return nil
 }
 
-// entries fetches and judges the first block of the advertisement's entries.
+// entries fetches and validates the first block of the advertisement's entries, and reports whether it succeeded.
 func (p *probe) entries(ctx context.Context, pub *Publisher, ad *schema.Advertisement) bool {
 	c := ad.Entries
 	if ad.IsRm || c == schema.NoEntries {

@@ -10,41 +10,41 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Problem is a kind of problem with an address, for programs. The text beside it is
-// for people.
+// Problem is a machine-readable code for a problem with an address. [AddressVerdict.Text] is the corresponding
+// human-readable description.
 type Problem string
 
-// The problems that a probe may find, in the order of its checks.
+// The problems that a probe can report, in the order in which it checks for them.
 const (
-	ProblemAddress        Problem = "address"           // not one that can be dialled
-	ProblemUnknownHost    Problem = "unknown-host"      // the name does not resolve
-	ProblemPrivate        Problem = "private-address"   // not on the public Internet
-	ProblemRefused        Problem = "refused"           // nobody listens on the port
-	ProblemTimeout        Problem = "timeout"           // no connection, or no answer in time
-	ProblemUnreachable    Problem = "unreachable"       // no connection for another reason
-	ProblemTLS            Problem = "tls"               // certificate or handshake
-	ProblemNotHTTP        Problem = "not-http"          // something else is spoken there
-	ProblemNoStreamHTTP   Problem = "no-stream-http"    // libp2p without this protocol
-	ProblemRedirects      Problem = "redirects"         // too many, or away from a stream
-	ProblemNotFound       Problem = "not-found"         // 404 or 403 at both forms of the path
-	ProblemStatus         Problem = "status"            // any other status
-	ProblemStalled        Problem = "stalled"           // the answer came too slowly
-	ProblemTooLarge       Problem = "too-large"         // the answer is longer than allowed
+	ProblemAddress        Problem = "address"           // the address cannot be dialed
+	ProblemUnknownHost    Problem = "unknown-host"      // the host name does not resolve
+	ProblemPrivate        Problem = "private-address"   // the address is not on the public Internet
+	ProblemRefused        Problem = "refused"           // the connection was refused
+	ProblemTimeout        Problem = "timeout"           // the connection or the response timed out
+	ProblemUnreachable    Problem = "unreachable"       // there is no route to the host
+	ProblemTLS            Problem = "tls"               // invalid certificate or failed handshake
+	ProblemNotHTTP        Problem = "not-http"          // the server does not speak HTTP
+	ProblemNoStreamHTTP   Problem = "no-stream-http"    // the libp2p peer does not support this protocol
+	ProblemRedirects      Problem = "redirects"         // too many redirects, or a redirect out of a stream
+	ProblemNotFound       Problem = "not-found"         // 404 or 403 both with and without Path
+	ProblemStatus         Problem = "status"            // any other unexpected HTTP status
+	ProblemStalled        Problem = "stalled"           // the response arrived too slowly
+	ProblemTooLarge       Problem = "too-large"         // the response exceeds its size limit
 	ProblemEmpty          Problem = "empty"             // the chain has no head
-	ProblemHead           Problem = "bad-head"          // not a signed head
-	ProblemOtherKey       Problem = "other-key"         // head or peer of another identity
-	ProblemHeadSignature  Problem = "head-signature"    // of the head
+	ProblemHead           Problem = "bad-head"          // the response is not a signed head
+	ProblemOtherKey       Problem = "other-key"         // the signer or the libp2p peer has another peer ID
+	ProblemHeadSignature  Problem = "head-signature"    // the head's signature is invalid
 	ProblemAdMissing      Problem = "ad-missing"        // 404 for the newest advertisement
-	ProblemAdHash         Problem = "ad-hash"           // its bytes are others
-	ProblemAd             Problem = "bad-ad"            // it cannot be read or is not valid
-	ProblemAdSignature    Problem = "ad-signature"      // of the advertisement
+	ProblemAdHash         Problem = "ad-hash"           // the advertisement does not match its CID
+	ProblemAd             Problem = "bad-ad"            // the advertisement is malformed or invalid
+	ProblemAdSignature    Problem = "ad-signature"      // the advertisement's signature is invalid
 	ProblemNotProvider    Problem = "not-provider"      // signer, publisher and provider differ
 	ProblemEntriesMissing Problem = "entries-missing"   // 404 for the first block of entries
-	ProblemEntries        Problem = "bad-entries"       // it cannot be read
-	ProblemOther          Problem = "connection-failed" // the connection broke
+	ProblemEntries        Problem = "bad-entries"       // the first block of entries is malformed
+	ProblemOther          Problem = "connection-failed" // any other connection failure
 )
 
-// signerError is part of an ErrBadHead: the key is another's.
+// signerError is wrapped together with ErrBadHead when the head is signed by a peer other than the publisher.
 type signerError struct{ signer peer.ID }
 
 func (e *signerError) Error() string { return "signed by " + e.signer.String() }
@@ -56,7 +56,7 @@ func statusOf(err error) int {
 	return 0
 }
 
-// failed says why what could not be fetched.
+// failed classifies a fetch error and records it as the problem. The what parameter names the resource in the message.
 func (p *probe) failed(what string, e *endpoint, err error) {
 	dial, at := dialProblem(err), e.address()
 	switch {
@@ -100,6 +100,6 @@ func (p *probe) failed(what string, e *endpoint, err error) {
 	}
 }
 
-// spokeFirst is in the error that net/http has for a server that sends before it is asked, as libp2p
-// does; there is no better way to tell.
+// spokeFirst is a substring of the error that net/http returns when a server sends data before it has received a
+// request, as libp2p servers do. There is no other way to detect that case.
 const spokeFirst = "readLoopPeekFailLocked"

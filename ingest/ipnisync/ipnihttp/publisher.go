@@ -17,27 +17,24 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// maxAddresses bounds how many addresses of a publisher are tried, as each may
-// cost a time-out. An announce can carry thousands.
+// maxAddresses is the maximum number of addresses that are tried for one publisher. An announce can contain thousands,
+// and each may take a full timeout to fail.
 const maxAddresses = 16
 
-// Publisher is one publisher, asked at its addresses. Safe for concurrent use.
+// Publisher fetches the chain of one publisher. It is safe for concurrent use.
 //
-// It tries the addresses in order until one has served a block or the head. From then
-// on the answers of that address are final. The others are tried only when it cannot
-// be reached.
+// It tries the publisher's addresses in order until one serves a block or the head. After that, responses from that
+// address are final, including error responses. The other addresses are tried only if it becomes unreachable.
 type Publisher struct {
 	client    *Client
 	id        peer.ID
 	peer      *peerState
 	endpoints []*endpoint
-	good      atomic.Pointer[endpoint] // the one that served last; nil before that
+	good      atomic.Pointer[endpoint] // the endpoint that most recently served the chain; initially nil
 }
 
-// Publisher returns the publisher info.ID, to be asked at those of info.Addrs
-// that are HTTP addresses, or if there are none at its libp2p stream addresses;
-// the first 16 count. The error is [ErrNoAddress] if there is none that can be
-// used. Nothing is dialled yet.
+// Publisher returns a Publisher for info.ID. It uses the first 16 HTTP addresses in info.Addrs or, if there are none,
+// the first 16 libp2p addresses. It returns [ErrNoAddress] if no address is usable. It does not connect.
 func (c *Client) Publisher(info peer.AddrInfo) (*Publisher, error) {
 	if err := info.ID.Validate(); err != nil {
 		return nil, fmt.Errorf("publisher: %w", err)
@@ -63,20 +60,20 @@ func (c *Client) Publisher(info peer.AddrInfo) (*Publisher, error) {
 	return p, nil
 }
 
-// ID is the publisher's peer ID.
+// ID returns the publisher's peer ID.
 func (p *Publisher) ID() peer.ID { return p.id }
 
-// Addr is the address that answered last, or the first one while none has. It
-// carries no /p2p part.
+// Addr returns the address that worked most recently, or the first address if none has worked yet. The result has no
+// /p2p component.
 func (p *Publisher) Addr() multiaddr.Multiaddr { return p.current().address() }
 
-// current is the endpoint that served last, or the first one while none has.
+// current returns the endpoint that worked most recently, or the first endpoint if none has worked yet.
 func (p *Publisher) current() *endpoint {
 	return cmp.Or(p.good.Load(), p.endpoints[0])
 }
 
-// Stats is a snapshot of what was seen of this publisher, whichever Publisher
-// object of the same Client saw it. It costs next to nothing.
+// Stats returns a snapshot of the publisher's statistics. They cover all Publisher values of the Client with the same
+// peer ID. Stats is cheap to call.
 func (p *Publisher) Stats() Stats {
 	e := p.current()
 	return Stats{
@@ -87,9 +84,8 @@ func (p *Publisher) Stats() Stats {
 	}
 }
 
-// Head fetches the signed head. Its signature is verified and its signer is
-// p.ID(). Errors: [ErrNoHead] for an empty chain, [ErrBadHead], or those of the
-// package comment.
+// Head fetches the signed head and verifies that it is signed by p.ID(). It returns [ErrNoHead] if the chain is empty
+// and [ErrBadHead] if the head is invalid. The package documentation lists the other errors.
 func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 	head, _, err := p.head(ctx)
 	return head, err
@@ -130,9 +126,9 @@ func (p *Publisher) verifyHead(body []byte) (*schema.SignedHead, error) {
 	return head, nil
 }
 
-// Block fetches the block c, at most schema.MaxBlockBytes of it. Its bytes are
-// not verified yet: that comes with decoding. hint may be empty. The error
-// matches [ErrNotFound] if the publisher does not have the block.
+// Block fetches block c, which must not exceed schema.MaxBlockBytes. It does not verify the block against its CID; the
+// decoders in package schema do that. The hint may be empty. If the publisher does not have the block, the error
+// matches [ErrNotFound].
 func (p *Publisher) Block(ctx context.Context, c cid.Cid, hint Hint) ([]byte, error) {
 	b, err := p.Fetch(ctx, c, hint, nil)
 	return b.Bytes, err
@@ -144,22 +140,23 @@ type Block struct {
 	held  *reservation
 }
 
-// Release gives the memory back to the budget. Bytes may not be used after it.
-// It may be called more than once, and on the zero Block.
+// Release returns the block's memory to the budget. Bytes must not be used afterwards. Release may be called more than
+// once, and on the zero Block.
 func (b Block) Release() { b.held.release() }
 
-// Recycle is Release that lets a later fetch overwrite Bytes. Call it once at most, when nothing refers
-// to them any more.
+// Recycle is like Release, but also allows a later fetch to reuse the buffer. It must be called at most once, and only
+// when no references to Bytes remain.
 func (b Block) Recycle() {
-	if b.Release(); b.held != nil { // else the bytes are not those of a fetch
+	if b.Release(); b.held != nil { // without a reservation, the buffer may not belong to a fetch
 		recycle(b.Bytes)
 	}
 }
 
-// Fetch is Block within a budget, which may be nil: memory is taken from it in
-// steps while the body comes, and kept until the Block is released. After an
-// error nothing is kept. While the budget is full the fetch waits, for as long
-// as ctx lasts; that time is not held against the publisher.
+// Fetch is like [Publisher.Block], but charges the block's memory to budget, which may be nil. Memory is reserved
+// incrementally as the body arrives and stays reserved until the Block is released. On error, nothing stays reserved.
+//
+// If the budget is exhausted, Fetch waits until memory is available or ctx is done. That wait does not count toward the
+// publisher's timeouts.
 func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Budget) (Block, error) {
 	if !c.Defined() {
 		return Block{}, errors.New("fetch block: undefined CID")
@@ -180,8 +177,8 @@ func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Bud
 	return Block{Bytes: a.body, held: a.held}, nil
 }
 
-// round asks the address that served last, and if there is none or it cannot be
-// reached, the others in order. An address that serves becomes the good one.
+// round makes one pass over the publisher's endpoints. It starts with p.good. If that is unset or unreachable, it tries
+// the others in order, and stores the first one that serves the request in p.good.
 func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
 	var goodErr error
 	var errs []error
@@ -208,16 +205,15 @@ func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
 		}
 	}
 	if goodErr != nil {
-		// What strange addresses say about a block does not outweigh that the
-		// one that is known to have the chain is away for the moment.
+		// The address that is known to have the chain is temporarily unreachable. Report that instead of an error such
+		// as "not found" from an unproven address.
 		return nil, goodErr
 	}
 	return nil, telling(errs)
 }
 
-// telling picks what to report when no address has ever served: an answer
-// rather than a failed connection, and of the answers one that may pass rather
-// than "not found", which may be taken for final.
+// telling selects the error to report when no address has ever worked. It prefers an HTTP response to a connection
+// failure. Among responses, it picks "not found" last, because the caller may treat that as permanent.
 func telling(errs []error) error {
 	var notFound error
 	for _, err := range errs {
@@ -235,13 +231,13 @@ func telling(errs []error) error {
 	return errors.Join(errs...)
 }
 
-// served reports whether err stands for an answer that only a publisher of a
-// chain gives: success, or 204 for an empty chain.
+// served reports whether err shows that the address serves the chain: the request either succeeded or returned 204,
+// which indicates an empty chain.
 func served(err error) bool {
 	return err == nil || hasStatus(err, http.StatusNoContent)
 }
 
-// answered reports whether err is about an answer, not about the way to it.
+// answered reports whether err describes a response from the server, as opposed to a transport failure.
 func answered(err error) bool {
 	return statusOf(err) != 0 || errors.Is(err, ErrTooLarge) || errors.Is(err, errImplausible)
 }
@@ -250,5 +246,5 @@ func hasStatus(err error, codes ...int) bool {
 	return slices.Contains(codes, statusOf(err))
 }
 
-// errImplausible marks an answer of 200 that is not the resource asked for.
+// errImplausible indicates a 200 response whose body is not the requested resource.
 var errImplausible = errors.New("not what was asked for")

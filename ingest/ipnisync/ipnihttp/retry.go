@@ -11,19 +11,19 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// maxRetries bounds how often one fetch goes round the addresses again. It is
-// for what passes in a second; the caller's own back-off is for the rest.
+// maxRetries is the maximum number of times that a fetch repeats its pass over the addresses. These retries handle
+// failures that last about a second. The caller's own backoff handles longer ones.
 const maxRetries = 2
 
-// maxRetryAfter is the longest wait that a publisher may ask for; an answer that
-// asks for more is returned, and says how much.
+// maxRetryAfter is the longest Retry-After delay that a fetch waits for. If the publisher requests a longer one, the
+// fetch returns the StatusError, which includes the delay.
 const maxRetryAfter = 30 * time.Second
 
-// firstPause is the one before the first retry; the next one is four times as long.
+// firstPause is the backoff before the first retry. The second backoff is four times as long.
 const firstPause = 200 * time.Millisecond
 
-// get goes round the addresses until one answers, or they fail in a way that waiting a
-// moment does not mend, or maxRetries times. It begins no pause that ctx would not outlast.
+// get fetches a resource and retries transient failures up to maxRetries times. It gives up early if the backoff would
+// extend past the deadline of ctx.
 func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
 	for try := 0; ; try++ {
 		a, err := p.round(ctx, r)
@@ -47,9 +47,8 @@ func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
 	}
 }
 
-// passesSoon reports whether err is worth another try in a moment: a connection
-// that was refused or broke, or a server that says it is busy. What has taken
-// its time already, as time-outs have, is not.
+// passesSoon reports whether err is transient and worth a quick retry, such as a refused or reset connection or a
+// response saying that the server is busy. Timeouts are not retried, because they have already taken a long time.
 func passesSoon(err error) bool {
 	if statusOf(err) != 0 {
 		return hasStatus(err, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)
@@ -75,7 +74,7 @@ func isNoSuchHost(err error) bool {
 	return errors.As(err, &dns) && dns.IsNotFound
 }
 
-// isTLS reports whether the two sides disagree about TLS.
+// isTLS reports whether err is a TLS failure, such as an invalid certificate or a server that does not speak TLS.
 func isTLS(err error) bool {
 	return errors.Is(err, http.ErrSchemeMismatch) || errors.As(err, new(*tls.CertificateVerificationError)) ||
 		errors.As(err, new(tls.RecordHeaderError)) || errors.As(err, new(tls.AlertError))

@@ -19,17 +19,17 @@ import (
 )
 
 const (
-	// StreamProtocol is HTTP/1.1 on a libp2p stream
+	// StreamProtocol is the libp2p protocol ID for HTTP/1.1 over a stream
 	// (https://github.com/libp2p/specs/tree/master/http).
 	StreamProtocol = "/http/1.1"
-	// maxProtocolsBytes bounds the answer that lists a publisher's protocols.
+	// maxProtocolsBytes is the maximum size of a protocol discovery response.
 	maxProtocolsBytes = 8 << 10
 )
 
-// errNoStreamHTTP: the peer is there and does not serve this protocol.
+// errNoStreamHTTP means that the libp2p peer is reachable but does not support this protocol.
 var errNoStreamHTTP = errors.New("publisher serves no " + Path + " over libp2p streams (data-transfer, the older protocol, is not supported)")
 
-// Streams reaches publishers over libp2p streams. Package streams opens it.
+// Streams is the transport that reaches publishers over libp2p streams. Use Open in package streams to create one.
 type Streams struct {
 	*streamFuncs // a pointer keeps Streams comparable
 }
@@ -39,23 +39,23 @@ type streamFuncs struct {
 	close func() error
 }
 
-// DialStream opens a stream of StreamProtocol to a peer, and returns the address where it has reached the
-// peer. If a provider can mend why there is none, the error is a [DialError].
+// DialStream opens a [StreamProtocol] stream to a peer, and returns the stream and the address at which the peer was
+// reached. For failures that the provider can fix, it returns a [DialError].
 type DialStream func(ctx context.Context, to peer.AddrInfo) (conn net.Conn, at multiaddr.Multiaddr, err error)
 
-// NewStreams returns Streams that dial, and close, with these functions.
+// NewStreams returns a Streams that opens streams with dial and calls close when it is closed.
 func NewStreams(dial DialStream, close func() error) *Streams {
 	return &Streams{&streamFuncs{dial, close}}
 }
 
-// Close ends all connections.
+// Close closes all connections.
 func (s *Streams) Close() error { return s.close() }
 
-// DialError is why there is no stream to a publisher: [ProblemUnknownHost], [ProblemOtherKey] or
-// [ProblemNoStreamHTTP].
+// DialError explains why a stream to a publisher could not be opened. Problem is [ProblemUnknownHost],
+// [ProblemOtherKey] or [ProblemNoStreamHTTP].
 type DialError struct {
 	Problem Problem
-	Peer    peer.ID // that answers, with ProblemOtherKey
+	Peer    peer.ID // the peer that responded instead; set only for ProblemOtherKey
 	Err     error
 }
 
@@ -68,12 +68,13 @@ func (e *DialError) Error() string {
 
 func (e *DialError) Unwrap() error { return e.Err }
 
-// Is makes the error of a peer without the protocol match the one of a peer that does not say where it is.
+// Is makes a DialError with ProblemNoStreamHTTP match the error for failed protocol discovery. Both mean that the peer
+// does not serve its chain over streams.
 func (e *DialError) Is(target error) bool {
 	return target == errNoStreamHTTP && e.Problem == ProblemNoStreamHTTP
 }
 
-// dialProblem is what a DialError in err says; the zero value if there is none.
+// dialProblem returns the DialError in err's chain, or the zero value if there is none.
 func dialProblem(err error) DialError {
 	if d := (*DialError)(nil); errors.As(err, &d) {
 		return *d
@@ -81,14 +82,14 @@ func dialProblem(err error) DialError {
 	return DialError{}
 }
 
-// streamTarget is a publisher as it is reached over streams.
+// streamTarget holds a publisher's libp2p addresses and records which of them is in use.
 type streamTarget struct {
 	id    peer.ID
 	addrs []multiaddr.Multiaddr // without /p2p
 	used  atomic.Pointer[multiaddr.Multiaddr]
 }
 
-// address is the one that a connection went to, or the first.
+// address returns the address of the most recent connection, or the first address if there has been none.
 func (t *streamTarget) address() multiaddr.Multiaddr {
 	return *cmp.Or(t.used.Load(), &t.addrs[0])
 }
@@ -108,7 +109,7 @@ func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
 	}
 }
 
-// mayLeadTo reports whether dialing a can result in a connection to remote. A name can lead anywhere.
+// mayLeadTo reports whether dialing a can result in a connection to remote. A DNS name can resolve to any address.
 func mayLeadTo(a, remote multiaddr.Multiaddr) bool {
 	if !startsWithIP(a) {
 		return true
@@ -133,8 +134,8 @@ func startsWithIP(a multiaddr.Multiaddr) bool {
 	return false
 }
 
-// streamEndpoint returns the publisher's stream addresses as one endpoint, or
-// ErrNoAddress.
+// streamEndpoint returns a single endpoint for all libp2p addresses of the publisher, or ErrNoAddress if none is
+// usable.
 func (c *Client) streamEndpoint(info peer.AddrInfo) (*endpoint, error) {
 	if c.streams == nil {
 		return nil, fmt.Errorf("%w (libp2p streams are not open here)", ErrNoAddress)
@@ -155,11 +156,11 @@ func (c *Client) streamEndpoint(info peer.AddrInfo) (*endpoint, error) {
 	return &endpoint{hc: c.overlay, userAgent: c.userAgent, peer: c.peers.Of(info.ID), to: t}, nil
 }
 
-// targetKey carries the *streamTarget of a request to the dialler.
+// targetKey is the context key that passes a request's *streamTarget to the dialer.
 type targetKey struct{}
 
-// transport speaks HTTP/1.1 on streams. Each request has its own, as other
-// implementations expect; opening one costs no round trip.
+// transport returns an HTTP/1.1 transport over libp2p streams. Each request uses a new stream, as other implementations
+// expect. Opening a stream does not cost a round trip.
 func (s *Streams) transport() *http.Transport {
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -178,7 +179,7 @@ func (s *Streams) transport() *http.Transport {
 	}
 }
 
-// refuseLeavingTheStream lets a publisher redirect within its own stream host.
+// refuseLeavingTheStream is the redirect policy for streams. It allows only redirects to the same libp2p peer.
 func refuseLeavingTheStream(req *http.Request, via []*http.Request) error {
 	if req.URL.Scheme != "http" || req.URL.Host != via[0].URL.Host {
 		return fmt.Errorf("%w: from a libp2p stream to %s", errRedirects, req.URL)
@@ -186,12 +187,13 @@ func refuseLeavingTheStream(req *http.Request, via []*http.Request) error {
 	return boundRedirects(req, via)
 }
 
-// discover asks over the stream at which path the protocol is served, first at the current well-known
-// location and then at that of older servers. short is nil if long is the only candidate.
+// discover asks a libp2p peer for the path at which it serves the protocol. It tries the current well-known URL first,
+// and then the one that older servers use. It returns the candidate base URLs in the order to try; short is nil if
+// there is only one.
 func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url.URL, err error) {
 	root := &url.URL{Scheme: "http", Host: e.to.id.String(), Path: "/"}
 	r := request{limitBytes: maxProtocolsBytes, forHead: forHead}
-	var first error // what the present place says counts
+	var first error // the error from the current well-known URL takes precedence
 	for _, r.resource = range []string{".well-known/libp2p/protocols", ".well-known/libp2p"} {
 		a, err := e.get(ctx, root, r)
 		if err == nil {
@@ -205,16 +207,16 @@ func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url
 		}
 	}
 	if answered(first) && !passesSoon(first) {
-		// The answer was not about the resource, so its status must not be taken
-		// for one that is: 404 would mean that a block is not there.
+		// Use %v to hide the status code, which refers to the discovery request. The caller would otherwise interpret a
+		// 404 as a missing block.
 		return nil, nil, fmt.Errorf("%w: %v", errNoStreamHTTP, first)
 	}
 	return nil, nil, fmt.Errorf("discover: %w", first)
 }
 
-// streamBases reads a discovery answer. The path it gives is that of the
-// protocol. Some mean the path below which the protocol's own begins; if it does
-// not end in it, that is tried first, as the reference's client does.
+// streamBases parses a discovery response into candidate base URLs. The advertised path should be the full path of the
+// protocol, but some servers advertise only the prefix that precedes Path. If the path does not end in Path, the first
+// candidate therefore has Path appended, as in the reference client.
 func streamBases(root *url.URL, body []byte) (long, short *url.URL, err error) {
 	var protocols map[string]struct {
 		Path string `json:"path"`
@@ -233,9 +235,9 @@ func streamBases(root *url.URL, body []byte) (long, short *url.URL, err error) {
 	return base.JoinPath(Path), base, nil
 }
 
-// dialable matches the protocols of an address that the host has a transport for, or of a name that may
-// stand for some: TCP, with WebSocket or without, and QUIC. A relay is none, as it would be asked to dial
-// what we must not.
+// dialable matches the protocol stacks that the libp2p host can dial: TCP with or without WebSocket, QUIC, and dnsaddr
+// names, which may resolve to those. Relay addresses are excluded, because a relay could be used to reach addresses
+// that we must not dial.
 var dialable = regexp.MustCompile(`^/(dnsaddr|(ip6zone/)?(ip[46]|dns[46]?)/(tcp(/(tls|sni|wss?))*|udp/quic-v1))$`)
 
 func canDial(a multiaddr.Multiaddr) bool {

@@ -19,11 +19,11 @@ const (
 	timeoutMemory = 12 * time.Hour
 )
 
-// timeouts are the time limits of one request.
+// timeouts holds the time limits of one request.
 type timeouts struct {
 	answer time.Duration // until the response headers arrive
 	stall  time.Duration // for each stallBytes of the body
-	body   time.Duration // for the whole body
+	body   time.Duration // for the entire body
 }
 
 // adaptiveTimeout is the timeout for one kind of request to one publisher. It starts short, so that
@@ -82,7 +82,7 @@ func (a *adaptiveTimeout) succeeded(took time.Duration) {
 	}
 }
 
-// slowError wraps ErrTimeout or ErrStalled, and says how long the next attempt waits.
+// slowError wraps ErrTimeout or ErrStalled and adds the timeout of the next attempt.
 type slowError struct {
 	error
 	used, next timeouts

@@ -15,20 +15,18 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// Bounds of one request that is served on a stream. A block of 8 MiB within
-// serveTimeout is 28 KB/s.
+// Limits for a request that is served over a stream. serveTimeout allows an 8 MiB block at 28 KB/s.
 const (
 	serveHeaderTimeout = 10 * time.Second
 	serveTimeout       = 5 * time.Minute
 	serveHeaderBytes   = 16 << 10
 )
 
-// Listen accepts the streams of HTTP requests that peers of h open from
-// now on, for [Serve]. h should have the publisher's identity, as that is
-// who its peers dial. It stays the caller's, to be closed after the listener.
+// Listen returns a listener for the HTTP streams that peers open to h. Pass it to [Serve]. The host should use the
+// publisher's identity, because that is the peer ID that indexers dial. The caller still owns h and must close it after
+// the listener.
 func Listen(h host.Host) (net.Listener, error) {
-	// A client that has sent its request may close its side; that is no reason
-	// to stop answering.
+	// A client may close its write side after sending the request. IgnoreEOF keeps that from aborting the response.
 	ln, err := gostream.Listen(h, ipnihttp.StreamProtocol, gostream.IgnoreEOF())
 	if err != nil {
 		return nil, fmt.Errorf("listen on libp2p streams: %w", err)
@@ -36,9 +34,8 @@ func Listen(h host.Host) (net.Listener, error) {
 	return ln, nil
 }
 
-// Serve serves handler, such as that of [ipnihttp.NewHandler], over the streams
-// of a [Listen] until ctx ends; then it returns nil. It closes ln. Requests
-// that are under way at the end are cut off.
+// Serve serves handler, typically from [ipnihttp.NewHandler], on a listener from [Listen]. When ctx is done, it aborts
+// the requests in progress and returns nil. It always closes ln.
 func Serve(ctx context.Context, ln net.Listener, handler http.Handler) error {
 	srv := &http.Server{
 		Handler:           oneRequest(handler),
@@ -57,7 +54,7 @@ func Serve(ctx context.Context, ln net.Listener, handler http.Handler) error {
 	return fmt.Errorf("serve on libp2p streams: %w", err)
 }
 
-// oneRequest ends a stream after its answer: clients open one for each.
+// oneRequest closes the stream after each response, because clients open a new stream for every request.
 func oneRequest(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")

@@ -1,6 +1,5 @@
-// Package streams carries the publisher protocol over libp2p streams: [Open] lets an
-// [ipnihttp.Client] reach publishers that have no HTTP address, and [Listen] and [Serve] serve a
-// chain. It comes with all of libp2p.
+// Package streams carries the publisher protocol over libp2p streams. [Open] lets an [ipnihttp.Client] reach publishers
+// that have no HTTP address. [Listen] and [Serve] serve a chain. The package depends on all of libp2p.
 package streams
 
 import (
@@ -28,28 +27,29 @@ import (
 )
 
 const (
-	// streamConnsLow and streamConnsHigh are where idle connections to publishers
-	// are closed: above the upper mark, down to the lower one.
+	// streamConnsLow and streamConnsHigh are the watermarks of the connection manager. When there are more than
+	// streamConnsHigh connections, it closes idle ones until streamConnsLow remain.
 	streamConnsLow, streamConnsHigh = 64, 128
 	streamConnGrace                 = time.Minute
-	// streamConnectTimeout is for connection, security, multiplexer and stream.
+	// streamConnectTimeout covers connecting, the security handshake, multiplexer negotiation and opening the stream.
 	streamConnectTimeout = 10 * time.Second
 )
 
-// dialer is a host that listens nowhere, offers nothing and dials public addresses only.
+// dialer wraps a libp2p host that only makes outgoing connections, by default only to public addresses.
 //
-// It is not the host of gossip, and has an identity of its own that lasts as
-// long as the process. The gossip host has to dial what its operator configures,
-// inside his network too, while every address here comes from unsigned announces;
-// hostile publishers do not get at gossip's resources; and two hosts of one
-// identity would be taken for one by peers that have to do with both.
+// The host is separate from the gossip host and has its own ephemeral identity, for three reasons:
+//
+//   - The gossip host must be able to dial private addresses that the operator configures, whereas every address here
+//     comes from an unsigned announce.
+//   - Hostile publishers must not be able to exhaust the resources of gossip.
+//   - If the two hosts shared an identity, peers that connect to both would confuse them.
 type dialer struct {
 	host  host.Host
 	dials atomic.Uint64
 }
 
-// Open starts a host that reaches publishers over streams. allowPrivate permits addresses that are not on
-// the public Internet, as in [ipnihttp.ClientConfig]. Close it after the Clients that use it.
+// Open starts a libp2p host for fetching from publishers. allowPrivate permits addresses that are not on the public
+// Internet, as in [ipnihttp.ClientConfig]. Close the result after closing the Clients that use it.
 func Open(allowPrivate bool) (*ipnihttp.Streams, error) { return open(allowPrivate) }
 
 func open(allowPrivate bool, more ...libp2p.Option) (*ipnihttp.Streams, error) {
@@ -64,26 +64,26 @@ func open(allowPrivate bool, more ...libp2p.Option) (*ipnihttp.Streams, error) {
 	return ipnihttp.NewStreams((&dialer{host: h}).dial, h.Close), nil
 }
 
-// dial is an ipnihttp.DialStream. The connection below the stream is shared by all requests to that peer.
+// dial implements ipnihttp.DialStream. All streams to a peer share one underlying connection.
 func (s *dialer) dial(ctx context.Context, to peer.AddrInfo) (net.Conn, multiaddr.Multiaddr, error) {
 	ctx, cancel := context.WithTimeout(ctx, streamConnectTimeout)
 	defer cancel()
 	tag := "fetch-" + strconv.FormatUint(s.dials.Add(1), 36)
-	// So that the connection is not closed for being one too many.
+	// Keep the connection manager from closing the connection while the stream is in use.
 	s.host.ConnManager().Protect(to.ID, tag)
 	st, err := s.open(ctx, to)
 	if err != nil {
 		s.host.ConnManager().Unprotect(to.ID, tag)
 		return nil, nil, err
 	}
-	stream := st.(network.Stream) // whose other methods gostream adds
+	stream := st.(network.Stream) // gostream's net.Conn embeds the stream
 	return &conn{st, stream, func() { s.host.ConnManager().Unprotect(to.ID, tag) }}, stream.Conn().RemoteMultiaddr(), nil
 }
 
 func (s *dialer) open(ctx context.Context, to peer.AddrInfo) (net.Conn, error) {
 	if s.host.Network().Connectedness(to.ID) != network.Connected {
 		if sw, ok := s.host.Network().(*swarm.Swarm); ok {
-			sw.Backoff().Clear(to.ID) // how often to try again is decided here, and by the caller
+			sw.Backoff().Clear(to.ID) // the Client and its caller have their own backoff
 		}
 		if err := outward.Connect(ctx, s.host, to); err != nil {
 			return nil, err
@@ -106,7 +106,7 @@ type conn struct {
 	closed func()
 }
 
-// Close tells the publisher to stop, should it not have sent all.
+// Close resets the stream, so that the publisher stops sending if the response is incomplete.
 func (c *conn) Close() error {
 	defer c.closed()
 	return c.stream.Reset()
