@@ -9,8 +9,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Advertisement is one link of an advertisement chain: one change to what a
-// provider offers. It is not safe for concurrent writing.
+// Advertisement is one element of an advertisement chain. It describes one change to the content that a provider
+// offers. It is not safe for concurrent modification. Its IPLD schema is:
 //
 //	type Advertisement struct {
 //		PreviousID       optional Link
@@ -26,45 +26,45 @@ import (
 //
 // Source: the IPNI specification, Advertisements.
 type Advertisement struct {
-	// PreviousID is the ad before this one, Undef at the start of a chain.
+	// PreviousID links to the previous advertisement. It is cid.Undef for the first advertisement of a chain.
 	PreviousID cid.Cid
 	// Provider is the peer ID, as text, of the provider that serves the content.
 	Provider string
-	// Addresses are multiaddrs, as text, at which the provider serves it.
-	// They are not checked here; the list may be empty.
+	// Addresses are the multiaddrs, as text, at which the provider serves the content. This package does not validate
+	// them. The list may be empty.
 	Addresses []string
-	// Signature is a libp2p envelope, see Verify.
+	// Signature is a signed libp2p envelope. See [Advertisement.Verify].
 	Signature []byte
-	// Entries is the first entry chunk, a HAMT root, or NoEntries.
+	// Entries links to the first entry chunk or to a HAMT root, or is [NoEntries].
 	Entries cid.Cid
-	// ContextID names, with Provider, what this ad is about: at most
-	// MaxContextIDBytes, may be empty.
+	// ContextID, together with Provider, identifies the content that the advertisement refers to. It may be empty and
+	// must not exceed MaxContextIDBytes.
 	ContextID []byte
-	// Metadata says how to retrieve the content: at most MaxMetadataBytes, may
-	// be empty. Package metadata reads it.
+	// Metadata describes how to retrieve the content; package metadata parses it. It may be empty and must not exceed
+	// MaxMetadataBytes.
 	Metadata []byte
-	// IsRm marks the removal of everything under ContextID.
+	// IsRm reports whether the advertisement removes all content under ContextID.
 	IsRm bool
 	// ExtendedProvider is nil when the ad does not change the extended
 	// providers of its context ID.
 	ExtendedProvider *ExtendedProvider
 }
 
-// ExtendedProvider is the set of further providers of the chain, when the ad
-// has no context ID, or else of the ad's context ID.
+// ExtendedProvider lists additional providers of the content. It applies to the advertisement's context ID or, if that
+// is empty, to the entire chain. Its IPLD schema is:
 //
 //	type ExtendedProvider struct {
 //		Providers [Provider]
 //		Override  Bool
 //	}
 type ExtendedProvider struct {
-	// Providers is the set. An empty list removes the set.
+	// Providers replaces the previous set of extended providers. An empty list removes the set.
 	Providers []Provider
-	// Override hides the chain's set for this context ID.
+	// Override makes Providers replace the chain-level set for this context ID, instead of adding to it.
 	Override bool
 }
 
-// Provider is one extended provider.
+// Provider is one extended provider. Its IPLD schema is:
 //
 //	type Provider struct {
 //		ID        String
@@ -75,19 +75,19 @@ type ExtendedProvider struct {
 type Provider struct {
 	// ID is the peer ID as text.
 	ID string
-	// Addresses are multiaddrs as text. Without any the entry has no effect.
+	// Addresses are multiaddrs as text. An entry without addresses has no effect.
 	Addresses []string
-	// Metadata, when empty, is inherited from the ad that matched.
+	// Metadata describes how to retrieve content from this provider. If it is empty, the metadata of the advertisement
+	// that matches a lookup is used.
 	Metadata []byte
-	// Signature is a libp2p envelope by ID's own key, see Verify.
+	// Signature is a libp2p envelope signed with the key of ID. See [Advertisement.Verify].
 	Signature []byte
 }
 
-// DecodeAdvertisement reads the block named by c. Size, hash and shape are
-// checked, see the package comment; values and signatures are not: that is
-// Verify. The result shares no memory with block.
+// DecodeAdvertisement decodes block, whose CID is c. It checks the size, hash and structure as described in the package
+// documentation. Use [Advertisement.Verify] to check field values and signatures. The result does not alias block.
 //
-// Errors: ErrTooLarge, ErrUnsupported, ErrHashMismatch, ErrMalformed.
+// Errors match [ErrTooLarge], [ErrUnsupported], [ErrHashMismatch] or [ErrMalformed].
 func DecodeAdvertisement(c cid.Cid, block []byte) (*Advertisement, error) {
 	codec, err := openBlock(c, block, MaxAdBytes)
 	if err != nil {
@@ -101,9 +101,9 @@ func DecodeAdvertisement(c cid.Cid, block []byte) (*Advertisement, error) {
 	return ad, nil
 }
 
-// maxAddresses bounds the addresses of one provider, maxExtended the extended
-// providers of one ad. Both are far above what is in use; they keep the work
-// and the memory that a megabyte of the smallest elements would ask for small.
+// maxAddresses limits the addresses of one provider, and maxExtended limits the extended providers of one
+// advertisement. Both are far above real-world values. They bound the CPU time and memory needed to decode a block that
+// is filled with tiny elements.
 const (
 	maxAddresses = 4096
 	maxExtended  = 4096
@@ -149,8 +149,8 @@ func (p *Provider) read(r *reader) bool {
 	})
 }
 
-// Encode writes the ad in canonical form; LinkOf(codec, bytes) is its CID. It
-// does not judge the values, but Entries must be a link.
+// Encode returns the canonical encoding of the advertisement. Use [LinkOf] to compute its CID. Encode does not validate
+// the fields, except that Entries must be defined.
 func (a *Advertisement) Encode(codec Codec) ([]byte, error) {
 	b, err := encodeMap(codec, func(ma datamodel.MapAssembler) {
 		if a.PreviousID.Defined() {
@@ -193,7 +193,7 @@ func (p *Provider) node() qp.Assemble {
 	})
 }
 
-// ProviderID is Provider as a peer ID, or an ErrMalformed.
+// ProviderID parses Provider as a peer ID. Errors match [ErrMalformed].
 func (a *Advertisement) ProviderID() (peer.ID, error) {
 	id, err := parsePeerID(a.Provider)
 	if err != nil {
@@ -202,8 +202,8 @@ func (a *Advertisement) ProviderID() (peer.ID, error) {
 	return id, nil
 }
 
-// maxPeerIDText bounds the text of a peer ID, as base58 takes quadratic time to
-// read. The longest in use has 62 characters (an Ed25519 key in CID form).
+// maxPeerIDText limits the length of a textual peer ID, because decoding base58 takes quadratic time. The longest form
+// in use, an Ed25519 key as a CID, has 62 characters.
 const maxPeerIDText = 256
 
 func parsePeerID(text string) (peer.ID, error) {

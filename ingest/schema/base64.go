@@ -2,15 +2,16 @@ package schema
 
 import "encoding/binary"
 
-// Multihashes in dag-json are standard base64 without padding, nearly always 46
-// characters for the 34 bytes of a sha2-256 multihash. Of the time to decode a
-// chunk, hashing it takes two thirds and cannot be shortened; of the rest
-// encoding/base64 would be most. A table of character pairs needs less than half
-// its time (BenchmarkBase64).
+// This file implements a specialized base64 decoder for entry chunks. dag-json encodes multihashes as unpadded standard
+// base64, and almost all of them are sha2-256 multihashes of 34 bytes, or 46 characters.
+//
+// Verifying the hash of a chunk takes two thirds of its decoding time and cannot be made faster. With encoding/base64,
+// base64 decoding would take most of the rest. A lookup table of character pairs is more than twice as fast; see
+// BenchmarkBase64.
 
-// base64Pair gives the 12 bits of two characters, the first in the low byte of
-// the index, or badPair. Of its 128 KiB valid input touches 12, which stay in
-// the first-level cache.
+// base64Pair maps two base64 characters to their 12 bits, or to badPair if either is invalid. The first character is
+// the low byte of the index. The table occupies 128 KiB, but valid input touches only 12 KiB, which fit in the L1
+// cache.
 var base64Pair = makeBase64Pair()
 
 const badPair = 1 << 15
@@ -29,9 +30,8 @@ func makeBase64Pair() *[1 << 16]uint16 {
 	return t
 }
 
-// decode46 reads 46 characters into the first 34 bytes of dst; the six after
-// them are overwritten. Like encoding/base64 it ignores the last four bits. It
-// reports whether all characters are base64.
+// decode46 decodes 46 base64 characters into the first 34 bytes of dst, and may overwrite the remaining six bytes. Like
+// encoding/base64, it ignores the last four bits. It reports whether all characters are valid.
 func decode46(dst *[40]byte, src *[46]byte) bool {
 	t := base64Pair
 	var bad uint16

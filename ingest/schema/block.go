@@ -11,26 +11,24 @@ import (
 )
 
 const (
-	// MaxBlockBytes bounds any block of a chain. The specification suggests
-	// 4 MB for an entry chunk; publishers' default of 16,384 sha2-256
-	// multihashes makes 1.1 MB in dag-json.
+	// MaxBlockBytes is the maximum size of any block in a chain. The specification suggests 4 MB for an entry chunk. A
+	// typical chunk of 16,384 sha2-256 multihashes takes 1.1 MB in dag-json.
 	MaxBlockBytes = 8 << 20
-	// MaxAdBytes bounds an advertisement block. With the largest metadata and
-	// a handful of addresses one has about 3 KB, each extended provider adds
-	// about 2 KB at most.
+	// MaxAdBytes is the maximum size of an advertisement block. An advertisement with the largest allowed metadata and
+	// a few addresses takes about 3 KB, and each extended provider adds up to about 2 KB.
 	MaxAdBytes = 1 << 20
 )
 
-// Codec is the multicodec number of a block's encoding, as in its CID.
+// Codec is the multicodec code of a block's encoding, as it appears in the block's CID.
 type Codec uint64
 
-// The codecs chains are made of.
+// The codecs that chains may use.
 const (
 	DagJSON Codec = cid.DagJSON
 	DagCBOR Codec = cid.DagCBOR
 )
 
-// String is the multicodec name of the codec.
+// String returns the multicodec name of the codec.
 func (c Codec) String() string {
 	switch c {
 	case DagJSON:
@@ -41,19 +39,20 @@ func (c Codec) String() string {
 	return fmt.Sprintf("codec 0x%x", uint64(c))
 }
 
-// NoEntries is the link of an advertisement that carries no entries: CIDv1,
-// raw, sha2-256 of nothing truncated to 16 bytes. It is compared as a whole
-// and never fetched. Source: the IPNI specification, Entries.
+// NoEntries is the Entries link of an advertisement that has no entries. It is a CIDv1 with the raw codec and the
+// sha2-256 hash of empty input, truncated to 16 bytes. Compare the entire CID with it, and never fetch it. Source: the
+// IPNI specification, Entries.
 var NoEntries = cid.NewCidV1(cid.Raw, multihash.Multihash("\x12\x10\xe3\xb0\xc4\x42\x98\xfc\x1c\x14\x9a\xfb\xf4\xc8\x99\x6f\xb9\x24"))
 
-// LinkOf is the CID of a block: CIDv1, the codec, sha2-256.
+// LinkOf returns the CID of a block: a CIDv1 with the given codec and a sha2-256 hash.
 func LinkOf(codec Codec, block []byte) cid.Cid {
 	return cid.NewCidV1(uint64(codec), sha256Multihash(block))
 }
 
-// CheckBlock reports whether block is what c names: nil, ErrHashMismatch, or
-// ErrUnsupported when the hash of c is neither a full-length cryptographic one nor
-// the halved sha2-256 of old chains, nor the block itself ([Inlined]).
+// CheckBlock verifies that block matches c, and returns [ErrHashMismatch] if it does not.
+//
+// The hash of c must be a full-length cryptographic hash, a sha2-256 hash truncated to 16 bytes as in old chains, or
+// the identity hash (see [Inlined]). Otherwise CheckBlock returns [ErrUnsupported].
 func CheckBlock(c cid.Cid, block []byte) error {
 	if own, ok := Inlined(c); ok {
 		if !bytes.Equal(own, block) {
@@ -75,8 +74,8 @@ func CheckBlock(c cid.Cid, block []byte) error {
 	return nil
 }
 
-// Inlined returns the block that c itself has, if its hash is the identity: no publisher
-// has to serve it.
+// Inlined returns the block that is embedded in c if c uses the identity hash. Such a block does not need to be
+// fetched.
 func Inlined(c cid.Cid) (block []byte, ok bool) {
 	if !c.Defined() || c.ByteLen() > maxLinkBytes || c.Prefix().MhType != multihash.IDENTITY {
 		return nil, false
@@ -88,8 +87,8 @@ func Inlined(c cid.Cid) (block []byte, ok bool) {
 	return dm.Digest, true
 }
 
-// linkHash returns the hash of a CID if it is strong enough to check a block with. Its digest may be
-// the first half of what the function gives.
+// linkHash returns the decoded multihash of c, or ErrUnsupported if it is too weak to verify a block. The digest may be
+// truncated; see halved.
 func linkHash(c cid.Cid) (*multihash.DecodedMultihash, error) {
 	if !c.Defined() {
 		return nil, fmt.Errorf("%w: undefined CID", ErrUnsupported)
@@ -104,29 +103,29 @@ func linkHash(c cid.Cid) (*multihash.DecodedMultihash, error) {
 	return dm, nil
 }
 
-// halved tells whether a digest is sha2-256 cut to 16 bytes, as publishers made
-// their links until May 2022. Source: https://github.com/ipni/storetheindex/pull/450
+// halved reports whether dm is a sha2-256 hash truncated to 16 bytes. Chains published before May 2022 use such links.
+// Source: https://github.com/ipni/storetheindex/pull/450
 func halved(dm *multihash.DecodedMultihash) bool {
 	return dm.Code == multihash.SHA2_256 && dm.Length == sha256.Size/2
 }
 
-// strong are the hash functions accepted in the links of a chain.
+// strong lists the hash functions that are accepted in the links of a chain.
 var strong = []uint64{
 	multihash.SHA2_256, multihash.SHA2_512, multihash.SHA3_256, multihash.SHA3_384, multihash.SHA3_512,
 	multihash.KECCAK_256, multihash.KECCAK_512, multihash.BLAKE3, blake2b256, multihash.BLAKE2B_MAX, multihash.BLAKE2S_MAX,
 }
 
-// blake2b256 is blake2b with 32 digest bytes; the multihash package names only
-// the ends of the range.
+// blake2b256 is the code of BLAKE2b with a 32-byte digest. Package multihash defines constants only for the smallest
+// and largest digest sizes.
 const blake2b256 = multihash.BLAKE2B_MIN + 31
 
-// sha256Multihash is the multihash of b: 12 20 and the 32 digest bytes.
+// sha256Multihash returns the sha2-256 multihash of b: the bytes 0x12 0x20, followed by the 32-byte digest.
 func sha256Multihash(b []byte) multihash.Multihash {
 	sum := sha256.Sum256(b)
 	return append(multihash.Multihash{multihash.SHA2_256, sha256.Size}, sum[:]...)
 }
 
-// codecOf is the codec of a CID, or ErrUnsupported.
+// codecOf returns the codec of c, or ErrUnsupported if it is neither dag-json nor dag-cbor.
 func codecOf(c cid.Cid) (Codec, error) {
 	if !c.Defined() {
 		return 0, fmt.Errorf("%w: undefined CID", ErrUnsupported)
@@ -138,7 +137,7 @@ func codecOf(c cid.Cid) (Codec, error) {
 	return codec, nil
 }
 
-// openBlock does what comes before decoding: size, codec, hash.
+// openBlock checks the size, codec and hash of a block before it is decoded, and returns the codec.
 func openBlock(c cid.Cid, block []byte, maxBytes int) (Codec, error) {
 	if len(block) > maxBytes {
 		return 0, fmt.Errorf("%w: %s: %d bytes, limit %d", ErrTooLarge, c, len(block), maxBytes)

@@ -10,45 +10,41 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// ChunkDecoder reads entry chunks. It keeps its buffers from one chunk to the next and allocates
-// nothing per multihash.
-//
-// A ChunkDecoder is for one goroutine.
+// ChunkDecoder decodes entry chunks. It reuses its buffers between chunks and does not allocate per multihash. It is
+// not safe for concurrent use.
 type ChunkDecoder struct {
 	limits     Limits
-	sha256Fits bool // within the limits
+	sha256Fits bool // whether limits allows sha2-256 digests, which enables the fast paths
 	r          reader
 	buf        []byte // decoded multihashes of a dag-json chunk
 	chunk      Chunk
 }
 
-// Chunk is a decoded entry chunk. It and all that comes from it are valid until
-// the decoder's next Decode; the multihashes of a dag-cbor chunk also lie in
-// the block that was decoded, which must not be changed before.
+// Chunk is a decoded entry chunk. The Chunk and its multihashes are valid only until the decoder's next call to Decode.
+// The multihashes of a dag-cbor chunk alias the decoded block, which must not be modified while they are in use.
 type Chunk struct {
-	// Next is the following chunk, Undef in the last.
+	// Next links to the next chunk. It is cid.Undef in the last chunk.
 	Next cid.Cid
-	// Skipped is the number of entries that are no multihashes or outside the
-	// limits. They are left out.
+	// Skipped is the number of entries that were omitted because they are invalid multihashes or violate the limits.
 	Skipped int
 
-	buf   []byte // what spans point into
+	buf   []byte // the buffer that spans refer to
 	spans []span
 }
 
-// span is a place in a buffer of at most MaxBlockBytes.
+// span is an offset and a length within a buffer of at most MaxBlockBytes.
 type span struct{ off, n uint32 }
 
-// NewChunkDecoder makes a decoder that takes what limits allow.
+// NewChunkDecoder returns a decoder that enforces the given limits.
 func NewChunkDecoder(limits Limits) *ChunkDecoder {
 	limits = limits.orDefault()
 	return &ChunkDecoder{limits: limits, sha256Fits: limits.takesDigest(sha256.Size)}
 }
 
-// Len is the number of multihashes.
+// Len returns the number of multihashes.
 func (c *Chunk) Len() int { return len(c.spans) }
 
-// Multihash is the i-th multihash, 0 ≤ i < Len.
+// Multihash returns the multihash at index i, where 0 ≤ i < Len().
 func (c *Chunk) Multihash(i int) multihash.Multihash {
 	s := c.spans[i]
 	return c.buf[s.off : s.off+s.n : s.off+s.n]
@@ -65,10 +61,10 @@ func (c *Chunk) All() iter.Seq[multihash.Multihash] {
 	}
 }
 
-// Decode reads the chunk named by c. Size, hash and shape are checked. After an
-// error the previous chunk is not valid any more either.
+// Decode decodes block, whose CID is c, and checks its size, hash and structure. It invalidates the previously returned
+// Chunk, even if it fails.
 //
-// Errors: ErrTooLarge, ErrUnsupported, ErrHashMismatch, ErrMalformed.
+// Errors match [ErrTooLarge], [ErrUnsupported], [ErrHashMismatch] or [ErrMalformed].
 func (d *ChunkDecoder) Decode(c cid.Cid, block []byte) (*Chunk, error) {
 	codec, err := openBlock(c, block, MaxBlockBytes)
 	if err == nil {
@@ -81,11 +77,11 @@ func (d *ChunkDecoder) Decode(c cid.Cid, block []byte) (*Chunk, error) {
 	return &d.chunk, nil
 }
 
-// read reads the block into d.chunk.
+// read decodes the block into d.chunk.
 func (d *ChunkDecoder) read() error {
 	d.chunk = Chunk{buf: d.r.b, spans: d.chunk.spans[:0]}
 	if d.r.codec == DagJSON {
-		// Base64 gives three bytes for four; decode46 writes a few too many.
+		// Four base64 characters decode to three bytes. The slack is for the extra bytes that decode46 writes.
 		if need := len(d.r.b)/4*3 + 64; cap(d.buf) < need {
 			d.buf = make([]byte, need)
 		}
@@ -98,8 +94,8 @@ func (d *ChunkDecoder) read() error {
 	}))
 }
 
-// entries reads the list of multihashes. Nearly all are sha2-256, which cborRun and jsonRun read
-// in a tight loop, many at once.
+// entries decodes the list of multihashes. Almost all of them are sha2-256, so cborRun and jsonRun provide fast paths
+// that decode a run of those in a tight loop.
 func (d *ChunkDecoder) entries() bool {
 	r := &d.r
 	if r.codec == DagJSON {
@@ -125,8 +121,8 @@ func (d *ChunkDecoder) entries() bool {
 	return true
 }
 
-// cborRun reads sha2-256 multihashes, up to the first entry of another form, or most of them. It
-// returns their number.
+// cborRun decodes consecutive sha2-256 multihashes and returns their number. It stops at the first entry in another
+// form, or when n reaches the limit given by most.
 func (d *ChunkDecoder) cborRun(most int) (n int) {
 	const (
 		entryBytes = 2 + 34
@@ -150,7 +146,7 @@ func (d *ChunkDecoder) jsonEntries() bool {
 	few := func() bool {
 		return len(d.chunk.spans)+d.chunk.Skipped <= d.limits.MaxEntries || r.tooMany(d.limits.MaxEntries)
 	}
-	out := 0 // decoded so far, of d.buf
+	out := 0 // bytes of d.buf used so far
 	for few() {
 		if out = d.jsonRun(out); r.token(']') {
 			return few()
@@ -172,14 +168,13 @@ func (d *ChunkDecoder) jsonEntries() bool {
 	return false
 }
 
-// jsonEntryBytes is the length of a sha2-256 multihash in dag-json, as most writers make it, and
-// of the comma after it:
+// jsonEntryBytes is the length of a sha2-256 multihash in the usual dag-json form, including the trailing comma:
 //
 //	{"/":{"bytes":"EiDGOc…46 characters…"}},
 const jsonEntryBytes = 15 + 46 + 4
 
-// jsonRun reads sha2-256 multihashes with a comma after them, up to the first entry of another
-// form.
+// jsonRun decodes consecutive entries of the form shown at jsonEntryBytes, and stops at the first entry in another
+// form. It writes to d.buf at offset out and returns the new offset.
 func (d *ChunkDecoder) jsonRun(out int) int {
 	const open, end = `{"/":{"bytes":"`, `"}},`
 	b, pos, buf, spans := d.r.b, d.r.pos, d.buf, d.chunk.spans
@@ -200,7 +195,7 @@ func (d *ChunkDecoder) jsonRun(out int) int {
 	return out
 }
 
-// take adds the multihash at buf[off:off+n], or counts it as skipped.
+// take adds the multihash at buf[off:off+n] to the chunk, or counts it as skipped if it is not acceptable.
 func (d *ChunkDecoder) take(off, n int) {
 	if !d.limits.takes(d.chunk.buf[off : off+n]) {
 		d.chunk.Skipped++

@@ -6,21 +6,21 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// Kind is what a block of a chain looks like.
+// Kind is the apparent type of a block, as determined by [Classify].
 type Kind int
 
 const (
-	// KindUnknown is anything but a map.
+	// KindUnknown is any value other than a map.
 	KindUnknown Kind = iota
-	// KindAdvertisement is a map with the key Signature.
+	// KindAdvertisement is a map with the key "Signature".
 	KindAdvertisement
-	// KindHAMT is a map with the key hamt.
+	// KindHAMT is a map with the key "hamt".
 	KindHAMT
 	// KindEntryChunk is any other map.
 	KindEntryChunk
 )
 
-// String names the kind.
+// String returns the name of the kind.
 func (k Kind) String() string {
 	switch k {
 	case KindAdvertisement:
@@ -33,11 +33,10 @@ func (k Kind) String() string {
 	return "unknown"
 }
 
-// Classify tells what the block named by c should be decoded as, by its keys. So that a block gets
-// a kind does not make it a good one, and the hash is not looked at.
+// Classify inspects the top-level keys of block, whose CID is c, to determine which decoder to use. It does not verify
+// the hash, and the block may still fail to decode as that kind.
 //
-// Errors: ErrUnsupported for the codec, ErrMalformed when the block cannot be
-// read, ErrTooLarge.
+// Errors match [ErrUnsupported] for an unknown codec, [ErrMalformed] or [ErrTooLarge].
 func Classify(c cid.Cid, block []byte) (Kind, error) {
 	if len(block) > MaxBlockBytes {
 		return KindUnknown, fmt.Errorf("classify %s: %w: %d bytes, limit %d", c, ErrTooLarge, len(block), MaxBlockBytes)

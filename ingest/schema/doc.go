@@ -1,7 +1,5 @@
-// Package schema is what travels on an advertisement chain: advertisements,
-// entry chunks, HAMT entries and signed heads. It encodes, decodes, signs and
-// verifies them, and nothing else: fetching, ordering and storing are its
-// callers' work.
+// Package schema encodes, decodes, signs and verifies the data structures of an advertisement chain: advertisements,
+// entry chunks, HAMT entries and signed heads. Callers are responsible for fetching, ordering and storing them.
 //
 //	signed head ──head──▶ advertisement ──PreviousID──▶ advertisement ─▶ … genesis
 //	 (dag-json,               │  │                            │
@@ -9,37 +7,33 @@
 //	                          └─Entries─▶ entry chunk ──Next──▶ entry chunk
 //	                                  or  HAMT root ──▶ HAMT nodes
 //
-// # What it promises
+// # Guarantees
 //
-// The codec of a CID, dag-json or dag-cbor, decides how its block is read.
-// Every Decode function that takes a CID first checks the size of the block,
-// then that the bytes hash to the CID, then the shape: an unknown, missing,
-// repeated or null key is an error, and so are bytes after the node. White
-// space and key order are free, as CIDs are over the bytes served. What Encode
-// writes is canonical: keys sorted bytewise in dag-json, by length and then
-// bytewise in dag-cbor.
+//  1. A block is decoded with the codec of its CID, which must be dag-json or dag-cbor.
+//  2. Every Decode function that takes a CID checks the block's size, then its hash, and then its structure. Unknown,
+//     missing or duplicate keys, null values and trailing bytes are errors. Any white space and key order are accepted,
+//     because a CID covers the bytes as served.
+//  3. Encode methods produce canonical output. Keys are sorted bytewise in dag-json, and by length and then bytewise in
+//     dag-cbor.
+//  4. All input is treated as hostile, and no input causes a panic. Blocks are limited to [MaxBlockBytes],
+//     advertisements to [MaxAdBytes] and heads to [MaxHeadBytes]. Nesting depth, list lengths and the lengths of links
+//     and peer IDs are checked before the values are built.
 //
-// All input is taken for hostile. Blocks are at most [MaxBlockBytes] (ads
-// [MaxAdBytes], heads [MaxHeadBytes]); nesting, list lengths and the text of
-// links and peer IDs are bounded before anything is built from them; nothing
-// panics.
+// # Implementation
 //
-// [ChunkDecoder] is the hot path of an indexer: it decodes entry chunks without
-// allocating per multihash. One reader decodes all kinds of blocks, in both codecs. It accepts what
-// go-ipld-prime accepts, with the same result, which tests check; go-ipld-prime
-// encodes.
+// Encoding uses go-ipld-prime. Decoding uses a purpose-built reader for all block types and both codecs. Tests verify
+// that it accepts the same input as go-ipld-prime and produces the same results. [ChunkDecoder] is on the hot path of
+// an indexer, and decodes entry chunks without allocating per multihash.
 //
 // # Errors
 //
-// A caller may test for [ErrMalformed], [ErrBadSignature], [ErrHashMismatch],
-// [ErrTooLarge] and [ErrUnsupported]; [Advertisement.CheckIngest] adds
-// [ErrOverrideWithoutContext] and [ErrEntriesWithoutMetadata]. All of them
-// tell something about the bytes that asking again cannot change, except
-// ErrHashMismatch, which tells something about the server.
+// Callers can test for [ErrMalformed], [ErrBadSignature], [ErrHashMismatch], [ErrTooLarge] and [ErrUnsupported].
+// [Advertisement.CheckIngest] also returns [ErrOverrideWithoutContext] and [ErrEntriesWithoutMetadata]. ErrHashMismatch
+// means that the server sent the wrong bytes, so fetching the block again may help. All other errors are permanent.
 //
 // # Sources
 //
-// https://github.com/ipni/specs/blob/main/IPNI.md specifies advertisements, entries and
-// extended providers, and https://github.com/ipni/specs/blob/main/IPNI_HTTP_PROVIDER.md
-// the signed head. Where they say nothing, this package does what go-libipni does.
+// https://github.com/ipni/specs/blob/main/IPNI.md specifies advertisements, entries and extended providers.
+// https://github.com/ipni/specs/blob/main/IPNI_HTTP_PROVIDER.md specifies the signed head. Where they are silent, this
+// package follows go-libipni.
 package schema

@@ -11,7 +11,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// EntryChunk is one link of a list of multihashes.
+// EntryChunk is one node in a linked list of multihashes. Its IPLD schema is:
 //
 //	type EntryChunk struct {
 //		Entries [Bytes]
@@ -20,28 +20,27 @@ import (
 //
 // Source: the IPNI specification, Entries.
 type EntryChunk struct {
-	// Entries are whole multihashes: code, length, digest.
+	// Entries are complete multihashes, each consisting of code, length and digest.
 	Entries []multihash.Multihash
-	// Next is the following chunk, Undef in the last.
+	// Next links to the next chunk. It is cid.Undef in the last chunk.
 	Next cid.Cid
 }
 
-// Limits bounds what is taken from entries. A zero MaxDigest or MaxEntries
-// stands for the default.
+// Limits restricts which entries are accepted. A zero MaxDigest or MaxEntries selects the value in [DefaultLimits].
 type Limits struct {
-	// MinDigest and MaxDigest bound the digests that are taken, in bytes. A
-	// multihash outside is skipped like one that cannot be decoded.
+	// MinDigest and MaxDigest are the allowed range of digest lengths, in bytes. A multihash outside the range is
+	// skipped, like one that cannot be decoded.
 	MinDigest, MaxDigest int
-	// MaxEntries bounds the list of one chunk or HAMT node, skipped ones
-	// included. A longer list is an ErrTooLarge.
+	// MaxEntries is the maximum number of entries in one chunk or HAMT node, including skipped ones. Exceeding it
+	// results in ErrTooLarge.
 	MaxEntries int
 }
 
-// DefaultLimits takes every digest of up to 128 bytes, as the longest in the
-// multicodec table have 128, and identity multihashes above that are content
-// rather than its name. 262,144 entries are more than the 233,016 sha2-256
-// multihashes that fit in a dag-cbor chunk of MaxBlockBytes, and 16 times what
-// publishers put in a chunk.
+// DefaultLimits accepts digests of up to 128 bytes, the longest in the multicodec table. A longer identity multihash is
+// effectively content rather than an identifier.
+//
+// It allows 262,144 entries per chunk. That is 16 times what publishers typically use, and more than the 233,016
+// sha2-256 multihashes that fit in a dag-cbor chunk of MaxBlockBytes.
 var DefaultLimits = Limits{MinDigest: 0, MaxDigest: 128, MaxEntries: 1 << 18}
 
 func (l Limits) orDefault() Limits {
@@ -53,16 +52,16 @@ func (l Limits) orDefault() Limits {
 // takesDigest reports whether digests of n bytes are within the limits.
 func (l Limits) takesDigest(n int) bool { return l.MinDigest <= n && n <= l.MaxDigest }
 
-// takes reports whether b is one multihash that the limits allow.
+// takes reports whether b is a single valid multihash within the limits.
 func (l Limits) takes(b []byte) bool {
 	mh, err := multihash.Decode(b)
 	return err == nil && l.takesDigest(mh.Length)
 }
 
-// DecodeEntryChunk reads the chunk named by c with a ChunkDecoder and DefaultLimits: multihashes
-// that are none, or outside the limits, are left out. The result shares no memory with block.
+// DecodeEntryChunk decodes block, whose CID is c. It omits entries that are invalid multihashes or violate
+// [DefaultLimits]. Unlike the result of a [ChunkDecoder], the result does not alias block.
 //
-// Errors: ErrTooLarge, ErrUnsupported, ErrHashMismatch, ErrMalformed.
+// Errors match [ErrTooLarge], [ErrUnsupported], [ErrHashMismatch] or [ErrMalformed].
 func DecodeEntryChunk(c cid.Cid, block []byte) (*EntryChunk, error) {
 	chunk, err := NewChunkDecoder(DefaultLimits).Decode(c, block)
 	if err != nil {
@@ -75,7 +74,7 @@ func DecodeEntryChunk(c cid.Cid, block []byte) (*EntryChunk, error) {
 	return e, nil
 }
 
-// Encode writes the chunk in canonical form; LinkOf(codec, bytes) is its CID.
+// Encode returns the canonical encoding of the chunk. Use [LinkOf] to compute its CID.
 func (e *EntryChunk) Encode(codec Codec) ([]byte, error) {
 	b, err := encodeMap(codec, func(ma datamodel.MapAssembler) {
 		qp.MapEntry(ma, "Entries", qp.List(int64(len(e.Entries)), func(la datamodel.ListAssembler) {

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// envelope is what goes into a libp2p envelope: it implements record.Record.
+// envelope is the content of a libp2p envelope. It implements record.Record.
 type envelope struct {
 	payloadType string
 	payload     []byte
@@ -35,9 +35,8 @@ func seal(key crypto.PrivKey, payloadType string, preimage []byte) ([]byte, erro
 	return env.Marshal()
 }
 
-// verifyEnvelope checks that sealed is an envelope over preimage and returns
-// its signer. The payload type is not compared, as the reference does not
-// either; it is part of what is signed.
+// verifyEnvelope checks that sealed is a validly signed envelope for preimage, and returns the signer. The signature
+// covers the payload type, but as in the reference implementation, any payload type is accepted.
 func verifyEnvelope(sealed, preimage []byte) (peer.ID, error) {
 	key, payload, err := openEnvelope(sealed)
 	if err != nil {
@@ -53,15 +52,15 @@ func verifyEnvelope(sealed, preimage []byte) (peer.ID, error) {
 	return signer, nil
 }
 
-// One key signs a whole chain, so the verifier keeps what it computes of a key: some KiB for each.
-// With these options it accepts exactly what crypto/ed25519 accepts, as other indexers do.
+// One key usually signs an entire chain, so the verifier caches precomputed data for each key, which takes a few KiB
+// per key. The options make it accept exactly the same signatures as crypto/ed25519, which other indexers use.
 var (
 	ed25519Verifier = cache.NewVerifier(cache.NewLRUCache(256))
 	ed25519Options  = &ed25519.Options{Verify: ed25519.VerifyOptionsStdLib}
 )
 
-// openEnvelope is record.ConsumeTypedEnvelope with a faster check of Ed25519 signatures, which are the
-// largest cost of a small ad.
+// openEnvelope is equivalent to record.ConsumeTypedEnvelope, but verifies Ed25519 signatures faster. Signature
+// verification is the largest cost of processing a small advertisement.
 func openEnvelope(sealed []byte) (key crypto.PubKey, payload []byte, err error) {
 	var e pb.Envelope
 	if err := proto.Unmarshal(sealed, &e); err != nil {
@@ -86,8 +85,8 @@ func openEnvelope(sealed []byte) (key crypto.PubKey, payload []byte, err error) 
 	return key, e.Payload, nil
 }
 
-// payloadMatches accepts, besides the sha2-256 multihash, the deprecated form
-// in live chains: the preimage itself where the digest should be.
+// payloadMatches reports whether payload is the sha2-256 multihash of preimage. It also accepts a deprecated form that
+// still occurs in live chains, in which the multihash contains the preimage itself instead of its digest.
 func payloadMatches(payload, preimage []byte) bool {
 	if want := sha256Multihash(preimage); len(payload) == len(want) {
 		return bytes.Equal(payload, want)

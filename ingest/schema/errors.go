@@ -6,27 +6,24 @@ import (
 )
 
 var (
-	// ErrMalformed: the bytes, or the values in them, are not what they should
-	// be. It will not get better by fetching them again.
+	// ErrMalformed means that a block cannot be decoded or contains invalid values. Fetching it again does not help.
 	ErrMalformed = errors.New("malformed")
-	// ErrBadSignature: a signature is missing, unreadable, wrong, made over
-	// other values, or made by a key that may not have made it.
+	// ErrBadSignature means that a signature is missing, malformed or invalid, covers different values, or was made
+	// with the wrong key.
 	ErrBadSignature = errors.New("bad signature")
-	// ErrHashMismatch: the bytes are not those the CID names. Another server,
-	// or the same one later, may have the right ones.
+	// ErrHashMismatch means that a block does not match its CID. Another server, or a later request, may return the
+	// correct bytes.
 	ErrHashMismatch = errors.New("bytes do not match their CID")
-	// ErrTooLarge: a block, or a count in it, is above its limit.
+	// ErrTooLarge means that a block's size, or the number of elements in it, exceeds a limit.
 	ErrTooLarge = errors.New("too large")
-	// ErrUnsupported: the codec or the hash function of a CID is not one that
-	// chains are made of.
+	// ErrUnsupported means that a CID uses a codec or hash function that is not allowed in chains.
 	ErrUnsupported = errors.New("unsupported link")
 )
 
 var (
-	// ErrOverrideWithoutContext: an extended provider list asks to override the
-	// chain-level list but belongs to no context ID. It is an ErrMalformed.
+	// ErrOverrideWithoutContext means that an advertisement sets ExtendedProvider.Override but has no context ID. It
+	// wraps ErrMalformed.
 	ErrOverrideWithoutContext = fmt.Errorf("%w: override without a context ID", ErrMalformed)
-	// ErrEntriesWithoutMetadata: an advertisement has entries but no metadata
-	// to store with them. It is an ErrMalformed.
+	// ErrEntriesWithoutMetadata means that an advertisement has entries but no metadata. It wraps ErrMalformed.
 	ErrEntriesWithoutMetadata = fmt.Errorf("%w: entries without metadata", ErrMalformed)
 )

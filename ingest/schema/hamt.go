@@ -10,20 +10,19 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// HAMTLimits bounds the walk over one HAMT. A zero field stands for the default.
+// HAMTLimits limits the traversal of one HAMT. A zero field selects the value in [DefaultHAMTLimits].
 type HAMTLimits struct {
-	// MaxDepth is the number of nodes from the root to a leaf, both included.
+	// MaxDepth is the maximum number of nodes on a path from the root to a leaf, inclusive.
 	MaxDepth int
-	// MaxBlocks is the number of nodes visited, repeated ones counted again.
+	// MaxBlocks is the maximum number of nodes visited. A node that occurs several times is counted each time.
 	MaxBlocks int
-	// MaxBlockBytes bounds each node's block.
+	// MaxBlockBytes is the maximum size of a node's block.
 	MaxBlockBytes int
 }
 
-// DefaultHAMTLimits suits every HAMT that publishers build: 64 levels are used
-// up only if 192 bits of two keys' hashes agree at the smallest width, 3, and a
-// million nodes hold some 7 million multihashes (of the usual width, 8, and
-// bucket size, 3, a node holds 7 on average).
+// DefaultHAMTLimits is sufficient for the HAMTs that publishers build. Even at the smallest bit width of 3, a depth of
+// 64 is reached only if the hashes of two keys share their first 192 bits. With the usual bit width of 8 and bucket
+// size of 3, a node holds 7 keys on average, so a million nodes hold about 7 million multihashes.
 var DefaultHAMTLimits = HAMTLimits{MaxDepth: 64, MaxBlocks: 1 << 20, MaxBlockBytes: MaxBlockBytes}
 
 func (l HAMTLimits) orDefault() HAMTLimits {
@@ -33,21 +32,19 @@ func (l HAMTLimits) orDefault() HAMTLimits {
 	return l
 }
 
-// hamtBatch bounds the multihashes of one call to WalkHAMT's fn.
+// hamtBatch is the maximum number of multihashes that WalkHAMT passes to its callback in one call.
 const hamtBatch = 4096
 
-// WalkHAMT enumerates the keys of the HAMT at root, which are multihashes, in
-// the order of the tree. Multihashes that are none, or outside mhLimits, are
-// left out. fetch gives the bytes of a block, which are checked here; it is
-// called for one block after the other. fn gets batches of at most 4096; the
-// slice is valid during the call only, the multihashes in it for good. When the
-// walk ends with an error, fn may have got a part of the keys.
+// WalkHAMT traverses the HAMT at root depth-first and passes its keys, which are multihashes, to fn. It skips keys that
+// are invalid multihashes or violate mhLimits. It ignores the values, and does not check that each key is in the
+// position that the HAMT's hash function dictates.
 //
-// The values of the HAMT and the function that spread the keys are of no
-// interest here and not checked: whatever is in the tree is in the index.
+// WalkHAMT calls fetch for one block at a time and verifies each block. It calls fn with batches of up to 4096 keys. fn
+// must not retain the slice, but may retain the multihashes in it. If WalkHAMT fails, fn may already have received some
+// of the keys.
 //
-// Errors: ErrTooLarge for every limit, ErrUnsupported, ErrHashMismatch,
-// ErrMalformed; those of fetch, fn and ctx as they are.
+// Errors match [ErrTooLarge] if any limit is exceeded, [ErrUnsupported], [ErrHashMismatch] or [ErrMalformed]. Errors
+// from fetch, fn and ctx are passed through.
 func WalkHAMT(ctx context.Context, root cid.Cid, fetch HAMTFetch, limits HAMTLimits, mhLimits Limits, fn func([]multihash.Multihash) error) error {
 	w := hamtWalk{
 		limits: limits.orDefault(),
@@ -62,7 +59,8 @@ func WalkHAMT(ctx context.Context, root cid.Cid, fetch HAMTFetch, limits HAMTLim
 	return w.flush()
 }
 
-// HAMTFetch gives the bytes of block c; next are blocks after it, or nil if they are not known.
+// HAMTFetch returns the bytes of block c. The next parameter lists blocks that will be requested afterwards, or is nil
+// if they are unknown. [WalkHAMT] always passes nil.
 type HAMTFetch func(ctx context.Context, c cid.Cid, next []cid.Cid) ([]byte, error)
 
 // hamtWalk visits the tree depth first, left to right.
@@ -71,7 +69,7 @@ type hamtWalk struct {
 	mhs    Limits
 	fetch  HAMTFetch
 	fn     func([]multihash.Multihash) error
-	met    int // nodes that were visited or will be; at most limits.MaxBlocks
+	met    int // nodes discovered so far, visited or not; at most limits.MaxBlocks
 	batch  []multihash.Multihash
 }
 
@@ -104,7 +102,7 @@ func (w *hamtWalk) visit(ctx context.Context, c cid.Cid, depth int) error {
 			}
 		}
 	}
-	node.keys = nil // only one node's keys are in memory
+	node.keys = nil // keep only one node's keys in memory during the recursion
 	for _, child := range node.links {
 		if err := w.visit(ctx, child, depth+1); err != nil {
 			return err
@@ -122,11 +120,11 @@ func (w *hamtWalk) flush() error {
 	return err
 }
 
-// hamtNode is what enumeration needs of one block.
+// hamtNode holds the child links and keys of one decoded HAMT node.
 type hamtNode struct {
 	links   []cid.Cid
 	keys    [][]byte
-	maxKeys int // of all buckets
+	maxKeys int // limit on the total number of keys in all buckets
 }
 
 func decodeHAMTNode(c cid.Cid, block []byte, root bool, maxBytes, maxEntries int) (*hamtNode, error) {
@@ -146,15 +144,16 @@ func decodeHAMTNode(c cid.Cid, block []byte, root bool, maxBytes, maxEntries int
 	return n, nil
 }
 
-// Two forms of HAMT are in use, which here may be mixed at will:
+// readRoot decodes the root block, which has the form {"hashAlg": int, "bucketSize": int, "hamt": node}. The two
+// integers are ignored.
 //
-//	           as IPLD's HAMT specification has it    as the root of index-provider
+// Two encodings of nodes are in use, and the decoder accepts any mixture of them:
+//
+//	           IPLD HAMT specification                root block written by index-provider
 //	node       [map bytes, [element…]]                {"map": bytes, "data": [element…]}
 //	element    link                                   {"Link__HashMapNode": link}
 //	           [pair…]                                {"Bucket": [pair…]}
 //	pair       [key bytes, true]                      {"key": bytes, "value": true}
-//
-// The root is {"hashAlg": int, "bucketSize": int, "hamt": node}; the numbers are not looked at.
 func (n *hamtNode) readRoot(r *reader) bool {
 	number := func() bool { return r.skip(1) }
 	return r.fields([]field{
@@ -172,7 +171,7 @@ func (n *hamtNode) read(r *reader) bool {
 	})
 }
 
-// tupleOrMap reads a map with these fields, or a list of their values in this order.
+// tupleOrMap reads either a map with the given fields or a list of their values in the given order.
 func tupleOrMap(r *reader, fields []field) bool {
 	if !r.at('[', cborArray) {
 		return r.fields(fields)
@@ -185,7 +184,7 @@ func tupleOrMap(r *reader, fields []field) bool {
 	return ok && (n == len(fields) || r.fail("a longer list"))
 }
 
-// element reads a child or a bucket.
+// element reads one element of a node, which is either a link to a child or a bucket.
 func (n *hamtNode) element(r *reader) bool {
 	switch {
 	case r.at('[', cborArray):

@@ -10,11 +10,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// MaxHeadBytes bounds a signed head. With the largest RSA key one has 3 KB.
+// MaxHeadBytes is the maximum size of a signed head. A head with the largest RSA key takes 3 KB.
 const MaxHeadBytes = 64 << 10
 
-// SignedHead is how a publisher names the newest ad of its chain. It is always
-// dag-json and has no CID.
+// SignedHead is a publisher's signed pointer to the newest advertisement of its chain. It is always encoded as dag-json
+// and has no CID. Its IPLD schema is:
 //
 //	type SignedHead struct {
 //		head   Link
@@ -23,18 +23,18 @@ const MaxHeadBytes = 64 << 10
 //		sig    Bytes
 //	}
 type SignedHead struct {
-	// Head is the newest ad.
+	// Head links to the newest advertisement.
 	Head cid.Cid
-	// Topic is the gossip topic the chain is announced on; empty stands for
-	// absent, which means the main one. It is signed, and compared with nothing.
+	// Topic is the gossip topic on which the chain is announced. An empty topic is omitted from the encoding and
+	// implies the mainnet topic. The signature covers Topic, but its value is never checked.
 	Topic string
-	// Pubkey is the publisher's key as libp2p protobuf.
+	// Pubkey is the publisher's public key in the libp2p protobuf encoding.
 	Pubkey []byte
 	// Sig is the key's signature over the bytes of Head and Topic.
 	Sig []byte
 }
 
-// SignHead makes the signed head of a chain.
+// SignHead returns a head for the given advertisement and topic, signed with key.
 func SignHead(head cid.Cid, topic string, key crypto.PrivKey) (*SignedHead, error) {
 	if !head.Defined() {
 		return nil, fmt.Errorf("sign head: %w: undefined CID", ErrMalformed)
@@ -50,8 +50,8 @@ func SignHead(head cid.Cid, topic string, key crypto.PrivKey) (*SignedHead, erro
 	return h, nil
 }
 
-// DecodeSignedHead reads the answer of a publisher. It checks size and shape,
-// not the signature. Errors: ErrTooLarge, ErrMalformed.
+// DecodeSignedHead decodes a signed head and checks its size and structure. Use [SignedHead.Verify] to check the
+// signature. Errors match [ErrTooLarge] or [ErrMalformed].
 func DecodeSignedHead(b []byte) (*SignedHead, error) {
 	if len(b) > MaxHeadBytes {
 		return nil, fmt.Errorf("decode head: %w: %d bytes, limit %d", ErrTooLarge, len(b), MaxHeadBytes)
@@ -73,7 +73,7 @@ func (h *SignedHead) read(r *reader) bool {
 	})
 }
 
-// Encode writes the head as canonical dag-json, without topic if it is empty.
+// Encode returns the head as canonical dag-json. An empty topic is omitted.
 func (h *SignedHead) Encode() ([]byte, error) {
 	b, err := encodeMap(DagJSON, func(ma datamodel.MapAssembler) {
 		qp.MapEntry(ma, "head", link(h.Head))
@@ -89,8 +89,8 @@ func (h *SignedHead) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// Verify checks the signature and returns the signer, which the caller must
-// compare with the publisher it asked. Errors: ErrBadSignature.
+// Verify checks the signature and returns the signer. The caller must check that the signer is the expected publisher.
+// Errors match [ErrBadSignature].
 func (h *SignedHead) Verify() (peer.ID, error) {
 	if len(h.Pubkey) == 0 || len(h.Sig) == 0 {
 		return "", fmt.Errorf("%w: head without key or signature", ErrBadSignature)
@@ -113,7 +113,7 @@ func (h *SignedHead) Verify() (peer.ID, error) {
 	return signer, nil
 }
 
-// preimage is what the head's signature covers.
+// preimage returns the bytes that the head's signature covers.
 func (h *SignedHead) preimage() []byte {
 	return append(h.Head.Bytes(), h.Topic...)
 }

@@ -12,20 +12,23 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// maxDepth bounds the nesting of maps and lists that are passed over.
+// maxDepth is the maximum nesting depth of a value that is skipped.
 const maxDepth = 16
 
-// reader reads a block in dag-json or dag-cbor, from the first byte to the last. Each method reads
-// what it is named for, so nothing is built that the schema does not have. It returns false if
-// something else is next; err then says what was expected, and the reader is of no more use.
+// reader is a single-pass, schema-driven parser for a block in dag-json or dag-cbor. The caller invokes the method for
+// the value that it expects next, so the reader never builds values that the schema does not allow.
+//
+// A method returns false if the input does not match. In that case err describes what was expected, and the reader must
+// not be used further.
 type reader struct {
 	codec Codec
-	b     []byte // whose hash was checked
-	pos   int    // read so far
+	b     []byte // the entire block
+	pos   int    // offset of the next unread byte
 	err   error
 }
 
-// finish returns why the block was not read, if it was not, or not to its end.
+// finish returns nil if parsing succeeded, as reported by read, and consumed the entire block. Otherwise it returns the
+// parse error.
 func (r *reader) finish(read bool) error {
 	if read && r.last() {
 		return nil
@@ -33,7 +36,7 @@ func (r *reader) finish(read bool) error {
 	return r.err
 }
 
-// fail notes what should have been next.
+// fail records that want was expected at the current position, unless there is already an error. It returns false.
 func (r *reader) fail(want string) bool {
 	if r.err == nil {
 		r.err = fmt.Errorf("%w %s: want %s at byte %d", ErrMalformed, r.codec, want, r.pos)
@@ -46,8 +49,8 @@ func (r *reader) tooMany(limit int) bool {
 	return false
 }
 
-// last tells whether the block has been read to its end. White space may follow in dag-json, and
-// go-ipld-prime also takes zeros.
+// last reports whether the entire block has been consumed. In dag-json, it allows trailing white space and, like
+// go-ipld-prime, trailing zero bytes.
 func (r *reader) last() bool {
 	left := r.b[r.pos:]
 	if r.codec == DagJSON {
@@ -56,15 +59,15 @@ func (r *reader) last() bool {
 	return len(left) == 0 || r.fail("the end")
 }
 
-// field is one key of a map.
+// field describes one expected key of a map.
 type field struct {
 	name     string
 	optional bool
 	read     func() bool // reads the value
 }
 
-// fields reads a map with exactly these keys, each once and in any order. Optional ones may be
-// missing. There are at most 64.
+// fields reads a map whose keys must be the given fields, in any order and without duplicates. Optional fields may be
+// absent. At most 64 fields are supported.
 func (r *reader) fields(fields []field) bool {
 	seen := uint64(0)
 	ok := r.keys(func(key []byte) bool {
@@ -88,7 +91,7 @@ func (r *reader) fields(fields []field) bool {
 	return ok
 }
 
-// keys reads a map. read gets each key, and reads its value.
+// keys reads a map and calls read for each key. The callback must consume the value.
 func (r *reader) keys(read func(key []byte) bool) bool {
 	if r.codec == DagCBOR {
 		n, ok := r.cborValue(cborMap)
@@ -105,7 +108,7 @@ func (r *reader) keys(read func(key []byte) bool) bool {
 	if !r.token('{') {
 		return r.fail("a map")
 	}
-	for !r.token('}') { // also after a comma, as go-ipld-prime takes it
+	for !r.token('}') { // allows a trailing comma, as go-ipld-prime does
 		if key, ok := r.text(); !ok || !r.must(':') || !read(key) {
 			return false
 		}
@@ -116,7 +119,7 @@ func (r *reader) keys(read func(key []byte) bool) bool {
 	return true
 }
 
-// list reads a list of at most limit elements. read reads each.
+// list reads a list of at most limit elements, and calls read to consume each one.
 func (r *reader) list(limit int, read func() bool) bool {
 	if r.codec == DagCBOR {
 		n, ok := r.cborValue(cborArray)
@@ -150,7 +153,7 @@ func (r *reader) list(limit int, read func() bool) bool {
 	return true
 }
 
-// text reads a string. It may lie in the block.
+// text reads a string. The result may alias the block.
 func (r *reader) text() ([]byte, bool) {
 	if r.codec == DagCBOR {
 		text, ok := r.cborString(cborText)
@@ -168,10 +171,12 @@ func (r *reader) text() ([]byte, bool) {
 	return rest[:n], true
 }
 
-// plainBytes counts the bytes before the first quote, backslash, control character or byte that is not ASCII.
+// plainBytes returns the number of bytes before the first quote, backslash, control character or non-ASCII byte.
 func plainBytes(b []byte) (n int) {
 	const each = 0x0101010101010101
-	for ; len(b)-n >= 8; n += 8 { // each term sets the high bit of the first byte of its kind, and of none before
+	// Test 8 bytes at a time. Each term sets the high bit of the first byte that matches its condition and of no
+	// earlier byte, so the lowest set bit locates the first match.
+	for ; len(b)-n >= 8; n += 8 {
 		w := binary.LittleEndian.Uint64(b[n:])
 		if found := (((w ^ each*'"') - each) | ((w ^ each*'\\') - each) | (w - each*' ') | w) & (each * 0x80); found != 0 {
 			return n + bits.TrailingZeros64(found)/8
@@ -183,7 +188,7 @@ func plainBytes(b []byte) (n int) {
 	return n
 }
 
-// unquote reads the rest of a dag-json string that has escapes, or is not ASCII.
+// unquote is the slow path of text, for dag-json strings that contain escapes or non-ASCII characters.
 func (r *reader) unquote() ([]byte, bool) {
 	end := r.pos
 	for end < len(r.b) && r.b[end] != '"' {
@@ -215,7 +220,7 @@ func (r *reader) strings(dst *[]string, limit int) bool {
 	})
 }
 
-// bytes reads bytes into memory of their own.
+// bytes reads a byte string into a newly allocated slice.
 func (r *reader) bytes(dst *[]byte) bool {
 	if r.codec == DagCBOR {
 		b, ok := r.cborString(cborBytes)
@@ -232,9 +237,9 @@ func (r *reader) bytes(dst *[]byte) bool {
 	return ok
 }
 
-// base64 reads the text of bytes in dag-json: {"/":{"bytes":text}}.
+// base64 reads a dag-json byte string, {"/":{"bytes":text}}, and returns the text without decoding it.
 func (r *reader) base64() (text []byte, ok bool) {
-	if r.cut(`{"/":{"bytes":`) { // nearly all writers use no white space
+	if r.cut(`{"/":{"bytes":`) { // fast path: almost all encoders emit no white space
 		text, ok = r.text()
 		return text, ok && r.closes() && r.closes()
 	}
@@ -243,7 +248,7 @@ func (r *reader) base64() (text []byte, ok bool) {
 	return text, ok
 }
 
-// decodeBase64 decodes into dst, which has room. Padding is unusual.
+// decodeBase64 decodes text into dst, which must be large enough. It tries the more common unpadded form first.
 func (r *reader) decodeBase64(dst, text []byte) (n int, ok bool) {
 	n, err := base64.RawStdEncoding.Decode(dst, text)
 	if err != nil {
@@ -252,7 +257,7 @@ func (r *reader) decodeBase64(dst, text []byte) (n int, ok bool) {
 	return n, err == nil || r.fail("base64")
 }
 
-// closes reads the end of a map.
+// closes reads the closing brace of a map, which may be preceded by a comma.
 func (r *reader) closes() bool {
 	r.token(',')
 	return r.must('}')
@@ -270,7 +275,7 @@ func (r *reader) flag(dst *bool) bool {
 	return *dst || r.cut("false") || r.fail("true or false")
 }
 
-// word reads a dag-json number, true, false or null, or what stands there.
+// word reads an unquoted dag-json token, such as a number, true, false or null. It does not validate the token.
 func (r *reader) word() []byte {
 	r.space()
 	word := r.b[r.pos:]
@@ -281,17 +286,19 @@ func (r *reader) word() []byte {
 	return word
 }
 
-// Links are bounded, as their text may be in base58, which takes quadratic time: a text of a few
-// megabytes would occupy a core for hours. A CIDv1 with a 64-byte digest has 70 bytes; 141
-// characters in base16, 113 in the usual base32. The longest is an identity CID with a block of 128
-// bytes, as the reference allows, and 6 bytes before it.
+// The length of links is limited because they may be in base58, which takes quadratic time to decode: a link of a few
+// megabytes would occupy a CPU for hours.
+//
+// A CIDv1 with a 64-byte digest has 70 bytes, which is 141 characters in base16 and 113 in the usual base32. The
+// longest accepted link is an identity CID with a 6-byte prefix and a 128-byte block, which the reference
+// implementation allows.
 const (
 	maxLinkText  = 256
 	maxLinkBytes = 134
 )
 
 func (r *reader) link(dst *cid.Cid) bool {
-	if r.codec == DagJSON && r.cut(`{"/":`) { // nearly all writers use no white space
+	if r.codec == DagJSON && r.cut(`{"/":`) { // fast path: almost all encoders emit no white space
 		return r.linkText(dst) && r.closes()
 	} else if r.codec == DagJSON {
 		return r.fields([]field{{"/", false, func() bool { return r.linkText(dst) }}})
@@ -307,7 +314,7 @@ func (r *reader) link(dst *cid.Cid) bool {
 	return r.setLink(dst, c, err)
 }
 
-// linkText reads the text of a link in dag-json: {"/":text}.
+// linkText reads and parses the string inside a dag-json link, {"/":text}.
 func (r *reader) linkText(dst *cid.Cid) bool {
 	text, ok := r.text()
 	if !ok {
@@ -331,7 +338,7 @@ func (r *reader) setLink(dst *cid.Cid, c cid.Cid, err error) bool {
 	return true
 }
 
-// skip reads a value of any kind, with so many levels at most.
+// skip consumes a value of any type whose nesting depth does not exceed levels.
 func (r *reader) skip(levels int) bool {
 	below := func() bool { return r.skip(levels - 1) }
 	switch {
@@ -357,8 +364,7 @@ func (r *reader) skip(levels int) bool {
 	return ok || r.fail("a value")
 }
 
-// at tells whether the next value begins with a character in dag-json, or is of a major type in
-// dag-cbor.
+// at reports whether the next value starts with char (in dag-json) or has the given major type (in dag-cbor).
 func (r *reader) at(char, major byte) bool {
 	if r.codec == DagCBOR {
 		return r.pos < len(r.b) && r.b[r.pos]>>5 == major
@@ -367,7 +373,7 @@ func (r *reader) at(char, major byte) bool {
 	return r.pos < len(r.b) && r.b[r.pos] == char
 }
 
-// cut consumes s, if it is next.
+// cut consumes s if the remaining input starts with it, and reports whether it did.
 func (r *reader) cut(s string) bool {
 	if !bytes.HasPrefix(r.b[r.pos:], []byte(s)) {
 		return false
@@ -388,7 +394,7 @@ func (r *reader) space() {
 	}
 }
 
-// token consumes white space and then c, if it is next.
+// token skips white space, then consumes c if it is the next byte, and reports whether it did.
 func (r *reader) token(c byte) bool {
 	r.space()
 	if r.pos == len(r.b) || r.b[r.pos] != c {
@@ -398,12 +404,13 @@ func (r *reader) token(c byte) bool {
 	return true
 }
 
-// must is token where nothing else may be.
+// must is like token, but records an error if c is not the next byte.
 func (r *reader) must(c byte) bool {
 	return r.token(c) || r.fail(string(c))
 }
 
-// Major types of CBOR, the upper three bits of a head (RFC 8949, 3.1), and the values that we know.
+// The CBOR major types, stored in the top three bits of a header (RFC 8949, section 3.1), and the tag and simple values
+// that the reader recognizes.
 const (
 	cborBytes  = 2 // 0 and 1 are integers
 	cborText   = 3
@@ -417,7 +424,7 @@ const (
 	cborTrue  = 21
 )
 
-// cborHead consumes a head, if it is of the shortest form.
+// cborHead consumes a CBOR header. It fails unless the header is in its shortest form.
 func (r *reader) cborHead() (major byte, arg uint64, ok bool) {
 	if r.pos == len(r.b) {
 		return 0, 0, false
@@ -442,8 +449,8 @@ func (r *reader) cborHead() (major byte, arg uint64, ok bool) {
 	return major, arg, arg >= least
 }
 
-// cborValue consumes the head of a value of a major type. A tag before it means nothing, unless
-// the value is bytes.
+// cborValue consumes the header of a value of the given major type and returns its argument. A preceding tag is
+// ignored, except that a byte string must not be tagged.
 func (r *reader) cborValue(major byte) (arg uint64, ok bool) {
 	got, arg, ok := r.cborHead()
 	if ok && got == cborTag && major != cborBytes {
@@ -452,7 +459,7 @@ func (r *reader) cborValue(major byte) (arg uint64, ok bool) {
 	return arg, ok && got == major
 }
 
-// cborString reads bytes or a string, which lie in the block.
+// cborString reads a byte string or a text string. The result aliases the block.
 func (r *reader) cborString(major byte) ([]byte, bool) {
 	n, ok := r.cborValue(major)
 	if !ok || n > uint64(len(r.b)-r.pos) {

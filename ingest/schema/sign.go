@@ -10,24 +10,24 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Signatures of ads and extended providers are libp2p envelopes over the
-// sha2-256 multihash of a preimage, under one domain and a payload type each:
+// The signatures of advertisements and extended providers are libp2p envelopes. They share one domain and have
+// different payload types. The payload is the sha2-256 multihash of a preimage, which is the concatenation of these
+// fields without separators:
 //
 //	ad:                PreviousID Entries Provider Addresses… Metadata IsRm
 //	extended provider: PreviousID Entries Provider ContextID
 //	                   ID Addresses… Metadata Override
 //
-// without separators; the last field of both is one byte, 0 or 1. The ad's
-// signature covers neither ContextID nor ExtendedProvider: for these one has to
-// trust the chain's head, which names the ad by its CID.
+// IsRm and Override are encoded as one byte, 0 or 1. The advertisement's signature covers neither ContextID nor
+// ExtendedProvider. Those fields are authenticated only by the signed head, which links to the advertisement by CID.
 const (
 	envelopeDomain      = "indexer"
 	adPayloadType       = "/indexer/ingest/adSignature"
 	extendedPayloadType = "/indexer/ingest/extendedProviderSignature"
 )
 
-// Sign validates the ad and sets its Signature to one by key, which need not be
-// the provider's. An ad with extended providers needs SignWithExtended.
+// Sign validates the advertisement and sets its Signature. The key does not have to be the provider's. For an
+// advertisement with extended providers, use [Advertisement.SignWithExtended].
 func (a *Advertisement) Sign(key crypto.PrivKey) error {
 	if a.ExtendedProvider != nil {
 		return errors.New("sign ad: it has extended providers, whose keys must sign too")
@@ -35,10 +35,9 @@ func (a *Advertisement) Sign(key crypto.PrivKey) error {
 	return a.sign(key)
 }
 
-// SignWithExtended validates the ad, and sets the Signature of every extended
-// provider and of the ad. The ad is signed by main. keyOf gives the key of each
-// extended provider, named by its ID as it stands there; it is not asked for
-// the entry that main itself is.
+// SignWithExtended validates the advertisement, signs it with main, and sets the Signature of every extended provider.
+// It obtains the key of each extended provider by calling keyOf with the provider's ID field. It does not call keyOf
+// for the provider whose key is main.
 func (a *Advertisement) SignWithExtended(main crypto.PrivKey, keyOf func(id string) (crypto.PrivKey, error)) error {
 	if a.ExtendedProvider == nil {
 		return errors.New("sign ad: it has no extended providers")
@@ -88,12 +87,13 @@ func (a *Advertisement) signExtended(p *Provider, main crypto.PrivKey, keyOf fun
 	return nil
 }
 
-// Verify validates the ad and checks its signature and those of its extended
-// providers. It returns the signer. The caller decides whether that peer may publish
-// for the provider. An extended provider must be signed by its own key: the
-// specification requires that, though the reference implementation does not check it.
+// Verify validates the advertisement, checks its signature and those of its extended providers, and returns the
+// advertisement's signer. The caller must decide whether the signer may publish on behalf of the provider.
 //
-// Errors: what Validate returns, or ErrBadSignature.
+// Each extended provider must be signed with its own key. The specification requires that, although the reference
+// implementation does not check it.
+//
+// Verify returns an error from [Advertisement.Validate] or one that matches [ErrBadSignature].
 func (a *Advertisement) Verify() (signer peer.ID, err error) {
 	if err := a.Validate(); err != nil {
 		return "", err
@@ -128,12 +128,12 @@ func (a *Advertisement) verifyExtended(p *Provider) error {
 	return nil
 }
 
-// preimage is what the ad's signature covers.
+// preimage returns the bytes that the advertisement's signature covers.
 func (a *Advertisement) preimage() []byte {
 	return appendBool(slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider+strings.Join(a.Addresses, "")), a.Metadata), a.IsRm)
 }
 
-// extendedPreimage is what the signature of the extended provider p covers.
+// extendedPreimage returns the bytes that the signature of extended provider p covers.
 func (a *Advertisement) extendedPreimage(p *Provider) []byte {
 	b := slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider), a.ContextID, []byte(p.ID+strings.Join(p.Addresses, "")), p.Metadata)
 	return appendBool(b, a.ExtendedProvider.Override)

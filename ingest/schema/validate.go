@@ -14,12 +14,14 @@ const (
 	MaxMetadataBytes = 1024
 )
 
-// Validate checks everything that the ad alone decides, except signatures:
-// lengths, that Provider and the extended providers' IDs are peer IDs, that a
-// removal carries no extended providers, and that a list of extended providers
-// contains the ad's own. Every error is an ErrMalformed.
+// Validate checks the fields of the advertisement, but not its signatures. It requires that:
 //
-// What it accepts may still be refused when it is applied, see CheckIngest.
+//   - Entries is defined, and ContextID and all metadata are within their size limits.
+//   - Provider and the IDs of the extended providers are valid peer IDs.
+//   - A removal has no extended providers.
+//   - A non-empty list of extended providers includes the advertisement's own provider.
+//
+// All errors match [ErrMalformed]. A valid advertisement may still be rejected by [Advertisement.CheckIngest].
 func (a *Advertisement) Validate() error {
 	if n := len(a.ContextID); n > MaxContextIDBytes {
 		return fmt.Errorf("%w: context ID of %d bytes, limit %d", ErrMalformed, n, MaxContextIDBytes)
@@ -43,8 +45,8 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 		return nil
 	}
 	if a.IsRm {
-		// The specification would have the extension ignored; the reference
-		// refuses the ad, so no publisher can rely on one being accepted.
+		// The specification says to ignore extended providers on a removal. The reference implementation rejects the
+		// advertisement instead, so no publisher can depend on it being accepted.
 		return fmt.Errorf("%w: extended providers on a removal", ErrMalformed)
 	}
 	found := len(xp.Providers) == 0 // an empty list removes the set
@@ -65,11 +67,11 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 	return nil
 }
 
-// CheckIngest reports whether an ad that passed Verify can be applied. It
-// returns ErrOverrideWithoutContext or ErrEntriesWithoutMetadata; both hold for
-// this ad only and for good, later ads of its chain are not affected.
-// Source: advertisement rules of go-libipni and storetheindex, which find them
-// only when they apply an ad.
+// CheckIngest checks whether an advertisement that passed Verify can be applied. If not, it returns
+// [ErrOverrideWithoutContext] or [ErrEntriesWithoutMetadata]. Both errors are permanent, but do not affect later
+// advertisements in the chain.
+//
+// The rules come from go-libipni and storetheindex, which enforce them only when they apply an advertisement.
 func (a *Advertisement) CheckIngest() error {
 	if xp := a.ExtendedProvider; xp != nil && xp.Override && len(a.ContextID) == 0 {
 		return ErrOverrideWithoutContext
