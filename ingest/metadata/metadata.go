@@ -1,9 +1,7 @@
-// Package metadata reads and writes retrieval metadata: the bytes that tell a
-// client over which protocols, and with which parameters, a provider serves
-// content. An indexer stores and returns them as they are; frontends and
-// clients look inside.
+// Package metadata encodes and parses retrieval metadata, which tells a client the protocols and parameters with which
+// a provider serves content. Indexers store and return metadata as opaque bytes. Only frontends and clients parse it.
 //
-// Metadata is a row of records, ascending by code:
+// Metadata is a sequence of records in ascending order of protocol code:
 //
 //	┌───────────────┬─────────┬───────────────┬─────────┬─ ─
 //	│ uvarint(code) │ payload │ uvarint(code) │ payload │
@@ -16,9 +14,8 @@
 //	0x0930  transport-filecoin-piece-http   uvarint(0)
 //	other                                   uvarint(length), bytes
 //
-// Reading is tolerant and never fails: what cannot be read is the rest, and is
-// kept. Nothing here is checked by meaning, and metadata that means nothing to
-// us is as good as any.
+// Parsing never fails: any bytes that cannot be parsed are returned as a remainder. Payloads are not validated, and
+// metadata with unknown protocols is valid.
 //
 // Sources: https://github.com/ipni/specs/blob/main/IPNI.md (Metadata), the multicodec
 // table, and what go-libipni writes.
@@ -35,10 +32,10 @@ import (
 	cbg "github.com/whyrusleeping/cbor-gen"
 )
 
-// Code is the multicodec number of a protocol.
+// Code is the multicodec code of a retrieval protocol.
 type Code uint64
 
-// The protocols that are in use.
+// The retrieval protocols in common use.
 const (
 	Bitswap             Code = 0x0900
 	GraphsyncFilecoinV1 Code = 0x0910
@@ -46,7 +43,7 @@ const (
 	FilecoinPieceHTTP   Code = 0x0930
 )
 
-// MaxBytes bounds metadata in advertisements. Source: the IPNI specification.
+// MaxBytes is the maximum size of metadata in an advertisement. Source: the IPNI specification.
 const MaxBytes = 1024
 
 var names = map[Code]string{
@@ -56,8 +53,8 @@ var names = map[Code]string{
 	FilecoinPieceHTTP:   "transport-filecoin-piece-http",
 }
 
-// String is the name in the multicodec table, or "Code(<decimal>)", as the
-// delegated routing API has them.
+// String returns the protocol's name in the multicodec table, or "Code(<decimal>)" for an unknown code. The delegated
+// routing API uses the same names.
 func (c Code) String() string {
 	if name, ok := names[c]; ok {
 		return name
@@ -65,17 +62,15 @@ func (c Code) String() string {
 	return fmt.Sprintf("Code(%d)", uint64(c))
 }
 
-// Record is one protocol's part of metadata.
+// Record is the part of the metadata that describes one protocol.
 type Record struct {
 	Code Code
-	// Bytes is the whole record, code included. It lies in the metadata that
-	// was parsed.
+	// Bytes is the entire record, including the code. It aliases the parsed metadata.
 	Bytes []byte
 }
 
-// Parse takes metadata apart. Reading stops at the first record that cannot be
-// read; rest is what is left from there, empty when all was read. The records'
-// bytes and rest, one after the other, are md.
+// Parse splits md into records. It stops at the first record that it cannot parse, and returns the unparsed bytes as
+// rest. The concatenation of the records' bytes and rest is always equal to md.
 func Parse(md []byte) (records []Record, rest []byte) {
 	for len(md) > 0 {
 		code, n, err := varint.FromUvarint(md)
@@ -93,17 +88,17 @@ func Parse(md []byte) (records []Record, rest []byte) {
 	return records, md
 }
 
-// payloadBytes is the length of the payload that follows code at the start of b.
+// payloadBytes returns the length of the payload at the start of b, for a record with the given code.
 func payloadBytes(code Code, b []byte) (size int, ok bool) {
 	switch code {
-	case Bitswap, 0x3d0000, 0x3e0000, 0x3e0001, 0x3e0002: // the last four: proposed and never named
+	case Bitswap, 0x3d0000, 0x3e0000, 0x3e0001, 0x3e0002: // the last four are proposed codes without a name
 		return 0, true
 	case GraphsyncFilecoinV1:
 		return cborBytes(b)
 	case IPFSGatewayHTTP, FilecoinPieceHTTP:
 		if len(b) == 0 {
-			// A literal reading of the specification gives no length byte.
-			// At the end of metadata its absence is no riddle.
+			// Read literally, the specification gives these protocols no length byte. Accept that form at the end of
+			// the metadata, where it is unambiguous.
 			return 0, true
 		}
 	}
@@ -114,8 +109,7 @@ func payloadBytes(code Code, b []byte) (size int, ok bool) {
 	return n + int(size64), true
 }
 
-// Protocols is the names of the protocols in md, each once, in the order they
-// stand there.
+// Protocols returns the names of the protocols in md, in order of appearance and without duplicates.
 func Protocols(md []byte) []string {
 	records, _ := Parse(md)
 	var protocols []string
@@ -127,8 +121,8 @@ func Protocols(md []byte) []string {
 	return protocols
 }
 
-// Encode writes metadata for protocols that have no parameters: bitswap, IPFS
-// gateway and Filecoin piece. Order and repetition of codes do not matter.
+// Encode returns metadata for protocols that have no parameters: [Bitswap], [IPFSGatewayHTTP] and [FilecoinPieceHTTP].
+// It sorts and deduplicates the codes.
 func Encode(codes ...Code) ([]byte, error) {
 	codes = slices.Clone(codes)
 	slices.Sort(codes)
@@ -147,9 +141,10 @@ func Encode(codes ...Code) ([]byte, error) {
 	return md, nil
 }
 
-// ParseNames reads metadata from the form it has in flags: names of protocols
-// as Encode takes them, separated by commas, the prefix "transport-" optional;
-// or "base64:" and any metadata in standard base64, padded or not.
+// ParseNames converts the value of a command-line flag to metadata. The value has one of two forms:
+//
+//   - A comma-separated list of names of protocols that [Encode] supports. The prefix "transport-" is optional.
+//   - "base64:" followed by arbitrary metadata in standard base64, with or without padding.
 func ParseNames(s string) ([]byte, error) {
 	if text, ok := strings.CutPrefix(s, "base64:"); ok {
 		return parseBase64(text)
@@ -185,7 +180,7 @@ func codeOf(name string) (Code, error) {
 	return 0, fmt.Errorf("metadata: unknown protocol %q; known are bitswap, ipfs-gateway-http, filecoin-piece-http, or base64:…", name)
 }
 
-// cborBytes is the length of the dag-cbor map at the start of b.
+// cborBytes returns the encoded length of the dag-cbor map at the start of b.
 func cborBytes(b []byte) (size int, ok bool) {
 	if len(b) == 0 || b[0]>>5 != cbg.MajMap {
 		return 0, false
