@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// maxCIDBytes is room for any CID with a full-length hash.
+	// maxCIDBytes is large enough for any CID with a full-length hash.
 	maxCIDBytes = 128
-	// maxHeader bounds the CARv1 header, which has one or two roots, in bytes.
+	// maxHeader is the maximum size in bytes of the CARv1 header, which has one or two roots.
 	maxHeader  = 1 << 10
 	readBuffer = 32 << 10
 )
 
-// start reads the header of the file, and the ad.
+// start reads the CAR header and the advertisement block, and verifies both against the expected CID.
 func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	plain := io.Reader(e.raw)
 	if strings.HasSuffix(e.name, gzipSuffix) {
@@ -33,7 +33,7 @@ func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	}
 	e.left = &io.LimitedReader{R: plain, N: maxBytes}
 	buffer := bufio.NewReaderSize(e.left, readBuffer)
-	blocks, err := carv2.NewBlockReader(buffer, carv2.WithTrustedCAR(true), // we check ourselves
+	blocks, err := carv2.NewBlockReader(buffer, carv2.WithTrustedCAR(true), // checkBlock verifies the blocks
 		carv2.MaxAllowedHeaderSize(maxHeader), carv2.MaxAllowedSectionSize(schema.MaxBlockBytes+maxCIDBytes))
 	if err != nil {
 		return e.fault(err)
@@ -55,7 +55,7 @@ func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	return checkBlock(c, block)
 }
 
-// next reads a block, unchecked but for its size, and io.EOF behind the last.
+// next reads the next block and checks its size, but not its hash. It returns io.EOF after the last block.
 func (e *Entries) next() (cid.Cid, []byte, error) {
 	if e.read == maxBlocks {
 		return cid.Undef, nil, fmt.Errorf("%w: more than %d blocks", ErrCorrupt, maxBlocks)
@@ -74,8 +74,8 @@ func (e *Entries) next() (cid.Cid, []byte, error) {
 	return b.Cid(), b.RawData(), nil
 }
 
-// fault is what to report of err: what happened on the way to the file, or else
-// ErrCorrupt.
+// fault converts a decoding error to the error to report. If reading the underlying file failed, that I/O error is the
+// real cause. Otherwise the result matches ErrCorrupt.
 func (e *Entries) fault(err error) error {
 	if e.raw.err != nil {
 		return e.raw.err
@@ -95,10 +95,10 @@ func checkBlock(c cid.Cid, block []byte) error {
 	return nil
 }
 
-// source is the file as it comes, which keeps the error that ended it.
+// source wraps the raw file and records its read error, so that I/O failures can be distinguished from corruption.
 type source struct {
 	r   io.ReadCloser
-	err error // other than io.EOF
+	err error // the last read error other than io.EOF
 }
 
 func (s *source) Read(p []byte) (int, error) {

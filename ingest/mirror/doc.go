@@ -1,6 +1,6 @@
-// Package mirror keeps advertisements with their entries as CAR files in a directory
-// or a bucket. An indexer writes each ad that it has applied. Another indexer reads it
-// from there, and asks the publisher only if the mirror does not have it.
+// Package mirror stores advertisements and their entries as CAR files in a directory or an object storage bucket. One
+// indexer writes each advertisement that it has applied. Other indexers read advertisements from the mirror, and fetch
+// from the publisher only what the mirror does not have.
 //
 //	<mirror>/<ad CID>.car.gz     one advertisement        <mirror>/<provider ID>.head
 //	┌──────────────────────┐                              ┌──────────────────────────┐
@@ -11,31 +11,29 @@
 //	│ entries: 1st block   │       │         (spool file)     │
 //	│ entries: 2nd block … │       └────────── Abort ◀────────┘ error: nothing
 //	└──────────────────────┘
-//	                             Ad(ad CID)      the first block alone
-//	                             Entries(ad CID) the blocks behind it, in order
+//	                             Ad(ad CID)      only the first block
+//	                             Entries(ad CID) the remaining blocks, in order
 //
-// The layout is that of the reference (storetheindex's carstore and filestore),
-// which reads our files as we read its own. See doc/reference/wire.md, CAR mirror.
+// The layout is compatible in both directions with the reference implementation (carstore and filestore in
+// storetheindex). See "CAR mirror" in doc/reference/wire.md.
 //
-// A [Handler] offers the files over HTTP, and [Open] reads them there too.
+// A [Handler] serves the files over HTTP, and [Open] can read from such a server.
 //
-// # What it promises
+// # Guarantees
 //
-//   - A file becomes visible whole or not at all, whatever happens to the
-//     process. Writing an ad again, also at the same time, ends with one of the
-//     equal files; a file without entries never replaces one.
-//   - An ad of any size takes the memory of one block: blocks go compressed to a
-//     spool file as they come. Spool files are bounded together in bytes, and
-//     what a crash left of them is removed by the next [Open].
-//   - Every block returned matches its CID. An attacker who can write to the mirror
-//     can only withhold blocks and waste time. Both are bounded: the decompressed
-//     bytes of a file, the number and size of its blocks, its headers, and the time
-//     that a bucket or server takes. One that fails is left alone for a while.
+//  1. A file becomes visible atomically, even if the process crashes. If an advertisement is written repeatedly or
+//     concurrently, one of the equivalent files remains. A file without entries does not replace an existing file.
+//  2. Writing an advertisement of any size needs memory for only one block, because blocks are compressed and streamed
+//     to a spool file. The total size of the spool files is limited. [Open] deletes any that a crash left behind.
+//  3. Every returned block matches its CID. An attacker who can write to the mirror can only withhold blocks and waste
+//     a bounded amount of time. There are limits on the decompressed size of a file, the number and size of its blocks,
+//     the size of its headers, and the response time of a bucket or server.
+//  4. If the bucket or server is down, reads are suspended for a while.
 //
-// The caller checks signatures and the shape of blocks, and asks the publisher after
-// any error. A mirror is a cache: files can be missing after a power loss.
+// The caller must check signatures and the structure of blocks, and should fall back to the publisher after any error.
+// A mirror is a cache, and files may be missing after a power loss.
 //
-// # Errors a caller may test for
+// # Errors
 //
-// [ErrNotFound], [ErrCorrupt], [ErrTooLarge], [ErrSpoolFull], [ErrReadOnly], [ErrLocked].
+// Callers can test for [ErrNotFound], [ErrCorrupt], [ErrTooLarge], [ErrSpoolFull], [ErrReadOnly] and [ErrLocked].
 package mirror

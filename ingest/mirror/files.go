@@ -16,31 +16,31 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// files is what a mirror needs of a place: small names, whole files, as objects.Files says. Safe
-// for concurrent use.
+// files is the storage backend of a mirror: a directory, a bucket or an HTTP server. Its methods behave like those of
+// objects.Files, and must be safe for concurrent use.
 type files interface {
 	Move(ctx context.Context, path, name string) error
 	Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error)
 	Close()
 }
 
-// spread are the files of a directory or bucket. In a directory a file .filestore-config.json says
-// how names are spread over subdirectories; the reference writes it into an empty directory, and so
-// do we. A directory that has files but not this one is flat, and so are buckets.
+// spread is the backend for a directory or a bucket. In a directory, the file .filestore-config.json specifies how
+// files are sharded into subdirectories. Like the reference implementation, we create it only in an empty directory.
+// Buckets, and directories without that file, are not sharded.
 type spread struct {
 	objects.Files
-	split []int // lengths of the name's pieces that make subdirectories
+	split []int // for each subdirectory level, how many characters of the file name it uses
 }
 
 const (
-	// layoutFile and its content: storetheindex, filestore/local.go.
+	// The name and format of layoutFile come from filestore/local.go in storetheindex.
 	layoutFile    = ".filestore-config.json"
 	layoutVersion = "v1"
 	maxSplits     = 8
 )
 
-// defaultSplit is the reference's DefaultPathSplit. The first 9 characters of
-// dag-json CIDs are all alike, so this gives 1,024 directories of 1,024.
+// defaultSplit matches DefaultPathSplit in the reference implementation. All dag-json CIDs share their first 9
+// characters, so it yields 1,024 directories with 1,024 subdirectories each.
 var defaultSplit = []int{11, 2}
 
 type layout struct {
@@ -82,7 +82,7 @@ func writeLayoutIfEmpty(dir string) error {
 	return durable.Replace(filepath.Join(dir, layoutFile), text, 0o644)
 }
 
-// readLayout returns no split for a directory without a layout.
+// readLayout returns the split from the directory's layout file, or nil if there is no such file.
 func readLayout(dir string) (split []int, err error) {
 	l := layout{Version: layoutVersion}
 	if err := durable.ReadJSON(filepath.Join(dir, layoutFile), &l); err != nil {
@@ -99,8 +99,8 @@ func readLayout(dir string) (split []int, err error) {
 	return l.PathSplit, nil
 }
 
-// path is where the file of a name is: below one directory for each piece of
-// the name, without suffixes, that the layout splits off.
+// path returns the relative path of the named file. For each element of s.split, it uses the next characters of the
+// name, excluding the extension, as a subdirectory.
 func (s *spread) path(name string) string {
 	stem, _, _ := strings.Cut(name, ".")
 	var parts []string
@@ -128,7 +128,7 @@ func (s *spread) Open(ctx context.Context, name string) (io.ReadSeekCloser, obje
 	return f, info, err
 }
 
-// all yields the files of the mirror, and passes over those that Open would not find where they are.
+// all yields the files of the mirror. It skips files that have an invalid name or are in the wrong subdirectory.
 func (s *spread) all(ctx context.Context) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		for info, err := range s.List(ctx, "") {
@@ -143,8 +143,7 @@ func (s *spread) all(ctx context.Context) iter.Seq2[objects.Info, error] {
 	}
 }
 
-// isName tells whether name is one that a file of a mirror can have: a CID or peer ID,
-// and a suffix.
+// isName reports whether name is a valid mirror file name: a CID or peer ID, followed by a known extension.
 func isName(name string) bool { return len(name) <= maxName && fileName.MatchString(name) }
 
 var fileName = regexp.MustCompile(`^[0-9A-Za-z]+\.(car|car\.gz|head)$`)

@@ -7,10 +7,10 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// gzipWriters are kept, as one has tables of a megabyte. They deflate at the fastest level: of
-// dag-json entries it leaves 53 %, as the default level does, in half the time.
+// gzipWriters pools gzip writers, because each allocates about a megabyte of tables. They use the fastest level, which
+// compresses dag-json entries as well as the default level (to 53%) in half the time.
 var gzipWriters = sync.Pool{New: func() any {
-	w, _ := gzip.NewWriterLevel(io.Discard, gzip.BestSpeed) // fails only for a level that is none
+	w, _ := gzip.NewWriterLevel(io.Discard, gzip.BestSpeed) // fails only for an invalid level
 	return w
 }}
 

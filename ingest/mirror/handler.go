@@ -17,21 +17,21 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// Path is where a [Handler] has the files, as the reference's server does.
+// Path is the URL path under which a [Handler] serves the files. It matches the reference implementation.
 const Path = "/carmirror/"
 
 const (
-	// maxSending bounds the files on their way to clients at once, and maxListing the
-	// lists. Further requests wait for turnWithin, then they are refused.
+	// maxSending limits concurrent file downloads, and maxListing limits concurrent listings. Further requests wait for
+	// up to turnWithin and are then rejected.
 	maxSending = 256
 	maxListing = 2
 	turnWithin = 10 * time.Second
-	// listWithin bounds one list. A hundred million files take about as long.
+	// listWithin is the time limit for one listing. It is enough for about a hundred million files.
 	listWithin = 10 * time.Minute
 )
 
-// Handler lets other indexers, also those of the reference, read a mirror over HTTP:
-// its files at [Path], and a list of them. It answers every client, without a token.
+// Handler serves a mirror over HTTP to other indexers, including storetheindex. It serves the files under [Path], and a
+// listing of them. It does not authenticate clients.
 type Handler struct {
 	files            *spread
 	log              *slog.Logger
@@ -39,8 +39,8 @@ type Handler struct {
 	sending, listing *semaphore.Weighted
 }
 
-// NewHandler offers the files of m, which has to stay open as long as the Handler is
-// used. It refuses a mirror that is on an HTTP server already.
+// NewHandler returns a Handler for m, which must stay open while the Handler is in use. It returns an error if m itself
+// reads from an HTTP server.
 func NewHandler(m *Mirror) (*Handler, error) {
 	files, ok := m.files.(*spread)
 	if !ok {
@@ -77,7 +77,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// inTurn answers when not too many others are being answered.
+// inTurn calls answer while holding a slot of the semaphore. If no slot becomes free within turnWithin, it responds
+// with 503.
 func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphore.Weighted, answer func()) {
 	ctx, cancel := context.WithTimeout(r.Context(), turnWithin)
 	defer cancel()
@@ -90,7 +91,7 @@ func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphor
 	answer()
 }
 
-// send sends a file to a client that takes it at the pace of [objects.TimeFor].
+// send serves one file. The client must download it within the stall timeout plus [objects.TimeFor] its size.
 func (h *Handler) send(w http.ResponseWriter, r *http.Request, name string) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -115,13 +116,14 @@ func (h *Handler) send(w http.ResponseWriter, r *http.Request, name string) {
 	http.ServeContent(w, r, "", info.Modified, f)
 }
 
-// line is one of a list. The last one may have the error that ended it.
+// line is one line of an NDJSON listing. If the listing fails, the last line carries the error.
 type line struct {
 	File  *listed `json:"file,omitempty"`
 	Error string  `json:"error,omitempty"`
 }
 
-// listed has the fields of the reference, which leaves URL empty for a directory.
+// listed describes one file in a listing. Its fields match the reference implementation, which also leaves URL empty if
+// the mirror is a directory.
 type listed struct {
 	Modified time.Time
 	Path     string
@@ -129,7 +131,7 @@ type listed struct {
 	URL      string
 }
 
-// list lists all files, or the one that is named.
+// list serves a listing of the named file, or of all files if name is ".".
 func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 	ctx, cancel := context.WithTimeout(r.Context(), listWithin)
 	defer cancel()
@@ -150,12 +152,12 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 			next = line{Error: "the list is not complete: the mirror cannot be read, or not in time"}
 		}
 		if lines.Encode(next) != nil {
-			return // the client has gone, or is too slow
+			return // the client disconnected or is too slow
 		}
 	}
 }
 
-// one yields a file, if it is there.
+// one yields the named file if it exists.
 func (h *Handler) one(ctx context.Context, name string) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		if !isName(name) {

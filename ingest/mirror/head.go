@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// maxHeadBytes bounds the text of a head file.
+// maxHeadBytes is the maximum size of a head file.
 const maxHeadBytes = 512
 
 func headName(provider peer.ID) (string, error) {
@@ -25,10 +25,10 @@ func headName(provider peer.ID) (string, error) {
 	return name, nil
 }
 
-// Head returns the CID of the newest ad of a provider's chain that an indexer has mirrored. If
-// another peer publishes for the provider, give the ID of that peer. The CID is unsigned: an
-// attacker who can write to the mirror can forge it, so it is a place to begin and no proof. Errors
-// as of [Mirror.Ad].
+// Head returns the CID of the newest mirrored advertisement in a provider's chain. If another peer publishes on behalf
+// of the provider, pass that peer's ID. The errors are the same as for [Mirror.Ad].
+//
+// The CID is unsigned, so anyone who can write to the mirror can forge it. Treat it only as a hint for where to start.
 func (m *Mirror) Head(ctx context.Context, provider peer.ID) (cid.Cid, error) {
 	name, err := headName(provider)
 	if err != nil {
@@ -43,16 +43,17 @@ func (m *Mirror) Head(ctx context.Context, provider peer.ID) (cid.Cid, error) {
 	if err != nil {
 		return cid.Undef, fmt.Errorf("read %s: %w", name, err)
 	}
-	head, err := cid.Decode(strings.TrimSpace(string(text))) // the beginning of a longer text is no CID
+	head, err := cid.Decode(strings.TrimSpace(string(text))) // truncated text does not parse as a CID
 	if err != nil {
 		return cid.Undef, fmt.Errorf("read %s: %w", name, corrupt(err))
 	}
 	return head, nil
 }
 
-// SetHead makes head the newest ad of a provider's chain. The files of the ad
-// and of those before it should be there already. The last of several writers
-// wins. Errors: [ErrReadOnly], [ErrSpoolFull], those of the disk or the bucket.
+// SetHead records head as the newest advertisement in a provider's chain. The files for that advertisement and its
+// predecessors should already exist. If there are several writers, the last write wins.
+//
+// It returns [ErrReadOnly], [ErrSpoolFull] or an error from the disk or bucket.
 func (m *Mirror) SetHead(ctx context.Context, provider peer.ID, head cid.Cid) error {
 	if m.spool == nil {
 		return ErrReadOnly
@@ -69,7 +70,7 @@ func (m *Mirror) SetHead(ctx context.Context, provider peer.ID, head cid.Cid) er
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	defer f.release()
-	// No newline: the reference reads the whole text as a CID.
+	// Omit the newline, because the reference implementation parses the entire file as a CID.
 	if _, err = io.WriteString(f, head.String()); err == nil {
 		err = f.moveTo(ctx, m.files, name)
 	}

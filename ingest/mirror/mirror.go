@@ -20,63 +20,60 @@ import (
 )
 
 var (
-	// ErrNotFound says that the mirror does not have what was asked for.
+	// ErrNotFound means that the mirror does not have the requested file or block.
 	ErrNotFound = objects.ErrNotFound
-	// ErrCorrupt says that a file of the mirror is not what its name says:
-	// garbled, cut off, beyond a bound, or with blocks that are not what their
-	// CIDs name. Asking again gives the same until the file is written again.
+	// ErrCorrupt means that a mirror file is malformed, is truncated, exceeds a limit, or contains a block that does
+	// not match its CID. The error persists until the file is rewritten.
 	ErrCorrupt = errors.New("corrupt mirror file")
-	// ErrTooLarge is returned to the writer of a file that no reader would accept.
+	// ErrTooLarge is returned when writing a file that exceeds the limits that readers enforce.
 	ErrTooLarge = errors.New("too large for the mirror")
-	// ErrSpoolFull says that the files being written have reached
-	// Config.MaxSpoolBytes. It passes as others are committed.
+	// ErrSpoolFull means that the files being written have reached Config.MaxSpoolBytes in total. Space becomes
+	// available as other writers finish.
 	ErrSpoolFull = errors.New("mirror spool is full")
-	// ErrReadOnly says that the mirror was opened without Config.SpoolDir.
+	// ErrReadOnly is returned when writing to a mirror that was opened without Config.SpoolDir.
 	ErrReadOnly = errors.New("mirror is open for reading only")
-	// ErrLocked says that another process, or another Mirror of this one, has
-	// the spool directory.
+	// ErrLocked means that another Mirror, in this process or another, is using the spool directory.
 	ErrLocked = errors.New("mirror spool is in use")
 )
 
 // The defaults of [Config].
 const (
-	// DefaultMaxFileBytes holds the entries of 900 chunks of publishers' usual
-	// 16,384 multihashes in dag-json.
+	// DefaultMaxFileBytes is enough for 900 typical dag-json chunks of 16,384 multihashes each.
 	DefaultMaxFileBytes  = 1 << 30
 	DefaultMaxSpoolBytes = 4 << 30
 	DefaultStallTimeout  = 30 * time.Second
 )
 
-// Config says where a mirror is and how it is used.
+// Config configures a [Mirror].
 type Config struct {
-	// URL is a directory (a path, or file:///path) or a bucket:
-	// s3://bucket/prefix?region=R&endpoint=E. E is the base URL of a server
-	// other than Amazon's, or its host:port for https; buckets are then part of
-	// the path. R defaults to AWS_REGION, then AWS_DEFAULT_REGION. Credentials
-	// come from the environment (AWS_ACCESS_KEY_ID …), the shared files
-	// (AWS_PROFILE …), or the machine's role, in this order.
+	// URL is the location of the mirror. It has one of these forms:
 	//
-	// A mirror that is only read can also be http[s]://HOST:PORT/PATH/, where an
-	// indexer has a Handler or the reference its server. Without a path it is Path.
+	//   - A directory, given as a path or as file:///path.
+	//   - A bucket, given as s3://bucket/prefix?region=R&endpoint=E.
+	//   - A read-only HTTP server, given as http[s]://HOST:PORT/PATH/. The server is a [Handler] or its equivalent in
+	//     the reference implementation. The path defaults to [Path].
+	//
+	// For a bucket, the optional endpoint E selects a server other than Amazon S3, and enables path-style addressing.
+	// It is a base URL, or host:port for HTTPS. The region R defaults to AWS_REGION, then AWS_DEFAULT_REGION.
+	// Credentials are taken from the first available of the environment (AWS_ACCESS_KEY_ID etc.), the shared
+	// configuration files (AWS_PROFILE etc.) and the machine's IAM role.
 	URL string
-	// SpoolDir is where files are written before they become visible: a
-	// directory for this Mirror alone, made if missing, best on the file system
-	// of a mirror directory. Everything a crash left in it is removed by Open.
-	// Empty: the mirror is only read.
+	// SpoolDir is the directory in which files are written before they become visible. If it is empty, the mirror is
+	// read-only. The directory must be exclusive to this Mirror. If the mirror is a directory, both should be on the
+	// same file system. Open creates SpoolDir if necessary, and deletes spool files that a crash left behind.
 	SpoolDir string
-	// Uncompressed makes files <ad CID>.car instead of .car.gz. Both are read
-	// in any case, the kind that is written first.
+	// Uncompressed makes the mirror write <ad CID>.car instead of <ad CID>.car.gz. Reads always try both names,
+	// starting with the one that the mirror writes.
 	Uncompressed bool
-	// MaxFileBytes bounds one file, decompressed, written or read.
-	// 0: DefaultMaxFileBytes.
+	// MaxFileBytes is the maximum uncompressed size of a file, for both reads and writes. Zero means
+	// DefaultMaxFileBytes.
 	MaxFileBytes int64
-	// MaxSpoolBytes bounds all spool files together. 0: DefaultMaxSpoolBytes.
+	// MaxSpoolBytes is the maximum total size of the spool files. Zero means DefaultMaxSpoolBytes.
 	MaxSpoolBytes int64
-	// StallTimeout bounds how long a bucket, a server or a client of a Handler may
-	// take to answer, and to send or take bytes beyond what 64 KiB/s would need.
-	// 0: DefaultStallTimeout.
+	// StallTimeout is how long a bucket, a server or a Handler's client may take to respond. It is also how far a
+	// transfer may fall behind a rate of 64 KiB/s. Zero means DefaultStallTimeout.
 	StallTimeout time.Duration
-	// Logger gets the faults that no caller gets as an error. It may be nil.
+	// Logger receives errors that cannot be returned to a caller. It may be nil.
 	Logger *slog.Logger
 }
 
@@ -92,26 +89,24 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 const (
-	// missingAds bounds how many ads are remembered as missing, and missingFor
-	// how long: long enough to spare the question for the entries after the one
-	// for the ad.
+	// missingAds and missingFor are the capacity and the TTL of the negative cache. The TTL is long enough that a miss
+	// for an advertisement also saves the subsequent request for its entries.
 	missingAds = 16_384
 	missingFor = time.Minute
 )
 
-// A Mirror is safe for concurrent use. Its writers and entries are not.
+// A Mirror reads and writes the files of one mirror. It is safe for concurrent use, but a [Writer] or [Entries] is not.
 type Mirror struct {
 	cfg     Config
 	files   files
-	spool   *spool                         // nil: read only
-	missing *lru.Cache[cid.Cid, time.Time] // ads that were missing, and when
-	rested  atomic.Pointer[time.Time]      // no file is read before; nil if the mirror was never down
+	spool   *spool                         // nil if the mirror is read-only
+	missing *lru.Cache[cid.Cid, time.Time] // negative cache: when each ad was found to be missing
+	rested  atomic.Pointer[time.Time]      // reads are suspended until this time; may be nil
 	now     func() time.Time
 	closed  atomic.Bool
 }
 
-// Open opens a mirror and checks that it is there. A directory is made if it is
-// missing, unless the mirror is only read.
+// Open opens a mirror and checks that it exists. If the mirror is a writable directory, Open creates it if necessary.
 func Open(ctx context.Context, cfg Config) (*Mirror, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -149,8 +144,8 @@ func openFiles(ctx context.Context, cfg Config) (fs files, err error) {
 	return fs, nil
 }
 
-// Dir is the directory that a mirror's URL names, absolute; "" for a bucket, for a server
-// and for what is no URL of a mirror.
+// Dir returns the absolute path of the directory that a mirror URL refers to. It returns "" if the URL is invalid or
+// refers to a bucket or a server.
 func Dir(url string) string {
 	p, err := objects.Parse(url)
 	if err != nil || isHTTP(url) {
@@ -160,12 +155,12 @@ func Dir(url string) string {
 }
 
 func newMirror(cfg Config, fs files) *Mirror {
-	missing, _ := lru.New[cid.Cid, time.Time](missingAds) // fails for sizes below 1 only
+	missing, _ := lru.New[cid.Cid, time.Time](missingAds) // fails only if the size is less than 1
 	return &Mirror{cfg: cfg, files: fs, missing: missing, now: time.Now}
 }
 
-// Close gives the spool directory and connections back. Writers and entries that are open must
-// have ended before. Close is safe twice.
+// Close unlocks the spool directory and closes connections. The caller must first finish every Writer and close every
+// Entries. Close may be called more than once.
 func (m *Mirror) Close() error {
 	if m.closed.Swap(true) {
 		return nil
@@ -174,10 +169,10 @@ func (m *Mirror) Close() error {
 	if m.spool == nil {
 		return nil
 	}
-	return m.spool.lock.Close() // the kernel does so when a process dies
+	return m.spool.lock.Close() // the kernel also releases the lock if the process dies
 }
 
-// Has says whether the mirror has a file of the ad. It does not look inside.
+// Has reports whether the mirror has a file for the advertisement. It does not validate the file.
 func (m *Mirror) Has(ctx context.Context, ad cid.Cid) (bool, error) {
 	names, err := m.names(ad)
 	if err != nil {
@@ -196,8 +191,8 @@ func (m *Mirror) Has(ctx context.Context, ad cid.Cid) (bool, error) {
 	return false, nil
 }
 
-// maxName bounds a file's name in bytes. The name of an ad with the longest hash
-// accepted in a link has 126.
+// maxName is the maximum length of a file name in bytes. An advertisement whose CID uses the longest accepted hash has
+// a name of 126 bytes.
 const maxName = 160
 
 const (
@@ -206,7 +201,7 @@ const (
 	headSuffix = ".head"
 )
 
-// names are the names a file of the ad may have, the one we would write first.
+// names returns the possible file names for an advertisement. The first is the one that this mirror writes.
 func (m *Mirror) names(ad cid.Cid) ([]string, error) {
 	if !ad.Defined() {
 		return nil, errors.New("mirror: undefined CID")
@@ -221,21 +216,21 @@ func (m *Mirror) names(ad cid.Cid) ([]string, error) {
 	return []string{plain + gzipSuffix, plain}, nil
 }
 
-// knownMissing says whether the ad was missing a moment ago.
+// knownMissing reports whether the advertisement was recently found to be missing.
 func (m *Mirror) knownMissing(ad cid.Cid) bool {
 	at, ok := m.missing.Get(ad)
 	return ok && m.now().Sub(at) < missingFor
 }
 
-// When a mirror is down, the indexer does not read it for restFactor times as long as it took to
-// find out, and for leastRest at least. So a mirror that hangs costs the indexer a tenth of its
-// time, and not a time-out for each ad.
+// When a read shows that the mirror is down, reads are suspended for restFactor times the duration of that read, and
+// for at least leastRest. A hanging mirror therefore costs the indexer a tenth of its time instead of one timeout per
+// advertisement.
 const (
 	restFactor = 9
 	leastRest  = time.Second
 )
 
-// isDown tells whether an error is about the mirror as a whole, not about one file.
+// isDown reports whether err indicates that the entire mirror is unavailable, rather than a problem with one file.
 func isDown(err error) bool {
 	var request *url.Error
 	var status *api.StatusError
@@ -248,13 +243,13 @@ func (m *Mirror) rests() bool {
 	return until != nil && m.now().Before(*until)
 }
 
-// rest notes that the mirror is down, as a try that began at start has shown.
+// rest suspends reads because a read that started at the given time found the mirror to be down.
 func (m *Mirror) rest(start time.Time) {
 	now := m.now()
 	m.rested.Store(new(now.Add(max(leastRest, restFactor*now.Sub(start)))))
 }
 
-// removeQuietly removes a file of ours whose content no longer matters.
+// removeQuietly deletes a temporary file, and logs a failure instead of returning it.
 func removeQuietly(log *slog.Logger, path string) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Warn("mirror file cannot be removed", "path", path, "err", err)

@@ -11,12 +11,12 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// adWindow is how much of a file is fetched for the ad alone. An ad with a few
-// extended providers fits.
+// adWindow is the size of the file prefix that Ad fetches first. It is enough for an advertisement with a few extended
+// providers.
 const adWindow = 16 << 10
 
-// Ad returns the block of the ad. It is what the CID names; the caller may keep
-// it. Errors: [ErrNotFound], [ErrCorrupt], those of the disk or the bucket.
+// Ad returns the advertisement's block, verified against its CID. The caller may retain it. Errors are [ErrNotFound],
+// [ErrCorrupt] or an error from the disk or bucket.
 func (m *Mirror) Ad(ctx context.Context, ad cid.Cid) ([]byte, error) {
 	f, err := m.open(ctx, ad, adWindow)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
@@ -29,34 +29,31 @@ func (m *Mirror) Ad(ctx context.Context, ad cid.Cid) ([]byte, error) {
 	return []byte(f.ad), nil
 }
 
-// Entries opens the file of the ad behind its first block. Its stream lives no
-// longer than ctx. Errors as of [Mirror.Ad]; a file without entries is not one.
+// Entries opens the advertisement's file for reading the blocks that follow the advertisement. The result is valid only
+// until ctx is done. The errors are the same as for [Mirror.Ad]. A file without entries is not an error.
 func (m *Mirror) Entries(ctx context.Context, ad cid.Cid) (*Entries, error) {
 	return m.open(ctx, ad, 0)
 }
 
-// Entries are the blocks of an ad's entries, in the order of the file. They are
-// read once, from front to back.
+// Entries reads the blocks of an advertisement's entries sequentially, in file order. It cannot seek backward.
 type Entries struct {
 	name   string
 	ad     string            // the block of the advertisement; a string keeps Entries comparable
 	raw    *source           // nil when closed
-	left   *io.LimitedReader // decompressed; a file that reaches the bound is too long
-	zip    *gzip.Reader      // nil: uncompressed
+	left   *io.LimitedReader // the decompressed stream; a file that reaches the limit is too large
+	zip    *gzip.Reader      // nil if the file is uncompressed
 	blocks *carv2.BlockReader
-	read   int   // blocks so far, the ad included
-	err    error // ends the stream; io.EOF at the end
+	read   int   // blocks read so far, including the advertisement
+	err    error // sticky error; io.EOF at the end of the file
 }
 
-// Next returns the next block, and io.EOF behind the last one. It is what its
-// CID names; the caller may keep it. Other errors are those of [Mirror.Ad] and
-// stay.
+// Next returns the next block, verified against its CID, or io.EOF after the last block. The caller may retain the
+// block. Other errors are the same as for [Mirror.Ad]. After an error, all further calls fail.
 func (e *Entries) Next() (cid.Cid, []byte, error) { return e.seek(func(cid.Cid) bool { return true }) }
 
-// Block reads on to the block c, which is the next one for a caller that
-// follows the chain from its start, and returns it. Blocks before it are passed
-// over unchecked. The error matches [ErrNotFound] if there is no c from here on;
-// then every later call says so too.
+// Block advances to block c and returns it, skipping any earlier blocks without verifying them. If the caller follows
+// the links of the entries in order, c is always the next block. If c is not in the rest of the file, the error matches
+// [ErrNotFound], as do the errors of all further calls.
 func (e *Entries) Block(c cid.Cid) ([]byte, error) {
 	_, block, err := e.seek(c.Equals)
 	if err == io.EOF {
@@ -65,7 +62,7 @@ func (e *Entries) Block(c cid.Cid) ([]byte, error) {
 	return block, err
 }
 
-// seek reads on to the first block that is wanted, and checks that block.
+// seek advances to the first block for which wanted returns true, and verifies that block.
 func (e *Entries) seek(wanted func(cid.Cid) bool) (cid.Cid, []byte, error) {
 	for e.err == nil {
 		c, block, err := e.next()
@@ -81,7 +78,7 @@ func (e *Entries) seek(wanted func(cid.Cid) bool) (cid.Cid, []byte, error) {
 	return cid.Undef, nil, e.err
 }
 
-// Close frees the stream. It is safe twice.
+// Close closes the file. It may be called more than once.
 func (e *Entries) Close() error {
 	if e.raw == nil {
 		return nil
@@ -94,7 +91,8 @@ func (e *Entries) Close() error {
 	return r.Close()
 }
 
-// open opens the first windowBytes of an ad's file, 0 for all, and reads the ad. The file has one of two names.
+// open opens an advertisement's file, trying both possible names, and reads the advertisement. It fetches only the
+// first windowBytes of the file, or the entire file if windowBytes is 0.
 func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*Entries, error) {
 	names, err := m.names(ad)
 	if err != nil {

@@ -18,16 +18,16 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// server is a mirror that another indexer offers over HTTP: one of ours with a [Handler],
-// or the reference's server for it.
+// server is the read-only backend for a mirror that another indexer serves over HTTP, either with a [Handler] or with
+// the reference implementation.
 type server struct {
 	base   *url.URL // its path ends in a slash
 	client *http.Client
 	stall  time.Duration
 }
 
-// isHTTP tells whether a mirror's URL names a server. A host with its port needs no scheme,
-// as elsewhere.
+// isHTTP reports whether a mirror URL refers to an HTTP server. As for other server addresses, the scheme is optional
+// if the URL has a host and a port.
 var isHTTP = regexp.MustCompile(`(?i)^(https?://|[^/]+:[0-9]+(/|$))`).MatchString
 
 func openServer(ctx context.Context, cfg Config) (*server, error) {
@@ -42,7 +42,7 @@ func openServer(ctx context.Context, cfg Config) (*server, error) {
 		base.Path = Path
 	}
 	s := &server{base: base.JoinPath("/"), client: api.NewHTTPClient(), stall: cfg.StallTimeout}
-	s.client.Timeout = 0 // large files take longer; see objects.Paced
+	s.client.Timeout = 0 // objects.Paced enforces a timeout that scales with the file size
 	temporary, err := s.check(ctx)
 	if temporary {
 		cfg.Logger.Warn("the mirror does not answer; publishers are asked until it does", "url", s.base.Redacted(), "err", err)
@@ -57,9 +57,9 @@ func openServer(ctx context.Context, cfg Config) (*server, error) {
 
 func (s *server) Close() { s.client.CloseIdleConnections() }
 
-// check asks for the list of a file that no mirror has, which a mirror answers with an
-// empty list. A server that is down or busy may be a mirror later: that is temporary, so
-// that indexers which read each other's mirrors can start at once.
+// check verifies that the server is a mirror, by requesting a listing for a nonexistent file. A mirror responds with an
+// empty listing. If the server is down or busy, check reports the error as temporary, so that indexers that read each
+// other's mirrors can start simultaneously.
 func (s *server) check(ctx context.Context) (temporary bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(s.stall, checkWithin))
 	defer cancel()
@@ -82,16 +82,17 @@ func (s *server) check(ctx context.Context) (temporary bool, err error) {
 }
 
 const (
-	// checkWithin is short, as an indexer that starts listens before it answers.
+	// checkWithin is the timeout of check. It is short because an indexer that is starting up accepts connections
+	// before it responds to them.
 	checkWithin = 5 * time.Second
-	// maxKind bounds what is shown of a media type.
+	// maxKind is the maximum length of a media type in an error message.
 	maxKind = 60
 )
 
 func (s *server) Move(context.Context, string, string) error { return ErrReadOnly }
 
 func (s *server) Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error) {
-	// With a limit, as the reference knows no ranges.
+	// Also apply the limit locally, because the reference implementation ignores Range headers.
 	return objects.Paced(ctx, limitBytes, s.stall, s.stall, func(ctx context.Context) (io.ReadCloser, error) {
 		resp, err := s.ask(ctx, s.base.JoinPath(name), limitBytes)
 		switch status := fetch.StatusOf(err); {
@@ -104,20 +105,21 @@ func (s *server) Get(ctx context.Context, name string, limitBytes int64) (io.Rea
 		case resp.ContentLength < 0 || resp.ContentLength > limitBytes:
 			return resp.Body, nil
 		}
-		// Read to its end, the connection can serve the next request.
+		// Read the short body to the end, so that the connection can be reused.
 		defer resp.Body.Close()
 		b, err := io.ReadAll(resp.Body)
 		return io.NopCloser(bytes.NewReader(b)), err
 	})
 }
 
-// ask returns an answer that has the file, or with limitBytes > 0 at least its beginning.
+// ask sends a GET request and returns the response if it is successful. If limitBytes is positive, it requests only
+// that many bytes, although the server may send the entire file.
 func (s *server) ask(ctx context.Context, u *url.URL, limitBytes int64) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, err
 	}
-	// The file as it is: a .car.gz must not be unzipped on the way.
+	// Disable transparent decompression, so that a .car.gz file arrives unchanged.
 	req.Header.Set("Accept-Encoding", "identity")
 	if limitBytes > 0 {
 		req.Header.Set("Range", fmt.Sprintf("bytes=0-%d", limitBytes-1))

@@ -13,16 +13,16 @@ import (
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
-// spool is the directory where files are written before they become visible.
+// spool is the directory in which files are written before they become visible. It contains:
 //
-//	lock      held by the Mirror that has the directory
-//	spool-*   one file being written; emptied at Open
+//	lock      locked by the Mirror that uses the directory
+//	spool-*   files being written; deleted by Open
 type spool struct {
 	dir      string
 	lock     *os.File
 	maxBytes int64
-	used     atomic.Int64  // bytes of all spool files; ≤ maxBytes
-	made     atomic.Uint64 // files so far; no name is used twice
+	used     atomic.Int64  // total size of the spool files; at most maxBytes
+	made     atomic.Uint64 // number of files created; used to generate unique names
 	log      *slog.Logger
 }
 
@@ -51,7 +51,7 @@ func openSpool(dir string, maxBytes int64, log *slog.Logger) (*spool, error) {
 	return &spool{dir: dir, lock: lock, maxBytes: maxBytes, log: log}, nil
 }
 
-// create makes an empty spool file.
+// create creates an empty spool file.
 func (s *spool) create() (*spoolFile, error) {
 	name := fmt.Sprintf("%s%d", spoolPrefix, s.made.Add(1))
 	f, err := os.OpenFile(filepath.Join(s.dir, name), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
@@ -68,7 +68,7 @@ type spoolFile struct {
 	sizeBytes int64
 }
 
-// Write appends p, or nothing and ErrSpoolFull.
+// Write appends p to the file. If that would exceed the spool's size limit, it writes nothing and returns ErrSpoolFull.
 func (f *spoolFile) Write(p []byte) (int, error) {
 	n := int64(len(p))
 	if f.s.used.Add(n) > f.s.maxBytes {
@@ -79,7 +79,7 @@ func (f *spoolFile) Write(p []byte) (int, error) {
 	return f.f.Write(p)
 }
 
-// moveTo makes the content durable, and then a file of the mirror.
+// moveTo syncs and closes the file, and then moves it into the mirror under the given name.
 func (f *spoolFile) moveTo(ctx context.Context, to files, name string) error {
 	if err := errors.Join(f.f.Sync(), f.f.Close()); err != nil {
 		return err
@@ -87,9 +87,9 @@ func (f *spoolFile) moveTo(ctx context.Context, to files, name string) error {
 	return to.Move(ctx, f.f.Name(), name)
 }
 
-// release removes the file unless it was moved away, and gives its bytes back.
+// release deletes the file unless it has been moved, and frees its share of the spool's size limit.
 func (f *spoolFile) release() {
-	f.f.Close() // perhaps for the second time
+	f.f.Close() // may already be closed
 	removeQuietly(f.s.log, f.f.Name())
 	f.s.used.Add(-f.sizeBytes)
 }

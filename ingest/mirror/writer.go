@@ -16,35 +16,34 @@ import (
 )
 
 const (
-	// maxBlocks bounds the blocks of one file: the ad, and as many as a walk
-	// over a HAMT may visit (schema.DefaultHAMTLimits).
+	// maxBlocks is the maximum number of blocks in one file: the advertisement, plus the largest number of HAMT nodes
+	// that schema.DefaultHAMTLimits allows.
 	maxBlocks = 1 + 1<<20
-	// spoolBuffer is what a writer gathers before it writes to its spool file.
+	// spoolBuffer is the size of the write buffer of a spool file.
 	spoolBuffer = 32 << 10
 )
 
-// Writer writes the file of one ad. After any error the writer is good for
-// nothing but Abort, and nothing of it is or becomes visible.
+// Writer writes the file of one advertisement. After any error, the file never becomes visible and the caller should
+// call Abort.
 type Writer struct {
 	m       *Mirror
 	ad      cid.Cid
-	name    string  // of its file
-	entries cid.Cid // undefined: the file is to have none
+	name    string  // file name in the mirror
+	entries cid.Cid // undefined if the file has no entries
 	spool   *spoolFile
 	buffer  *bufio.Writer
-	gzip    *gzip.Writer // nil: uncompressed
+	gzip    *gzip.Writer // nil if the file is uncompressed
 	car     storage.WritableCar
 	blocks  int
-	err     error // the first one; errEnded after Commit or Abort
+	err     error // the first error; errEnded after Commit or Abort
 }
 
-// Create begins the file of the ad. entries is the CID of the first block of
-// its entries, or [schema.NoEntries] or undefined for a file of the ad alone.
+// Create starts writing the file for an advertisement. entries is the CID of the first block of its entries. If it is
+// [schema.NoEntries] or undefined, the file contains only the advertisement.
 //
-// Other readers take a file of the ad alone as the word that its entries are
-// nowhere to be had. So it is right for an ad that has none and for one whose
-// context was removed again, and wrong for one whose entries were passed over
-// for any other reason: leave that one out.
+// Other implementations interpret a file without entries to mean that the entries are not available anywhere. Write
+// such a file only if the advertisement has no entries or its context ID was later removed. If the entries were skipped
+// for any other reason, do not write the advertisement at all.
 func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
 	if m.spool == nil {
 		return nil, ErrReadOnly
@@ -76,21 +75,21 @@ func (w *Writer) start() (err error) {
 		w.gzip.Reset(w.buffer)
 		to = w.gzip
 	}
-	limited := &payload{w: to, left: w.m.cfg.MaxFileBytes - 1} // a reader takes a file that reaches the bound for a longer one
+	limited := &payload{w: to, left: w.m.cfg.MaxFileBytes - 1} // readers reject a file of exactly MaxFileBytes
 	roots := []cid.Cid{w.ad}
 	if w.entries.Defined() {
 		roots = append(roots, w.entries)
 	}
-	// A HAMT may hold the same node twice, and readers read on and never back.
+	// Keep duplicates, because a HAMT may contain the same node twice and readers cannot seek backward.
 	w.car, err = storage.NewWritable(limited, roots, carv2.WriteAsCarV1(true), carv2.AllowDuplicatePuts(true))
 	return err
 }
 
-// Block adds a block: first the ad, then its entries in the order in which a
-// reader will ask for them, so from Next to Next, or as a HAMT is walked. The
-// caller has checked that block is what c names. The bytes are not kept.
+// Block appends a block to the file. The first block must be the advertisement. The entries must follow in the order in
+// which readers request them: along the Next links for entry chunks, or in traversal order for a HAMT. The caller must
+// have verified that block matches c. Block does not retain the slice.
 //
-// Errors: [ErrTooLarge], [ErrSpoolFull], those of the disk.
+// It returns [ErrTooLarge], [ErrSpoolFull] or an error from the disk.
 func (w *Writer) Block(c cid.Cid, block []byte) error {
 	if w.err == nil {
 		w.err = w.block(c, block)
@@ -118,7 +117,7 @@ func (w *Writer) block(c cid.Cid, block []byte) error {
 
 var errEnded = errors.New("writer has ended")
 
-// maxBlockBytes bounds the nth block of a file, from 0.
+// maxBlockBytes returns the maximum size of the block at index n of a file. Index 0 is the advertisement.
 func maxBlockBytes(n int) int {
 	if n == 0 {
 		return schema.MaxAdBytes
@@ -126,10 +125,9 @@ func maxBlockBytes(n int) int {
 	return schema.MaxBlockBytes
 }
 
-// Commit makes the file visible, with all blocks given so far, and ends the
-// writer. What was there under the ad is replaced, unless this file has no
-// entries. After an error nothing has changed, except that an error of a bucket
-// may come after it took the file.
+// Commit makes the file visible and closes the writer. It replaces an existing file for the advertisement, unless the
+// new file has no entries. On error the mirror is unchanged, except that a bucket may report an error after it has
+// stored the file.
 func (w *Writer) Commit(ctx context.Context) error {
 	err := w.commit(ctx)
 	w.Abort()
@@ -164,8 +162,7 @@ func (w *Writer) commit(ctx context.Context) error {
 	return w.spool.moveTo(ctx, w.m.files, w.name)
 }
 
-// Abort ends the writer; nothing of it becomes visible. After Commit, or
-// another Abort, it does nothing.
+// Abort closes the writer and discards the file. It does nothing after Commit or an earlier Abort.
 func (w *Writer) Abort() {
 	if w.err == errEnded {
 		return
@@ -178,7 +175,7 @@ func (w *Writer) Abort() {
 	}
 }
 
-// payload bounds the bytes of a file before they are compressed.
+// payload is a writer that limits the uncompressed size of a file.
 type payload struct {
 	w    io.Writer
 	left int64
