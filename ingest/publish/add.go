@@ -21,78 +21,80 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// Stage is what an Add is doing.
+// Stage is a phase of adding content.
 type Stage string
 
-// The stages of an Add, in order.
+// The stages of adding content, in order.
 const (
-	StageReading  Stage = "reading"  // files are hashed into blocks, or a CAR's blocks checked
+	StageReading  Stage = "reading"  // files are split into blocks, or the blocks of a CAR are verified
 	StageIndexing Stage = "indexing" // multihashes are sorted
 	StageEntries  Stage = "entries"  // entry chunks are written
 	StageDone     Stage = "done"
 )
 
-// Progress is how far an Add is.
+// Progress reports the progress of adding one path.
 type Progress struct {
-	Path  string // as given
+	Path  string // the path as passed by the caller
 	Stage Stage
-	// Bytes read of TotalBytes, which is an estimate for directories.
+	// Bytes is the number of bytes read so far, out of TotalBytes. For a directory, TotalBytes is an estimate.
 	Bytes, TotalBytes int64
-	// Blocks found or made so far.
+	// Blocks is the number of blocks read or created so far.
 	Blocks int
-	// Multihashes in entry chunks so far.
+	// Multihashes is the number of multihashes written to entry chunks so far.
 	Multihashes int
-	// Note is something that a person should know, such as the name of a file that is left out.
-	// Each note comes once. Without a progress function it is logged.
+	// Note is a warning for the user, for example that a file was skipped. Each note is delivered once. If there is no
+	// progress callback, notes are logged instead.
 	Note string
 }
 
-// Added is what an Add has done.
+// Added describes the result of adding content.
 type Added struct {
-	// ContextID of the content.
+	// ContextID is the context ID under which the content is advertised.
 	ContextID []byte
-	// Ad is the newest advertisement that carries its entries, whether it was
-	// made now or before; Ads are all of them, oldest first.
+	// Ad is the newest advertisement that carries the content's entries, whether this call or an earlier one created
+	// it. Ads lists all such advertisements, oldest first.
 	Ad  cid.Cid
 	Ads []cid.Cid
-	// Removed is the removal of what the path held before, if it was made.
+	// Removed is the advertisement that removed the path's previous content, or cid.Undef if there was none.
 	Removed cid.Cid
-	// Roots of the CAR; for files and directories the one UnixFS root.
+	// Roots are the roots of the CAR. For a plain file or a directory, Roots holds the single UnixFS root.
 	Roots []cid.Cid
-	// Multihashes advertised; Blocks and Bytes of the CAR they are in.
+	// Multihashes is the number of advertised multihashes. Blocks and Bytes are the number and total size of the blocks
+	// in the CAR.
 	Multihashes, Blocks int
 	Bytes               int64
-	// Skipped counts files left out because they are neither regular files, nor
-	// directories, nor symbolic links, and Unreadable those that could not be read. Notes name them.
+	// Skipped counts special files, such as pipes and devices, and excluded directories. Unreadable counts files that
+	// could not be read. Neither kind is published, and each is reported in a Progress.Note.
 	Skipped, Unreadable int
-	// Unchanged: the content was advertised before and no advertisement was made for it.
+	// Unchanged reports whether the content was already advertised, so that it needed no new advertisement.
 	Unchanged bool
 }
 
-// Options of one [Publisher.AddWith]. The fields are those of [Config].
+// Options holds the options for one call to [Publisher.AddWith]. The fields have the same meaning as in [Config].
 type Options struct {
 	Metadata []byte
 	Profile  string
 	Hidden   bool
 }
 
-// Add is AddWith with the options of the Config.
+// Add calls [Publisher.AddWith] with the options from the publisher's [Config].
 func (p *Publisher) Add(ctx context.Context, path string, progress func(Progress)) (Added, error) {
 	return p.AddWith(ctx, path, Options{Profile: p.cfg.Profile, Hidden: p.cfg.Hidden}, progress)
 }
 
-// AddWith publishes a CAR file, a plain file or a directory. It reads all of it,
-// writes what is not yet there to the state directory, and appends to the chain:
-// first a removal if the path held other content that no other path holds, then
-// an advertisement, or several for very many multihashes. Everything or nothing
-// of this holds afterwards.
+// AddWith publishes a CAR file, a plain file or a directory. It reads all of the content, stores any new data in the
+// state directory, and atomically appends the following to the chain:
 //
-// A path that is itself a symbolic link is followed; links inside a directory
-// are not. A CAR with the size and time that it had is not read again. progress may be nil; it is
-// called from this goroutine, a few times a second at most, at each stage and with each note.
+//  1. A removal, if the path previously had different content that no other path still has.
+//  2. An advertisement for the content, or several if it has more than Config.MaxAdEntries multihashes.
 //
-// Errors: ErrBadCAR, ErrEmpty, ErrNoAddress, ErrClosed, those of the file system
-// and the context's.
+// If path itself is a symbolic link, it is followed. Symbolic links inside a directory are not. A published CAR is not
+// read again if its size and modification time are unchanged.
+//
+// The progress callback may be nil. It is called on the caller's goroutine at the start of each stage, for each note,
+// and otherwise at most ten times per second.
+//
+// Errors match [ErrBadCAR], [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from the file system or from ctx.
 func (p *Publisher) AddWith(ctx context.Context, path string, o Options, progress func(Progress)) (a Added, err error) {
 	var result AddResult
 	if err := p.AddAll(ctx, []string{path}, o, progress, func(r AddResult) { result = r }); err != nil {
@@ -101,10 +103,12 @@ func (p *Publisher) AddWith(ctx context.Context, path string, o Options, progres
 	return result.Added, result.Err
 }
 
-// AddMultihashes advertises multihashes under a context ID of the caller's choice, for a program that
-// serves their blocks itself. The context then has these and no others. The multihashes may come in
-// any order, and go to disk as they come; an error among them ends the call. Remove takes the context
-// ID. Errors: ErrEmpty, ErrNoAddress, ErrClosed, that of list, and the context's.
+// AddMultihashes advertises multihashes under a context ID that the caller chooses. It is for programs that serve the
+// blocks themselves. The multihashes replace any that the context ID had before. To withdraw them, pass the context ID
+// to [Publisher.Remove].
+//
+// The multihashes may be in any order, and are streamed to disk. If list yields an error, AddMultihashes stops and
+// returns it. Other errors match [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from ctx.
 func (p *Publisher) AddMultihashes(ctx context.Context, contextID, metadata []byte, list iter.Seq2[multihash.Multihash, error]) (a Added, err error) {
 	name := "context " + ContextText(contextID)
 	err = p.work(ctx, name, func(ctx context.Context, work string) error {
@@ -150,7 +154,7 @@ func (p *Publisher) AddMultihashes(ctx context.Context, contextID, metadata []by
 	return a, err
 }
 
-// work runs an Add in a directory of its own. Its context ends with it.
+// work calls add with a new temporary directory. When add returns, work cancels its context and deletes the directory.
 func (p *Publisher) work(ctx context.Context, name string, add func(ctx context.Context, work string) error) error {
 	return p.operate("publish "+name, func() error {
 		dir, err := os.MkdirTemp(p.tmp, "add-")
@@ -164,8 +168,9 @@ func (p *Publisher) work(ctx context.Context, name string, add func(ctx context.
 	})
 }
 
-// read reads src in: a CAR gets an index, anything else a CAR. The content's files are in the working
-// directory, and its one source is not open. ErrEmpty if that leaves nothing to advertise.
+// read imports src. It builds an index if src is a CAR file, and a new CAR otherwise, and writes that file to the
+// directory work. The returned content has src, not yet opened, as its only source. read returns ErrEmpty if there is
+// nothing to advertise.
 func (p *Publisher) read(ctx context.Context, src *source, work string, o Options, m *meter) (*content, error) {
 	info, err := os.Stat(src.place)
 	if err != nil {
@@ -246,7 +251,7 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 	return f.Close()
 }
 
-// maxFetched is the largest block that clients take by default.
+// maxFetched is the size of the largest block that IPFS clients accept by default.
 const maxFetched = 2 << 20
 
 func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work string, m *meter) error {
@@ -304,7 +309,7 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 	return x.Close()
 }
 
-// stamp records size and modification time of the CAR.
+// stamp records the size and modification time of the CAR file.
 func (s *source) stamp(f *os.File) error {
 	st, err := f.Stat()
 	if err != nil {
@@ -314,7 +319,7 @@ func (s *source) stamp(f *os.File) error {
 	return nil
 }
 
-// A meter passes on progress, not too often, and counts what is left out.
+// A meter rate-limits calls to the progress callback, and counts the files that are not published.
 type meter struct {
 	to   func(Progress)
 	log  *slog.Logger

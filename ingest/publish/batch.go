@@ -15,8 +15,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// defaultCommitEvery is how long AddAll reads before it commits what it has read. It bounds the work that an
-// interruption loses when a batch takes hours.
+// defaultCommitEvery is how long AddAll reads before it commits what it has read. It limits how much work is lost if a
+// batch that takes hours is interrupted.
 const defaultCommitEvery = time.Minute
 
 // An AddResult is the outcome of one path of [Publisher.AddAll].
@@ -25,7 +25,7 @@ type AddResult struct {
 	Path string
 	// Added is valid if Err is nil.
 	Added Added
-	// Err is why the path could not be read.
+	// Err is the error that prevented reading the path, or nil.
 	Err error
 	// Elapsed is the time spent reading the path.
 	Elapsed time.Duration
@@ -44,8 +44,10 @@ type pendingAdd struct {
 // once a minute. Each commit is atomic.
 //
 // AddAll calls done, which may be nil, for each path in order, once its change is durable. A path that cannot be read
-// is reported there and does not affect the others. An error from AddAll means that the paths for which done has not
-// been called are not published: it is ErrNoAddress, ErrClosed, the context's, or an error of the state directory.
+// is reported through done and does not affect the others.
+//
+// If AddAll returns an error, the paths for which done has not been called are not published. The error matches
+// [ErrNoAddress] or [ErrClosed], or comes from ctx or from writing to the state directory.
 func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progress func(Progress), done func(AddResult)) error {
 	for len(paths) > 0 {
 		var batch []*pendingAdd
@@ -119,7 +121,8 @@ func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, pro
 	})
 }
 
-// prepare reads a path and sets add.content. For a CAR that is published and unchanged it sets add.Added instead.
+// prepare reads a path and sets add.content. If the path is a CAR that is already published and has not changed, it
+// sets add.Added instead.
 func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendingAdd, o Options) error {
 	abs, err := filepath.Abs(add.Path)
 	if err != nil {
@@ -155,8 +158,8 @@ type Removal struct {
 	KeptBy []string
 }
 
-// RemoveAll removes each name as [Publisher.Remove] does, in one change: all of them or, after an error, none. Several
-// names may refer to the same content. The results are in the order of the names, and describe the final state.
+// RemoveAll removes each name as [Publisher.Remove] does, in one atomic change. Several names may refer to the same
+// content. The results are in the order of the names, and describe the final state.
 func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, error) {
 	removals := make([]Removal, len(names))
 	err := p.change("remove", func(d *draft) error {

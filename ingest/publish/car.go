@@ -19,27 +19,26 @@ import (
 )
 
 const (
-	// maxSection bounds a section (CID and block) of a CAR in bytes; it is
-	// go-car's own default. No client could fetch a larger block.
+	// maxSection is the maximum size in bytes of a CAR section, which is a CID and its block. It matches the default of
+	// go-car. No client could fetch a larger block.
 	maxSection = 8 << 20
-	// maxCARHeader bounds the header in bytes: room for 25,000 roots.
+	// maxCARHeader is the maximum size in bytes of a CAR header. It is enough for 25,000 roots.
 	maxCARHeader = 1 << 20
 	// writeBuffer is the buffer size for writing a CAR or an index. Each published path allocates such buffers, so
 	// larger ones would dominate the cost of small files.
 	writeBuffer = 64 << 10
 )
 
-// A car says where the blocks of a file are, as the manifest has it.
+// A car describes the roots and the data region of a CAR file. It is stored in the manifest.
 type car struct {
-	Roots      []cid.Cid `json:"roots,omitempty"` // those whose blocks are there
-	DataOffset int64     `json:"dataOffset"`      // offsets of sections count from here
+	Roots      []cid.Cid `json:"roots,omitempty"` // only roots whose blocks are present
+	DataOffset int64     `json:"dataOffset"`      // section offsets are relative to this
 	DataSize   int64     `json:"dataSize"`
 }
 
-// looksLikeCAR reports whether a file begins like a CAR. Anything else is
-// published as a plain file, so only what can be nothing but a CAR header
-// counts: the CARv2 pragma, or a length and a CBOR map of two whose first key
-// is roots or version.
+// looksLikeCAR reports whether begin is the start of a CAR file. Any other file is published as a plain file, so the
+// test accepts only unambiguous CAR headers: the CARv2 pragma, or a length followed by a two-element CBOR map whose
+// first key is "roots" or "version".
 func looksLikeCAR(begin []byte) bool {
 	if bytes.HasPrefix(begin, carv2.Pragma) {
 		return true
@@ -52,7 +51,7 @@ func looksLikeCAR(begin []byte) bool {
 	return bytes.HasPrefix(rest, []byte("\xa2\x65roots")) || bytes.HasPrefix(rest, []byte("\xa2\x67version"))
 }
 
-// isCAR looks at the beginning of f.
+// isCAR reports whether f starts with a CAR header.
 func isCAR(f *os.File) (bool, error) {
 	var begin [24]byte
 	n, err := f.ReadAt(begin[:], 0)
@@ -62,29 +61,29 @@ func isCAR(f *os.File) (bool, error) {
 	return looksLikeCAR(begin[:n]), nil
 }
 
-// carName is that of a CAR, perhaps a compressed one.
+// carName matches the name of a CAR file, with or without a compression suffix.
 var carName = regexp.MustCompile(`(?i)\.car(\.(gz|zst|xz|bz2|lz4|zip))?$`)
 
-// unpaddedUnit is what 128 bytes of a Filecoin piece hold. The parts of a piece, and the index that
-// some aggregators put behind the last part, begin at multiples of it.
+// unpaddedUnit is the number of payload bytes in each 128 bytes of a Filecoin piece. Each part of a piece starts at a
+// multiple of it, and so does the index that some aggregators append after the last part.
 const unpaddedUnit = 127
 
-// A carReader reads the CARs of a file front to back. A Filecoin piece has several, with zeros
-// between them, and so has what cat makes of CARs.
+// A carReader reads the blocks of a CAR file sequentially. The file may contain several CARs, either concatenated
+// directly or separated by zero padding as in a Filecoin piece.
 type carReader struct {
 	file  *os.File
 	size  int64
-	from  *io.SectionReader // all of file
-	buf   *bufio.Reader     // over from
-	block []byte            // the last section
+	from  *io.SectionReader // covers the entire file
+	buf   *bufio.Reader     // buffered reader over r.from
+	block []byte            // the most recently read section
 
-	inside     bool  // a CAR has begun, so that blocks follow
-	end, after int64 // of the data of a CARv2, and of its index; else both are size
-	unfinished bool  // nothing says how long the CARv2 is: its writer was interrupted
+	inside     bool  // a CAR header has been read, so blocks are expected next
+	end, after int64 // end offsets of the current CARv2's data and of its index; otherwise both equal size
+	unfinished bool  // the CARv2 header is blank because its writer was interrupted
 
 	roots  []cid.Cid
-	absent map[string]bool // multihashes of roots whose blocks have not come
-	left   string          // what was not read, and why
+	absent map[string]bool // multihashes of the roots whose blocks have not been seen yet
+	left   string          // explains to the user why part of the file was not read
 }
 
 func newCARReader(f *os.File, size int64) *carReader {
@@ -99,13 +98,12 @@ func (r *carReader) pos() int64 {
 }
 
 func (r *carReader) seek(to int64) {
-	_, _ = r.from.Seek(to, io.SeekStart) // which fails only before the start
+	_, _ = r.from.Seek(to, io.SeekStart) // fails only for a negative offset
 	r.buf.Reset(r.from)
 }
 
-// next returns the next block, whose bytes match its CID, and the offset of its section in the
-// file. The block is valid until the next call. The error is io.EOF after the last block, and
-// ErrBadCAR if the file is damaged.
+// next returns the next block, verified against its CID, and the file offset of its section. The block is valid until
+// the next call. next returns io.EOF after the last block, and ErrBadCAR if the file is corrupt.
 func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 	for {
 		offset = r.pos()
@@ -157,7 +155,7 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 	}
 }
 
-// begin reads the header of the CAR at offset, whose first bytes are ahead.
+// begin reads the header of the CAR that starts at offset. ahead holds the first bytes at that offset.
 func (r *carReader) begin(ahead []byte, offset int64) error {
 	if bytes.HasPrefix(ahead, carv2.Pragma) {
 		var h carv2.Header
@@ -192,14 +190,15 @@ func (r *carReader) begin(ahead []byte, offset int64) error {
 	return nil
 }
 
-// found returns the roots whose blocks were read, and what is odd about the others.
+// found returns the roots whose blocks are present. If there are no roots, or one is missing or a placeholder, odd
+// describes the problem for the user.
 func (r *carReader) found() (roots []cid.Cid, odd string) {
 	if len(r.roots) == 0 {
 		odd = "it names no root"
 	}
 	for _, root := range r.roots {
 		switch {
-		case !r.absent[string(root.Hash())], isIdentity(root) && len(root.Hash()) > 2: // which has its data
+		case !r.absent[string(root.Hash())], isIdentity(root) && len(root.Hash()) > 2: // the CID embeds its data
 			if !slices.Contains(roots, root) {
 				roots = append(roots, root)
 			}
@@ -212,11 +211,11 @@ func (r *carReader) found() (roots []cid.Cid, odd string) {
 	return roots, odd
 }
 
-// errHashMismatch says that a block is not the one its CID names.
+// errHashMismatch means that a block does not match its CID.
 var errHashMismatch = errors.New("bytes do not match the CID")
 
-// checkBlock holds if data is what k names and a client would accept k's hash
-// function as proof: those that boxo lets through, digests of 20 bytes or more.
+// checkBlock verifies that data matches k, and that IPFS clients would accept the hash of k as secure. That requires a
+// hash function on boxo's allowlist and a digest of at least 20 bytes.
 func checkBlock(k cid.Cid, data []byte) error {
 	if err := verifcid.ValidateCid(verifcid.DefaultAllowlist, k); err != nil && !isIdentity(k) {
 		return fmt.Errorf("%s: %w", k, err)
@@ -227,11 +226,12 @@ func checkBlock(k cid.Cid, data []byte) error {
 	return nil
 }
 
-// isIdentity reports whether k carries its data itself. Such blocks are neither
-// indexed nor advertised: a client that has the CID has the block.
+// isIdentity reports whether k uses the identity hash. Such a CID contains its block, so it is neither indexed nor
+// advertised.
 func isIdentity(k cid.Cid) bool { return k.Prefix().MhType == multihash.IDENTITY }
 
-// readSection reads a block and its CID into buf, which grows if need be, and does not compare them.
+// readSection reads one CAR section into buf, growing it if necessary, and returns the CID and the block. It does not
+// verify the block.
 func readSection(r *bufio.Reader, buf *[]byte) (cid.Cid, []byte, error) {
 	length, err := varint.ReadUvarint(r)
 	if err != nil {
@@ -248,14 +248,13 @@ func readSection(r *bufio.Reader, buf *[]byte) (cid.Cid, []byte, error) {
 	return k, (*buf)[n:], err
 }
 
-// seenBlocks is how many blocks a carWriter remembers in order not to write
-// them twice: about 50 MB. Beyond it a repeated block may be in the CAR more
-// than once, which costs space and nothing else.
+// seenBlocks is the maximum number of blocks that a carWriter remembers for deduplication, which takes about 50 MB.
+// Beyond that, a block may be written more than once, which only wastes space.
 const seenBlocks = 1 << 20
 
-// A carWriter builds a CARv2 file front to back. Its index, with one entry for
-// every different multihash, is sorted outside memory and comes last; the root
-// is filled in at the end. It is not safe for concurrent use.
+// A carWriter writes a CARv2 file sequentially. The index, which has one entry per distinct multihash, is built with an
+// external sort and written after the blocks. The headers are filled in last, when the root is known. A carWriter is
+// not safe for concurrent use. The file layout, with sizes in bytes, is:
 //
 //	[pragma 11][header 40][CARv1: header 59, sections][index]
 type carWriter struct {
@@ -263,13 +262,12 @@ type carWriter struct {
 	w        *bufio.Writer
 	sorter   *sorter
 	seen     map[[32]byte]struct{}
-	pos      uint64 // in the payload
-	*content        // what is in it
+	pos      uint64 // offset of the next section within the CARv1 payload
+	*content        // receives the block and byte counts
 }
 
-// carv1Head encodes a CARv1 header with one root that is a CIDv1 with a
-// sha2-256 multihash, so that its length is known before the root is:
-// {"roots": [root], "version": 1} in DAG-CBOR.
+// carv1Head encodes the CARv1 header {"roots": [root], "version": 1} in dag-cbor. The root must be a CIDv1 with a
+// sha2-256 multihash. That gives the header a fixed length, so space can be reserved before the root is known.
 func carv1Head(root []byte) []byte {
 	b := append([]byte{58}, "\xa2\x65roots\x81\xd8\x2a\x58\x25\x00"...)
 	b = append(b, root...)
@@ -292,8 +290,7 @@ func newCARWriter(f *os.File, s *sorter, c *content) *carWriter {
 	}
 }
 
-// put writes a block, unless it is remembered as written. k has a sha2-256
-// multihash.
+// put writes a block, unless it is known to be a duplicate. k must have a sha2-256 multihash.
 func (w *carWriter) put(k cid.Cid, data []byte) error {
 	mh := k.Hash()
 	digest := [32]byte(mh[2:])
@@ -308,7 +305,7 @@ func (w *carWriter) put(k cid.Cid, data []byte) error {
 	}
 	key := k.Bytes()
 	head := varint.ToUvarint(uint64(len(key) + len(data)))
-	w.w.Write(head) // a bufio.Writer keeps its first error
+	w.w.Write(head) // bufio.Writer errors are sticky, so only the last write is checked
 	w.w.Write(key)
 	if _, err := w.w.Write(data); err != nil {
 		return fmt.Errorf("write CAR: %w", err)
@@ -319,7 +316,7 @@ func (w *carWriter) put(k cid.Cid, data []byte) error {
 	return nil
 }
 
-// finish writes the rest of the file, and says in src where everything is. Syncing it is the caller's.
+// finish writes the index and the headers, and records the file's layout in src. The caller must sync the file.
 func (w *carWriter) finish(src *source, root cid.Cid) error {
 	src.car = car{Roots: []cid.Cid{root}, DataOffset: payloadAt, DataSize: int64(w.pos)}
 	src.IndexAt = payloadAt + src.DataSize
@@ -330,7 +327,7 @@ func (w *carWriter) finish(src *source, root cid.Cid) error {
 	}
 	if err == nil {
 		head := bytes.NewBuffer(slices.Clone(carv2.Pragma))
-		_, _ = carv2.NewHeader(w.pos).WriteTo(head) // a buffer takes all
+		_, _ = carv2.NewHeader(w.pos).WriteTo(head) // writing to a bytes.Buffer cannot fail
 		head.Write(carv1Head(root.Bytes()))
 		_, err = w.f.WriteAt(head.Bytes(), 0)
 	}

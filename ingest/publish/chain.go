@@ -17,9 +17,11 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// chain stores the blocks of the advertisement chain, one file each: dir/<last two characters of the CID>/<CID>.
-// The blocks of a change are synced together when it commits. A power failure before that may leave an incomplete file.
-// Nothing refers to it, it is never served because it does not match its CID, and it is replaced when it is needed.
+// chain stores the blocks of the advertisement chain, one per file, at dir/<last two characters of the CID>/<CID>.
+//
+// The blocks of a change are synced together when it commits. A power failure before that may leave an incomplete file,
+// which is harmless: nothing refers to it, it is never served because it does not match its CID, and it is replaced if
+// the block is written again.
 type chain struct{ dir string }
 
 func (c chain) path(k cid.Cid) string {
@@ -27,16 +29,16 @@ func (c chain) path(k cid.Cid) string {
 	return filepath.Join(c.dir, name[len(name)-2:], name)
 }
 
-// isChainLink reports whether k can name a block of ours, so that no other text
-// ever becomes part of a path.
+// isChainLink reports whether k has the form of the CIDs that this package creates. The check keeps arbitrary input out
+// of file paths.
 func isChainLink(k cid.Cid) bool {
 	p := k.Prefix()
 	return p.Version == 1 && (p.Codec == cid.DagJSON || p.Codec == cid.DagCBOR) &&
 		p.MhType == multihash.SHA2_256 && p.MhLength == 32
 }
 
-// block returns the bytes of a block; ipnihttp.ErrNotFound if it is none of
-// ours, another error if the file no longer holds what its name says.
+// block reads and verifies a block. It returns ipnihttp.ErrNotFound if the block is not in the chain, and another error
+// if its file is unreadable or corrupt.
 func (c chain) block(k cid.Cid) ([]byte, error) {
 	if !isChainLink(k) {
 		return nil, ipnihttp.ErrNotFound
@@ -70,7 +72,7 @@ func (d *draft) write(block []byte) (cid.Cid, error) {
 		}
 		d.unsynced[dir] = true
 	}
-	d.unsynced[path] = true // also if the file exists: an interrupted change may have left it unsynced
+	d.unsynced[path] = true // even if the file exists, because an interrupted change may have left it unsynced
 	if _, err := d.p.chain.block(k); err == nil {
 		return k, nil
 	}
@@ -86,9 +88,11 @@ func (d *draft) write(block []byte) (cid.Cid, error) {
 	return k, nil
 }
 
-// entries writes the entry chunks of all multihashes that each calls its function for, and returns
-// the head chunk of each advertisement they fill. Chunks are written as they fill up and link back,
-// so the head of an advertisement is the one that may be short, and one chunk is in memory.
+// entries writes entry chunks for the multihashes that the iterator each yields. It starts a new list of chunks after
+// every MaxAdEntries multihashes, and returns the head of each list, one per advertisement.
+//
+// A chunk is written as soon as it is full and links to the chunk written before it, so only one chunk is in memory at
+// a time. As a result, the head of a list is its last-written chunk, and is the only one that may be partly full.
 func (d *draft) entries(ctx context.Context, each func(func(multihash.Multihash) error) error, progress func(mhs int)) (heads []cid.Cid, err error) {
 	var chunk schema.EntryChunk
 	total := 0

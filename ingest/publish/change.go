@@ -19,9 +19,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// A draft is a change being prepared: the state it leads to, and the blocks and
-// files that have to be on disk before it may hold. Nothing of it is visible
-// until commit. The caller holds p.changing.
+// A draft is an uncommitted change. It holds the resulting state, and tracks the files that must be synced before the
+// change takes effect. Readers see none of it until commit. p.changing must be held while a draft is in use.
 type draft struct {
 	p        *Publisher
 	before   *state
@@ -31,8 +30,8 @@ type draft struct {
 	unsynced map[string]bool // paths of the files and directories that commit must sync
 }
 
-// edit makes one change: fn prepares it, and unless it fails it holds when edit
-// returns nil. Otherwise everything is as before.
+// edit makes one atomic change. It calls fn to prepare a draft, and commits the draft if fn succeeds. If edit returns
+// an error, the current state is unchanged.
 func (p *Publisher) edit(fn func(d *draft) error) error {
 	p.changing.Lock()
 	defer p.changing.Unlock()
@@ -48,12 +47,12 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	return nil
 }
 
-// change is edit for a whole operation, which what names in errors.
+// change runs edit as a complete operation (see operate). Errors are prefixed with what.
 func (p *Publisher) change(what string, fn func(d *draft) error) error {
 	return p.operate(what, func() error { return p.edit(fn) })
 }
 
-// set puts a content in the place of what its context had.
+// set stores c in the draft, replacing any content with the same context ID.
 func (d *draft) set(c *content) {
 	d.dirty = true
 	d.next.contents[string(c.ContextID)] = c
@@ -85,14 +84,14 @@ func (d *draft) ad(a schema.Advertisement) (cid.Cid, error) {
 	return k, nil
 }
 
-// remove appends the removal of a context.
+// remove deletes c from the draft and appends a removal advertisement for its context ID.
 func (d *draft) remove(c *content) (cid.Cid, error) {
 	delete(d.next.contents, string(c.ContextID))
 	return d.ad(schema.Advertisement{Entries: schema.NoEntries, ContextID: c.ContextID, IsRm: true})
 }
 
-// drop takes a file or directory from a content. If no source is left that could serve the content, it appends the
-// removal of the context and returns its CID; otherwise it returns cid.Undef.
+// drop removes the source src from c. If no source remains that could serve the content, it appends a removal
+// advertisement and returns its CID. Otherwise it returns cid.Undef.
 func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 	rest := c.without(src)
 	if !slices.ContainsFunc(rest.Sources, func(s *source) bool { return !s.vanished() }) {
@@ -107,7 +106,7 @@ func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 const concurrentSyncs = 64
 
 // commit makes the draft take effect. It first syncs all blocks and files, and then appends the manifest line that
-// refers to them. After a crash before that, nothing refers to the files that may be incomplete.
+// refers to them. A crash before that line is written may leave incomplete files, but nothing refers to them.
 func (d *draft) commit() error {
 	p := d.p
 	d.unsynced[p.chain.dir], d.unsynced[p.cars] = true, true
@@ -130,14 +129,14 @@ func (d *draft) commit() error {
 	}
 	p.now.Store(d.next)
 	p.step("committed")
-	_ = p.tidy(d.next) // the next change or start does it, if this cannot
+	_ = p.tidy(d.next) // on failure, the next change or the next Open retries
 	return nil
 }
 
-// tidy removes the files in cars/ to which s does not refer. Chain blocks stay: the same content
-// finds them again. The caller holds p.changing.
+// tidy deletes the files in cars/ that s does not refer to. It keeps chain blocks, which are reused if the same content
+// is added again. The caller must hold p.changing.
 func (p *Publisher) tidy(s *state) error {
-	if p.manifest.err != nil { // the line that could not be written may be there after a restart
+	if p.manifest.err != nil { // the failed manifest line may still take effect after a restart, and need its files
 		return nil
 	}
 	entries, err := os.ReadDir(p.cars)
@@ -150,8 +149,9 @@ func (p *Publisher) tidy(s *state) error {
 	return err
 }
 
-// advertise adds content, whose files are in the directory work, to the draft. It removes what the same path held
-// before, and forgets CARs with the same content that no longer exist: this one is where they have moved to.
+// advertise adds content b, whose files are in the directory work, to the draft. It drops the content that the same
+// path had before. It also forgets CAR files with the same content that no longer exist, on the assumption that they
+// were moved to this path.
 func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter) (a Added, err error) {
 	read, known := b.Sources[0], d.next.contents[string(b.ContextID)]
 	if known != nil && read.CAR != "" {
@@ -196,7 +196,7 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 	return a, nil
 }
 
-// put appends the advertisements of a content, one for each head of its entries.
+// put stores c in the draft and appends one advertisement for each element of c.Entries.
 func (d *draft) put(c *content) error {
 	c.Since = time.Now().UTC()
 	if c.Metadata == nil {
@@ -213,7 +213,7 @@ func (d *draft) put(c *content) error {
 	return nil
 }
 
-// added is what an Add returns that has found the content in src.
+// added returns the result of adding c from src.
 func (c *content) added(src *source, unchanged bool) Added {
 	return Added{
 		ContextID: c.ContextID, Roots: src.Roots, Ad: c.Ads[len(c.Ads)-1], Ads: slices.Clone(c.Ads),
@@ -221,8 +221,8 @@ func (c *content) added(src *source, unchanged bool) Added {
 	}
 }
 
-// adopt moves the file of the content's source into cars/ and opens the source. A CAR we have
-// built before for the same context, from another path, is used instead.
+// adopt moves the CAR or index file of b's source from work into cars/, and returns the opened source. If a CAR was
+// already built for the same content from another path, adopt reuses that CAR instead.
 func (d *draft) adopt(b *content, work string, known *content) (*source, error) {
 	src, file := b.Sources[0], &b.Sources[0].Index
 	if src.CAR != "" {
@@ -253,15 +253,16 @@ func (d *draft) adopt(b *content, work string, known *content) (*source, error) 
 // Remove withdraws content and returns the CID of the removal advertisement.
 //
 // Given a published path, which need not exist any more, it removes the content unless another path has the same
-// content. In that case it only forgets the path, makes no advertisement and returns cid.Undef. A CAR that no longer
-// exists does not count as another path.
+// content. In that case it only forgets the path, creates no advertisement and returns cid.Undef. A CAR file that no
+// longer exists is not considered another path.
 //
 // Given a root CID or a context ID (verbatim, or in base64 or hexadecimal), it removes the content with all its paths.
-// A context ID with the prefix "base64:" need not be published, because its record may have been lost.
+// A context ID with the prefix "base64:" is removed even if the publisher does not know it, because its record may have
+// been lost.
 //
-// Errors: ErrNotPublished, ErrAmbiguous, ErrClosed.
+// Errors match [ErrNotPublished], [ErrAmbiguous] or [ErrClosed].
 func (p *Publisher) Remove(ctx context.Context, pathOrContext string) (ad cid.Cid, err error) {
-	// A single removal is quick, so it completes even if ctx has ended.
+	// A single removal is quick, so it completes even if ctx is canceled.
 	removals, err := p.RemoveAll(context.WithoutCancel(ctx), []string{pathOrContext})
 	if err != nil {
 		return cid.Undef, err
@@ -269,10 +270,11 @@ func (p *Publisher) Remove(ctx context.Context, pathOrContext string) (ad cid.Ci
 	return removals[0].Ad, nil
 }
 
-// UpdateMetadata gives every context new metadata, and contexts to come as well.
-// Each gets one advertisement that repeats its newest Entries link, since
-// metadata belongs to a context as a whole; contexts that have it already get
-// none. The CIDs are in the order of the chain. It is one change: all or none.
+// UpdateMetadata atomically sets the metadata of all existing contexts and the default for new ones. It returns the
+// CIDs of the new advertisements in chain order.
+//
+// Metadata applies to a context as a whole, so each context needs only one advertisement, which repeats its newest
+// Entries link. Contexts that already have the metadata are skipped.
 func (p *Publisher) UpdateMetadata(ctx context.Context, md []byte) (ads []cid.Cid, err error) {
 	if len(md) == 0 || len(md) > schema.MaxMetadataBytes {
 		return nil, fmt.Errorf("update metadata: %d bytes, want 1 to %d", len(md), schema.MaxMetadataBytes)
@@ -304,9 +306,9 @@ func (p *Publisher) UpdateMetadata(ctx context.Context, md []byte) (ads []cid.Ci
 	return ads, err
 }
 
-// SetAddrs sets the provider's addresses for advertisements to come. If they
-// differ from those of the newest advertisement, one that carries nothing else
-// is appended; otherwise, and while the chain is empty, the CID is cid.Undef.
+// SetAddrs sets the provider addresses for future advertisements. If they differ from those in the newest
+// advertisement, it appends an advertisement that contains only the addresses, and returns its CID. If they are the
+// same or the chain is empty, it returns cid.Undef.
 func (p *Publisher) SetAddrs(ctx context.Context, addrs []multiaddr.Multiaddr) (ad cid.Cid, err error) {
 	if len(addrs) == 0 {
 		return cid.Undef, fmt.Errorf("set addresses: %w", ErrNoAddress)

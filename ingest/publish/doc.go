@@ -1,49 +1,41 @@
-// Package publish is a provider's side of IPNI: it turns content into CARs and
-// signed advertisements, keeps both on disk, and serves them.
+// Package publish implements the provider side of IPNI. It converts content into CAR files and signed advertisements,
+// stores both on disk, and serves them. It does not send announces; the caller should announce the new head after each
+// change.
 //
-// # What it promises
+// # Guarantees
 //
-//   - A path that is added is advertised once. A content's context ID is the
-//     sha2-256 multihash of its sorted multihashes, so the same blocks from a
-//     directory, a CARv1 and a CARv2 are one context, and adding them again makes
-//     no new advertisement. A path whose content has changed gets a removal of
-//     the old context, unless another path still holds it, and then the new one.
-//   - What is advertised can be fetched: the multihashes of an advertisement are
-//     those of all blocks of the CAR, each once, and [Publisher.Handler] is a
-//     trustless gateway over the same CARs. Identity multihashes are left out,
-//     since a client that has such a CID has the block.
-//   - No wrong block is served: every block is compared with its CID when a CAR is
-//     read in, and again whenever it is served.
-//   - One process to a state directory ([ErrLocked]), and a process killed at any
-//     moment leaves the head, the chain and the contents of the last completed
-//     change: everything a change needs is on disk, synced, before the one line
-//     that makes it so. [Publisher.AddAll] and [Publisher.RemoveAll] make one change
-//     of many paths.
-//   - Bounded memory: multihashes are sorted outside memory, blocks go to disk as
-//     they are made. What grows with content is ten to twenty bits a multihash (to
-//     know which CAR has it), and names and links of one directory while it is
-//     imported.
-//
-// It does not announce; the caller does, after a change returned its head.
+//  1. Adding content is idempotent. The context ID is the sha2-256 multihash of the content's sorted multihashes, so
+//     the same blocks have the same context ID whether they come from a directory, a CARv1 or a CARv2. Adding them
+//     again creates no new advertisement. If a path's content has changed, the old context is removed, unless another
+//     path still has it, and then the new one is advertised.
+//  2. Advertised content can be fetched. The advertisements for a CAR list the multihash of each of its blocks once,
+//     and [Publisher.Handler] serves the same CARs as a trustless gateway. Identity multihashes are omitted, because
+//     they contain their block.
+//  3. A corrupt block is never served. Each block is verified against its CID when its CAR is imported, and again every
+//     time it is served.
+//  4. Changes are atomic and durable. A change syncs all its files and then commits by appending one line to the
+//     manifest, so a crash at any time leaves the state of the last committed change. [Publisher.AddAll] and
+//     [Publisher.RemoveAll] combine many paths into one change.
+//  5. Only one process at a time can open a state directory (see [ErrLocked]).
+//  6. Memory use is bounded. Multihashes are sorted on disk, and blocks are written as they are created. Only two
+//     things grow with the content: Bloom filters of ten to twenty bits per multihash, which locate the CAR that has a
+//     block, and the names and links of a directory while it is being imported.
 //
 // # The state directory
 //
-//	lock       held by the process that has the directory open
-//	socket     where signpost publish takes orders of its other runs
-//	manifest   one line a change: head, contents, addresses, metadata (manifest.go)
-//	chain/xy/  advertisements and entry chunks, one file a block, named by CID
-//	cars/      *.car CARv2 with index, built from files and directories
-//	           *.idx index of a CAR that stays where its owner put it (index.go)
-//	tmp/       work in progress, emptied at every start
+//	lock       locked by the process that has the directory open
+//	socket     where a running "signpost publish" accepts commands from other invocations
+//	manifest   one line per change: head, contents, addresses, metadata (manifest.go)
+//	chain/xy/  advertisements and entry chunks, one file per block, named by CID
+//	cars/      *.car: CARv2 with index, built from files and directories
+//	           *.idx: index of a user's CAR file, which stays in place (index.go)
+//	tmp/       temporary files, deleted by Open
 //
-// A CAR file given by the user is not copied. It is read where it is, and its
-// blocks are checked as they are served, so a CAR that was changed, moved or
-// deleted turns its blocks into errors, never into wrong bytes;
-// [Publisher.Contents] says what is wrong with it. Of multihashes that a program
-// lists only the advertisements are kept: the program serves the blocks.
+// A CAR file that the user provides is read in place, not copied. Because blocks are verified when they are served,
+// changing, moving or deleting the file results in errors, never in wrong data. [Publisher.Contents] reports such
+// problems. For [Publisher.AddMultihashes], only the advertisements and their entries are stored, and the calling
+// program serves the blocks.
 //
-// Blocks of the chain are never deleted, also not those of removed contexts:
-// an indexer that starts at the genesis still finds every link. Files in cars/
-// that no content refers to are deleted when the change is durable, or at the
-// next start.
+// Chain blocks are never deleted, even for removed contexts, so an indexer that syncs the entire chain finds every
+// link. Files in cars/ that are no longer referenced are deleted once the change is durable, or by the next [Open].
 package publish

@@ -22,29 +22,28 @@ import (
 )
 
 const (
-	// maxFetchBytes bounds a fetched block in bytes: as much as we publish.
+	// maxFetchBytes is the maximum size of a fetched block. It equals the limit for published blocks.
 	maxFetchBytes = maxSection
-	// fetchTimeout bounds one attempt, so that one silent provider does not
-	// use up the caller's time.
+	// fetchTimeout limits one attempt, so that an unresponsive provider cannot use up the caller's entire deadline.
 	fetchTimeout = 30 * time.Second
-	// maxAttempts bounds the addresses tried: a find result may name very many.
+	// maxAttempts is the maximum number of addresses that Fetch tries. A find result may contain very many.
 	maxAttempts = 64
 )
 
-// FetchProvider is a provider that may have a block, as in a find result.
+// FetchProvider identifies a provider that may have a block. Its fields typically come from a find result.
 type FetchProvider struct {
-	ID       peer.ID // for messages only; may be empty
+	ID       peer.ID // used only in error messages; may be empty
 	Addrs    []multiaddr.Multiaddr
 	Metadata []byte
 }
 
-// An Attempt is one provider's or address's answer that was not the block.
+// An Attempt is a failed attempt to fetch a block from one provider or address.
 type Attempt struct {
 	From string // URL, address or peer ID
 	Err  error
 }
 
-// FetchError says what each provider answered. It unwraps to their errors.
+// FetchError reports that no provider served a block. It wraps the errors of all attempts.
 type FetchError struct {
 	Cid      cid.Cid
 	Attempts []Attempt
@@ -71,12 +70,12 @@ func (e *FetchError) Unwrap() []error {
 	return errs
 }
 
-// Fetch gets block c from the first provider that has it: providers in order,
-// the HTTP addresses of each in order, only those whose metadata says
-// transport-ipfs-gateway-http. What they send is taken only if it matches c,
-// whose hash function must be one that proves something. It returns the block
-// and the URL it came from; the block of an identity CID comes from "the CID".
-// The error is a *FetchError, or the context's. hc may be nil.
+// Fetch retrieves block c from the first provider that has it. It tries the providers in order, and the HTTP addresses
+// of each in order. It skips providers whose metadata does not include transport-ipfs-gateway-http. A response is
+// accepted only if it matches c, which must use a secure hash function. If hc is nil, Fetch uses [http.DefaultClient].
+//
+// Fetch returns the block and the URL that served it. For an identity CID it makes no request, and from is the string
+// "the CID". The error is a [*FetchError] or the error of ctx.
 func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchProvider) (block []byte, from string, err error) {
 	if isIdentity(c) {
 		dec, err := multihash.Decode(c.Hash())
@@ -106,8 +105,8 @@ func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchPro
 	return nil, "", failed
 }
 
-// places lists the URLs where the provider would have the block, and with an error
-// what is in the way of others.
+// places returns one Attempt for each URL at which the provider may serve the block. If the provider is unusable, it
+// returns a single Attempt whose Err gives the reason.
 func (p FetchProvider) places(c cid.Cid) (all []Attempt) {
 	name := cmp.Or(p.ID.String(), "provider")
 	records, _ := metadata.Parse(p.Metadata)
@@ -125,7 +124,7 @@ func (p FetchProvider) places(c cid.Cid) (all []Attempt) {
 	return all
 }
 
-// fetchBlock asks one gateway and checks what it sends.
+// fetchBlock fetches a block from one gateway URL and verifies it.
 func fetchBlock(ctx context.Context, hc *http.Client, c cid.Cid, from string) (block []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()

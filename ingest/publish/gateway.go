@@ -14,20 +14,21 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// listed bounds the contents named on the index page.
+// listed is the maximum number of contents that the index page shows.
 const listed = 1000
 
-// Handler serves everything the publisher has:
+// Handler returns an HTTP handler that serves the publisher's chain and content:
 //
-//	/ipni/v1/ad/head, /ipni/v1/ad/{cid}   the chain, for indexers
-//	/signpost/v1/chain/{publisher}        lists of it, for indexers of ours
-//	/signpost/v1/blocks/{cid},{cid}       small blocks of it together, for the same
-//	/.well-known/libp2p/protocols         where the chain is (also .../libp2p)
-//	/ipfs/{cid}?format=raw|car            a trustless gateway, for everyone
-//	/                                     what is here, as text
+//	/ipni/v1/ad/head, /ipni/v1/ad/{cid}   the chain, for all indexers
+//	/signpost/v1/chain/{publisher}        lists of advertisements, for Signpost indexers
+//	/signpost/v1/blocks/{cid},{cid}       batches of small chain blocks, for Signpost indexers
+//	/.well-known/libp2p/protocols         protocol discovery (also at /.well-known/libp2p)
+//	/ipfs/{cid}?format=raw|car            a trustless gateway for the content
+//	/                                     a plain-text summary
 //
-// The gateway serves raw blocks and CARs, selected by ?format or Accept, of exactly the blocks that are in the
-// publisher's CARs. It answers 404 for other blocks, and 500 for a block whose CAR was moved or changed.
+// The gateway responds with a raw block or a CAR, depending on the format parameter or the Accept header. It serves
+// only the blocks in the publisher's CARs. It responds with 404 for other blocks, and with 500 for a block whose CAR
+// file was moved or changed.
 func (p *Publisher) Handler() http.Handler {
 	mux := http.NewServeMux()
 	chain := ipnihttp.NewHandler(p)
@@ -41,7 +42,7 @@ func (p *Publisher) Handler() http.Handler {
 	return mux
 }
 
-// serveIndex says what is here. It names roots, which any client may fetch, not paths.
+// serveIndex serves the summary page. It shows root CIDs, which are public anyway, but no local paths.
 func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 	s, head := p.now.Load(), "none"
 	if s.head.Defined() {
@@ -65,8 +66,8 @@ func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// ReadBlock returns a block of the published content, compared with its CID. The
-// error is one for which format.IsNotFound holds if no content has it.
+// ReadBlock returns a block of the published content, verified against its CID. If the block is not published, the
+// error satisfies format.IsNotFound.
 func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -94,10 +95,12 @@ func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 	return nil, fmt.Errorf("read block %s: %w", k, cause)
 }
 
-// errUnreadableBlock is what clients learn about a block that cannot be read. The cause names local paths, so it is only logged.
+// errUnreadableBlock is the error that clients see for a block that cannot be read. The underlying error contains local
+// paths, so it is only logged.
 var errUnreadableBlock = errors.New("the block is published, but the publisher cannot read it")
 
-// blockReader is the published blocks as a blockstore, of which the gateway only reads.
+// blockReader adapts the published blocks to the Blockstore interface. It implements only the read methods that the
+// gateway uses.
 type blockReader struct {
 	blockstore.Blockstore // nil
 	p                     *Publisher

@@ -20,20 +20,20 @@ import (
 // indexCodec is the multicodec of a CARv2 MultihashIndexSorted.
 const indexCodec = 0x0401
 
-// maxDigest bounds the digests we index, in bytes. No hash function that boxo
-// lets through has a longer one (verifcid.DefaultMaxDigestSize).
+// maxDigest is the maximum length in bytes of an indexed digest. It matches the longest digest that boxo accepts
+// (verifcid.DefaultMaxDigestSize).
 const maxDigest = 128
 
-// maxBuckets is more than there are hash functions and lengths of digests in use.
+// maxBuckets is a sanity limit on the buckets of an index. It exceeds the number of combinations of hash function and
+// digest length in use.
 const maxBuckets = 1000
 
-// absentPass is the part of absent multihashes that the filter lets through.
+// absentPass is the false-positive rate of the Bloom filter.
 const absentPass = 0.01
 
-// An index says where in a CAR's data payload each multihash is. On disk it is
-// the CARv2 index format MultihashIndexSorted, embedded in the CARs we build
-// and a file of its own for the CARs we are given, whose own index is never
-// trusted:
+// An index maps each multihash to its offset in a CAR's data payload. A CAR that this package builds embeds its index.
+// A CAR that the user provides gets a separate index file, because its own index is not trusted. Both use the CARv2
+// format MultihashIndexSorted:
 //
 //	uvarint 0x0401
 //	int32 codes                      integers little-endian
@@ -41,41 +41,41 @@ const absentPass = 0.01
 //	    uint32 width, int64 bytes    width = digest length + 8
 //	      [digest][uint64 offset] ...  sorted by digest
 //
-// Only the buckets (one per hash function and digest length) and a Bloom filter
-// of ten to twenty bits a multihash are in memory; a lookup is a binary search with
-// positioned reads. An index is immutable and safe for concurrent use.
+// Records are grouped into buckets, one for each hash function and digest length. Memory holds only the locations of
+// the buckets and a Bloom filter of ten to twenty bits per multihash. A lookup is a binary search in the file. An index
+// is immutable and safe for concurrent use.
 type index struct {
 	buckets []bucket
-	filter  *bbloom.Bloom // of all multihashes
-	count   int           // multihashes
-	end     int64         // of its bytes in the file
+	filter  *bbloom.Bloom // contains all multihashes in the index
+	count   int           // number of multihashes
+	end     int64         // file offset of the end of the index
 }
 
 // A bucket is a sorted array of fixed-width records in the index file.
 type bucket struct {
 	code  uint64
-	width uint32 // of a record: digest length + 8
-	pos   int64  // of the first record, from the start of the file
-	n     int64  // records
+	width uint32 // record size: digest length + 8
+	pos   int64  // file offset of the first record
+	n     int64  // number of records
 }
 
 func (b bucket) digestLen() int { return int(b.width) - 8 }
 
-// The heads of an index, of the buckets of one hash function, and of a bucket, in bytes.
+// The sizes in bytes of the headers of an index, of the buckets for one hash function, and of one bucket.
 const (
 	indexHead  = 2 + 4
 	codeHead   = 8 + 4
 	bucketHead = 4 + 8
 )
 
-// writeIndex writes the multihashes of c as an index at pos of f. The sorter has them, and is used up.
-// The context ID is the sha2-256 multihash of them all, sorted, one after the other.
+// writeIndex drains the sorter and writes its multihashes as an index at offset pos of f. It also sets c.Multihashes,
+// and sets c.ContextID to the sha2-256 multihash of the concatenated, sorted multihashes.
 func writeIndex(f *os.File, pos int64, s *sorter, c *content) error {
 	var buckets []bucket
 	digest := sha256.New()
 	w := bufio.NewWriterSize(io.NewOffsetWriter(f, pos), writeBuffer)
 	at := pos + indexHead
-	w.Write(make([]byte, indexHead)) // heads are written when it is known what is in them
+	w.Write(make([]byte, indexHead)) // placeholder; writeHeads fills in all headers at the end
 	err := s.each(func(code uint64, hash []byte, offset uint64) error {
 		b := len(buckets) - 1
 		if b < 0 || buckets[b].code != code || buckets[b].digestLen() != len(hash) {
@@ -93,7 +93,7 @@ func writeIndex(f *os.File, pos int64, s *sorter, c *content) error {
 		c.Multihashes++
 		digest.Write(appendMultihash(nil, code, hash))
 		w.Write(hash)
-		_, err := w.Write(binary.LittleEndian.AppendUint64(w.AvailableBuffer(), offset)) // it keeps its first error
+		_, err := w.Write(binary.LittleEndian.AppendUint64(w.AvailableBuffer(), offset)) // errors are sticky
 		return err
 	})
 	if err == nil {
@@ -109,7 +109,7 @@ func writeIndex(f *os.File, pos int64, s *sorter, c *content) error {
 	return nil
 }
 
-// writeHeads writes what stands before the records of an index at pos.
+// writeHeads fills in the headers of the index at offset pos, after its records have been written.
 func writeHeads(f *os.File, pos int64, buckets []bucket) (err error) {
 	codes, widths := uint32(0), uint32(0)
 	for i, b := range slices.Backward(buckets) {
@@ -137,8 +137,8 @@ func appendMultihash(b []byte, code uint64, digest []byte) []byte {
 
 var errDamagedIndex = errors.New("index is damaged")
 
-// readIndex reads the index at pos of f: its buckets, and all of it once for
-// the filter.
+// readIndex loads the index at offset pos of f. It reads the bucket headers, and then scans all records to build the
+// Bloom filter.
 func readIndex(f *os.File, pos int64) (*index, error) {
 	st, err := f.Stat()
 	if err != nil {
@@ -201,7 +201,7 @@ func (x *index) readBuckets(f *os.File, pos, size int64) error {
 	return nil
 }
 
-// each calls fn for every multihash in order. The multihash is valid during the call.
+// each calls fn for every multihash in order. The multihash is valid only during the call.
 func (x *index) each(f *os.File, fn func(multihash.Multihash) error) error {
 	var mh []byte
 	for _, b := range x.buckets {

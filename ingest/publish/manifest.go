@@ -15,12 +15,11 @@ import (
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
-// manifestFormat is the number in the first line of the manifest. A program
-// that does not know it refuses the directory.
+// manifestFormat is the format version, stored in the first line of the manifest. Open rejects any other version.
 const manifestFormat = 1
 
-// A change is one line of the manifest: everything that one operation makes
-// true, at once. Put and Drop are what is different, the rest is all that holds.
+// A change is one line of the manifest, and records one atomic operation. Put and Drop are deltas against the previous
+// state. All other fields hold their complete current value.
 type change struct {
 	Format    int        `json:"format,omitempty"` // first line only
 	Time      time.Time  `json:"time"`
@@ -28,23 +27,22 @@ type change struct {
 	Ads       int        `json:"ads"`           // advertisements in the chain
 	Publisher string     `json:"publisher,omitempty"`
 	Provider  string     `json:"provider,omitempty"`
-	Addrs     []string   `json:"addrs"`              // those of the newest advertisement
-	Metadata  []byte     `json:"metadata,omitempty"` // for contents to come
+	Addrs     []string   `json:"addrs"`              // addresses in the newest advertisement
+	Metadata  []byte     `json:"metadata,omitempty"` // the value last set by UpdateMetadata
 	Put       []*content `json:"put,omitempty"`
 	Drop      [][]byte   `json:"drop,omitempty"` // context IDs
 }
 
-// A manifest is the append-only file of changes.
+// A manifest is an append-only log of changes. Each line has the form:
 //
 //	[crc32c of the JSON, 8 hex digits] [JSON] \n
 //
-// The last line that is whole is what holds: a line cut short by a crash is
-// dropped at the next start. A damaged line with whole ones after it is no
-// crash, and refused.
+// The current state is the result of replaying all complete lines. A crash can leave a partial last line, which open
+// discards. A corrupt line that is followed by valid ones cannot result from a crash, so open returns an error.
 type manifest struct {
 	path string
 	f    *os.File
-	err  error // of a write that failed: the file's end is unknown, no further change
+	err  error // set by a failed write; blocks further appends, because the file may end in a partial line
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -72,17 +70,17 @@ func (m *manifest) open(path string) ([]change, error) {
 	return changes, nil
 }
 
-// reopen makes the file at path the one that is written to.
+// reopen opens the file at m.path for appending, and closes the previous one.
 func (m *manifest) reopen() (err error) {
 	m.f.Close()
 	m.f, err = os.OpenFile(m.path, os.O_WRONLY|os.O_APPEND, 0o644)
 	return err
 }
 
-// parseManifest returns the changes and the length of the lines that hold. The
-// first line is never cut short, as it is written beside the file and renamed.
+// parseManifest returns the changes in data and the total length of the valid lines. The first line must be valid. A
+// crash cannot truncate it, because it is written to a temporary file that is then renamed.
 func parseManifest(data []byte) (changes []change, whole int, err error) {
-	cut := false // a line before did not hold
+	cut := false // whether an earlier line was invalid
 	for line := range bytes.Lines(data) {
 		text, ended := bytes.CutSuffix(line, []byte("\n"))
 		switch c, ok := parseLine(text); {
@@ -116,8 +114,8 @@ func (c change) line() ([]byte, error) {
 	return append(append([]byte(checksum(body)+" "), body...), '\n'), nil
 }
 
-// append makes a change hold: when it returns nil, the change is durable. After
-// an error it does not hold, and no other change is taken.
+// append writes a change and syncs it. If it returns nil, the change is durable. After a write or sync error, all
+// further appends fail. The failed change may still take effect after a restart, if its entire line reached the disk.
 func (m *manifest) append(c change) error {
 	if m.err != nil {
 		return m.err
@@ -131,12 +129,12 @@ func (m *manifest) append(c change) error {
 		err = m.f.Sync()
 	}
 	if err != nil {
-		m.err = fmt.Errorf("write manifest %s: %w", m.path, err) // a restart drops what is left of the line
+		m.err = fmt.Errorf("write manifest %s: %w", m.path, err) // the next open discards a partial line
 	}
 	return m.err
 }
 
-// replace puts one change in the place of all so far, or makes the file.
+// replace atomically creates or replaces the manifest with one that contains only c.
 func (m *manifest) replace(c change) error {
 	c.Format = manifestFormat
 	line, err := c.line()

@@ -16,8 +16,7 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// A catalog finds the contents of a state by path without scanning all of them, so that the cost of a batch is not
-// quadratic in its size.
+// A catalog indexes the contents of a state by path, so that the cost of a batch is not quadratic in its size.
 type catalog struct {
 	*state
 	// byPath maps the paths of sources, as given and with symbolic links resolved, to context IDs. If the state is that
@@ -59,10 +58,12 @@ func (x *catalog) holders(probe *source) []*content {
 	return found
 }
 
-// Named returns the names in a list with commas between them, as Remove takes them. A name that is
-// published as a whole is not cut at its own commas. A directory stands for what is published from
-// below it, and a context ID need not be published. If another name is not, Named returns none.
-// Errors: ErrNotPublished, ErrAmbiguous.
+// Named resolves a comma-separated list to names that [Publisher.Remove] accepts.
+//
+// A published path that contains commas is recognized and not split. A directory that is not published itself expands
+// to all published paths below it. A context ID is accepted even if it is not published. For any other name that is not
+// published, Named returns no names and [ErrNotPublished]. It returns [ErrAmbiguous] for a root CID that matches
+// several contents.
 func (p *Publisher) Named(list string) (names []string, err error) { return p.namedIn("", list) }
 
 func init() {
@@ -74,7 +75,7 @@ func init() {
 // namedIn is like Named for several lists, with paths that are relative to dir.
 func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err error) {
 	x := newCatalog(p.now.Load())
-	maxCommas := 0 // in a published path
+	maxCommas := 0 // the most commas in any published path
 	for path := range x.byPath {
 		maxCommas = max(maxCommas, strings.Count(path, ","))
 	}
@@ -98,7 +99,7 @@ func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err er
 	return names, nil
 }
 
-// named returns the names for Remove that one name in dir stands for.
+// named resolves one name, relative to dir, to the names to pass to Remove.
 func (x *catalog) named(dir, name string) (names []string, err error) {
 	_, src, err := x.find(dir, name)
 	if src != nil {
@@ -125,7 +126,8 @@ func (x *catalog) named(dir, name string) (names []string, err error) {
 	return names, nil
 }
 
-// absolute returns where a path leads that begins at dir, or at the working directory.
+// absolute returns path as an absolute path. A relative path is resolved against dir, or against the working directory
+// if dir is empty.
 func absolute(dir, path string) string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
@@ -138,8 +140,9 @@ func absolute(dir, path string) string {
 
 const lostPrefix = "base64:"
 
-// lostContext reads a context ID of which there may be no record. Without the prefix, only what is
-// no path counts: padded base64, much hexadecimal, or a CID or multihash in base64.
+// lostContext parses text as a context ID that the publisher may have no record of. With lostPrefix, it accepts any
+// base64. Without it, it accepts only forms that are unlikely to be a file path: padded base64, hexadecimal of at least
+// 16 bytes, or a CID or multihash in base64.
 func lostContext(text string) (id []byte, ok bool) {
 	text, given := strings.CutPrefix(text, lostPrefix)
 	if id, err := hex.DecodeString(text); err == nil && len(id) >= 16 && !given {
@@ -154,13 +157,13 @@ func lostContext(text string) (id []byte, ok bool) {
 	return id, given || strings.HasSuffix(text, "=") || noCID == nil || noHash == nil
 }
 
-// find looks up a content by path, which is relative to dir, by context ID or by root. src is nil unless name is a path.
+// find looks up a content by path (relative to dir), context ID or root CID. src is nil unless name is a path.
 func (x *catalog) find(dir, name string) (c *content, src *source, err error) {
 	if name == "" { // filepath.Abs would return the working directory
 		return nil, nil, ErrNotPublished
 	}
 	probe := sourceAt(absolute(dir, name))
-	// If a symbolic link has been changed, several contents can match. The one published under this very path wins.
+	// If a symbolic link has been changed, several contents can match. Prefer the one published under this exact path.
 	for _, holder := range x.holders(probe) {
 		if match := holder.source(probe); src == nil || match.Path == probe.Path {
 			c, src = holder, match
@@ -200,5 +203,5 @@ func (s *state) byName(name string) (*content, error) {
 		ErrAmbiguous, ContextText([]byte(found[0])), ContextText([]byte(found[1])))
 }
 
-// ContextText is how a context ID is written for people, and for Remove: base64.
+// ContextText formats a context ID as base64. This form is shown to users and accepted by [Publisher.Remove].
 func ContextText(contextID []byte) string { return base64.StdEncoding.EncodeToString(contextID) }

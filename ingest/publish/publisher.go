@@ -30,78 +30,74 @@ import (
 )
 
 var (
-	// ErrLocked: another process has the state directory open.
+	// ErrLocked means that another process has the state directory open.
 	ErrLocked = errors.New("state directory is in use")
-	// ErrOtherIdentity: the chain in the state directory is another publisher's
-	// or for another provider. What it advertised can only be taken back as them.
+	// ErrOtherIdentity means that the chain in the state directory belongs to a different publisher or provider. Its
+	// content can be withdrawn only under the original identity.
 	ErrOtherIdentity = errors.New("chain has another identity")
-	// ErrClosed: the publisher has been closed.
+	// ErrClosed means that the publisher has been closed.
 	ErrClosed = errors.New("publisher is closed")
-	// ErrBadCAR: a file that begins like a CAR is not a whole and true one.
+	// ErrBadCAR means that a file starts with a CAR header but is truncated or corrupt.
 	ErrBadCAR = errors.New("bad CAR")
-	// ErrEmpty: a CAR has no block to advertise.
+	// ErrEmpty means that the content has no blocks to advertise.
 	ErrEmpty = errors.New("no blocks to advertise")
-	// ErrNotPublished: no content has the path, context ID or root.
+	// ErrNotPublished means that no content matches the given path, context ID or root CID.
 	ErrNotPublished = errors.New("not published")
-	// ErrAmbiguous: several contents have the root; name a context ID or path.
+	// ErrAmbiguous means that several contents have the given root CID. Use a context ID or a path instead.
 	ErrAmbiguous = errors.New("more than one content")
-	// ErrNoAddress: there is no provider address to advertise, and indexers
-	// refuse a provider without one.
+	// ErrNoAddress means that no provider address is configured. Indexers reject a provider without an address.
 	ErrNoAddress = errors.New("no provider address")
 )
 
 const (
-	// DefaultChunkSize is the multihashes in an entry chunk: what other
-	// publishers write, 1.1 MB in dag-json.
+	// DefaultChunkSize is the default number of multihashes per entry chunk. It matches other publishers, and results
+	// in chunks of 1.1 MB in dag-json.
 	DefaultChunkSize = 16384
-	// MaxChunkSize keeps a chunk of 64-byte digests below the 4 MB that the
-	// IPNI specification suggests as the limit.
+	// MaxChunkSize is the maximum number of multihashes per entry chunk. It keeps a chunk of 64-byte digests below the
+	// limit of 4 MB that the IPNI specification suggests.
 	MaxChunkSize = 32768
-	// DefaultMaxAdChunks is the most entry chunks that the IPNI specification suggests
-	// for an advertisement.
+	// DefaultMaxAdChunks is the default maximum number of entry chunks per advertisement, as the IPNI specification
+	// suggests.
 	DefaultMaxAdChunks = 400
 )
 
-// Config of a [Publisher]. The zero value of a field means its default.
+// Config configures a [Publisher]. A zero field selects the default.
 type Config struct {
-	// Dir is the state directory; it is made if need be. Required.
+	// Dir is the state directory. It is created if necessary. Required.
 	Dir string
-	// Key signs advertisements and heads; its peer ID is the publisher. Required.
+	// Key signs advertisements and heads. Its peer ID identifies the publisher. Required.
 	Key crypto.PrivKey
-	// Topic goes into the signed head; empty leaves it out, which means the main one.
+	// Topic is the gossip topic in the signed head. An empty topic is omitted, which implies the mainnet topic.
 	Topic string
-	// Codec of new blocks: schema.DagJSON, the default, or schema.DagCBOR.
+	// Codec is the encoding of new chain blocks: schema.DagJSON (the default) or schema.DagCBOR.
 	Codec schema.Codec
-	// ChunkSize is the multihashes in an entry chunk, 1 to MaxChunkSize;
-	// DefaultChunkSize.
+	// ChunkSize is the number of multihashes per entry chunk, from 1 to MaxChunkSize. The default is DefaultChunkSize.
 	ChunkSize int
-	// MaxAdEntries is the multihashes of one advertisement; a content with more
-	// is spread over several with the same context ID. DefaultMaxAdChunks full
-	// chunks.
+	// MaxAdEntries is the maximum number of multihashes per advertisement. Larger content is split into several
+	// advertisements with the same context ID. The default is DefaultMaxAdChunks * ChunkSize.
 	MaxAdEntries int
-	// ProviderID is the peer that serves the content: the publisher itself.
+	// ProviderID is the peer that serves the content. The default is the publisher itself.
 	ProviderID peer.ID
-	// Addrs are the provider's addresses, in every advertisement from now on;
-	// those of the newest advertisement. To tell indexers of a change before
-	// there is other news, call SetAddrs.
+	// Addrs are the provider addresses to put in new advertisements. The default is the addresses in the newest
+	// advertisement. Indexers learn of a change with the next advertisement; call SetAddrs to create one immediately.
 	Addrs []multiaddr.Multiaddr
-	// Metadata of new contexts; what UpdateMetadata last set, or
+	// Metadata is the metadata for new contexts. The default is the value last set by UpdateMetadata, or otherwise
 	// transport-ipfs-gateway-http.
 	Metadata []byte
-	// Profile is how files and directories become blocks, which their CIDs depend on:
-	// ProfileKubo, the default, or Profile2025.
+	// Profile selects how files and directories are split into blocks, which determines their CIDs. It is ProfileKubo
+	// (the default) or Profile2025.
 	Profile string
-	// Hidden includes files whose name begins with a dot.
+	// Hidden enables publishing files and directories whose names start with a dot.
 	Hidden bool
-	// Skip are directories that are never published, besides Dir.
+	// Skip lists directories that are never published. Dir is always skipped.
 	Skip []string
-	// Logger; nothing is logged without.
+	// Logger receives log messages. Nil disables logging.
 	Logger *slog.Logger
-	// Registerer for the gateway's metrics; they go nowhere without.
+	// Registerer is where the gateway registers its metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
 
-// Validate reports what is wrong with the configuration.
+// Validate returns an error for the first invalid setting.
 func (c Config) Validate() error {
 	switch {
 	case c.Dir == "":
@@ -134,37 +130,37 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// A Publisher holds a state directory: a chain of advertisements and the CARs
-// of what they advertise. It is safe for concurrent use: several Adds read their
-// content at the same time and take turns at the chain; reading the chain and
-// the blocks never waits for a change. It implements ipnihttp.Source.
+// A Publisher manages a state directory, which holds an advertisement chain and the CARs of the advertised content. It
+// implements [ipnihttp.Source].
+//
+// It is safe for concurrent use. Concurrent calls to Add read their content in parallel, and are serialized only while
+// they append to the chain. Reads of the chain and of content blocks never wait for a change.
 type Publisher struct {
 	cfg      Config
-	id       peer.ID // of the key
+	id       peer.ID // peer ID of cfg.Key
 	provider peer.ID
 	chain    chain
 	cars     string
 	tmp      string
-	never    []os.FileInfo // directories that are not content
+	never    []os.FileInfo // directories that are never published
 	lock     *os.File
 	gateway  http.Handler
-	step     func(name string) // tests: called between the writes of a change
+	step     func(name string) // test hook, called between the writes of a change
 
 	sync        func(path string) error // syncs a file or directory; tests replace it
 	commitEvery time.Duration           // see defaultCommitEvery
 
-	life   sync.RWMutex // held for reading by every operation, by Close for writing
+	life   sync.RWMutex // read-locked by every operation, write-locked by Close
 	closed bool         // guarded by life
 
-	changing sync.Mutex // held by the one operation that changes the chain
+	changing sync.Mutex // serializes changes
 	manifest manifest   // guarded by changing
 
 	now atomic.Pointer[state]
 }
 
-// Open opens the state directory, making it if need be, and goes on with the
-// chain that is in it. ErrLocked if another process, or another Publisher, has
-// it; ErrOtherIdentity if the chain is not the key's and provider's.
+// Open opens or creates the state directory and resumes the chain in it. It returns [ErrLocked] if another process or
+// Publisher has the directory open, and [ErrOtherIdentity] if the chain belongs to a different key or provider.
 func Open(cfg Config) (*Publisher, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -179,7 +175,7 @@ func Open(cfg Config) (*Publisher, error) {
 	if p.gateway, err = newGateway(p); err != nil {
 		return nil, err
 	}
-	_ = cfg.Registerer.Register(unreadableBlocks) // another publisher may have done so
+	_ = cfg.Registerer.Register(unreadableBlocks) // another Publisher may have registered it already
 	if p.cfg.Dir, err = filepath.Abs(cfg.Dir); err != nil {
 		return nil, err
 	}
@@ -194,7 +190,7 @@ func Open(cfg Config) (*Publisher, error) {
 	return p, nil
 }
 
-// release closes what is open.
+// release closes the manifest and unlocks the state directory.
 func (p *Publisher) release() error { return errors.Join(p.manifest.f.Close(), p.lock.Close()) }
 
 func (p *Publisher) openDir(dir string) error {
@@ -224,12 +220,11 @@ func (p *Publisher) openDir(dir string) error {
 		return fmt.Errorf("publish: %s: %w by process %s", dir, ErrLocked, strings.TrimSpace(string(holder)))
 	}
 	_ = p.lock.Truncate(0)
-	_, _ = fmt.Fprintln(p.lock, os.Getpid()) // for people
+	_, _ = fmt.Fprintln(p.lock, os.Getpid()) // only for the error message above
 	return err
 }
 
-// load brings back the state of the last completed change and removes what an
-// uncompleted one left behind.
+// load replays the manifest to restore the last committed state, and deletes the leftovers of an incomplete change.
 func (p *Publisher) load(dir string) error {
 	changes, err := p.manifest.open(filepath.Join(dir, "manifest"))
 	if err != nil {
@@ -242,7 +237,7 @@ func (p *Publisher) load(dir string) error {
 			delete(contents, string(k))
 		}
 		for _, r := range c.Put {
-			if before := contents[string(r.ContextID)]; r.Since.IsZero() && before != nil { // as older programs write it
+			if before := contents[string(r.ContextID)]; r.Since.IsZero() && before != nil { // old manifests omit Since
 				r.Since = before.Since
 			} else if r.Since.IsZero() {
 				r.Since = c.Time
@@ -254,7 +249,7 @@ func (p *Publisher) load(dir string) error {
 	s := &state{head: last.Head, ads: last.Ads, addrs: last.Addrs, told: last.Addrs, metadata: p.cfg.Metadata, updated: last.Metadata, contents: contents}
 	for _, c := range contents {
 		for _, src := range c.Sources {
-			src.open(p.cars) // Contents has what is wrong with it
+			src.open(p.cars) // Contents reports any failure
 		}
 	}
 	if err := p.start(s, last, len(changes)); err != nil {
@@ -266,7 +261,8 @@ func (p *Publisher) load(dir string) error {
 	return errors.Join(os.Mkdir(p.tmp, 0o755), p.tidy(s))
 }
 
-// start makes s current, once its head is known to be on disk and ours.
+// start makes s the current state, after checking that its head is on disk and belongs to the configured identity. It
+// also compacts the manifest if most of its lines are obsolete.
 func (p *Publisher) start(s *state, last change, lines int) error {
 	if s.head.Defined() {
 		if _, err := p.chain.block(s.head); err != nil {
@@ -299,8 +295,8 @@ func (p *Publisher) start(s *state, last change, lines int) error {
 	return nil
 }
 
-// Close waits for operations that are under way, whose contexts the caller may
-// cancel, and releases the directory. Closing twice is harmless.
+// Close waits for running operations and then unlocks the state directory. To make it return sooner, cancel the
+// contexts of those operations. Close may be called more than once.
 func (p *Publisher) Close() error {
 	p.life.Lock()
 	defer p.life.Unlock()
@@ -311,7 +307,7 @@ func (p *Publisher) Close() error {
 	return p.release()
 }
 
-// operate runs an operation, for which Close waits. what names it in errors.
+// operate runs fn and makes Close wait for it, or returns ErrClosed. Errors from fn are prefixed with what.
 func (p *Publisher) operate(what string, fn func() error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()
@@ -324,14 +320,14 @@ func (p *Publisher) operate(what string, fn func() error) error {
 	return nil
 }
 
-// ID is the publisher's peer ID, that of the key.
+// ID returns the publisher's peer ID, which is derived from Config.Key.
 func (p *Publisher) ID() peer.ID { return p.id }
 
-// ProviderID is the peer ID that advertisements name as provider.
+// ProviderID returns the peer ID of the provider in the advertisements.
 func (p *Publisher) ProviderID() peer.ID { return p.provider }
 
-// Head returns the signed head of the chain, ipnihttp.ErrNoHead before the
-// first advertisement. The caller must not change it.
+// Head returns the signed head of the chain, or [ipnihttp.ErrNoHead] if the chain is empty. The caller must not modify
+// the result.
 func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 	s := p.now.Load()
 	if s.signed == nil {
@@ -340,8 +336,7 @@ func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 	return s.signed, nil
 }
 
-// Block returns a block of the chain as it is on disk; ipnihttp.ErrNotFound if
-// it is none of ours.
+// Block returns a block of the chain, or [ipnihttp.ErrNotFound] if the chain has no such block.
 func (p *Publisher) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
 	b, err := p.chain.block(c)
 	if err != nil && !errors.Is(err, ipnihttp.ErrNotFound) {
@@ -350,7 +345,7 @@ func (p *Publisher) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
 	return b, err
 }
 
-// Contents lists what is published, by path.
+// Contents returns all published content, sorted by path.
 func (p *Publisher) Contents() []Content {
 	s := p.now.Load()
 	out := make([]Content, 0, len(s.contents))
@@ -361,7 +356,7 @@ func (p *Publisher) Contents() []Content {
 	return out
 }
 
-// unreadableBlocks counts for all publishers of the process.
+// unreadableBlocks is shared by all publishers in the process.
 var unreadableBlocks = prometheus.NewCounter(prometheus.CounterOpts{
 	Name: "signpost_publish_unreadable_blocks_total",
 	Help: "Requests for published blocks whose CAR was moved, removed or changed.",

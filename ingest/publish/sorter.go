@@ -9,23 +9,24 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// sorterChunk is how many keys are sorted in memory; the sorted chunks are merged from a file. With
-// the chunks that are on their way a sorter stays below 40 MiB for sha2-256, whatever it is fed.
+// sorterChunk is the number of keys that are sorted in memory at a time. The sorted chunks are written to a file and
+// then merged. Including the chunks in flight, a sorter of sha2-256 multihashes uses less than 40 MiB for any input
+// size.
 const sorterChunk = 64 << 10
 
-// A sorter puts (multihash, offset) pairs into the order of the CARv2 index: by hash code,
-// digest length, digest. A key has all of them, and the offset, so that keys compare as bytes:
+// A sorter is an external sort of (multihash, offset) pairs into the order of the CARv2 index: by hash code, then
+// digest length, then digest. Each pair is encoded as a key whose bytewise order is that order:
 //
 //	[8 code][2 digest length][digest][8 offset]   integers big-endian
 //
-// It works until its context ends, and is not safe for concurrent use.
+// A sorter stops when its context is done. It is not safe for concurrent use.
 type sorter struct {
 	keys   chan string
 	sorted <-chan string
 	failed <-chan error
 }
 
-// newSorter returns a sorter with its file in dir. The caller ends ctx when it is done.
+// newSorter returns a sorter that keeps its temporary file in dir. The caller must cancel ctx when it is finished.
 func newSorter(ctx context.Context, dir string) *sorter {
 	s := &sorter{keys: make(chan string, 1000)}
 	var x *extsort.OrderedSorter[string]
@@ -34,7 +35,7 @@ func newSorter(ctx context.Context, dir string) *sorter {
 	return s
 }
 
-// add takes one multihash; the caller may reuse mh.
+// add adds a multihash and its offset. It does not retain mh.
 func (s *sorter) add(mh multihash.Multihash, offset int64) error {
 	dec, err := multihash.Decode(mh)
 	if err != nil {
@@ -51,8 +52,8 @@ func (s *sorter) add(mh multihash.Multihash, offset int64) error {
 	}
 }
 
-// each calls fn once for every different multihash, in order, with the lowest of its offsets.
-// The sorter is empty afterwards.
+// each calls fn once for every distinct multihash, in order, with its lowest offset. The sorter cannot be used
+// afterwards.
 func (s *sorter) each(fn func(code uint64, digest []byte, offset uint64) error) error {
 	close(s.keys)
 	last := ""
@@ -66,5 +67,5 @@ func (s *sorter) each(fn func(code uint64, digest []byte, offset uint64) error) 
 			return err
 		}
 	}
-	return <-s.failed // closed if all went well
+	return <-s.failed // closed on success
 }

@@ -16,25 +16,25 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// A source is one path that has the blocks of a context: a CAR and its index. It is
-// immutable, safe for concurrent use, and keeps no file open between blocks.
+// A source is one published path that provides the blocks of a content, in the form of a CAR and its index. Once
+// opened, it is immutable and safe for concurrent use. It keeps no file open between reads.
 type source struct {
-	Path string `json:"path"` // absolute, as it was given; empty: a program listed the multihashes
+	Path string `json:"path"` // absolute, with symbolic links unresolved; empty for AddMultihashes
 	car
-	CAR     string    `json:"car,omitempty"`   // file in cars/; empty: the CAR is at Path
-	Index   string    `json:"index,omitempty"` // file in cars/; empty: in the CAR
+	CAR     string    `json:"car,omitempty"`   // file name in cars/; empty if the CAR is at Path
+	Index   string    `json:"index,omitempty"` // file name in cars/; empty if the index is in the CAR
 	IndexAt int64     `json:"indexAt"`
-	Size    int64     `json:"size"` // of the CAR file
+	Size    int64     `json:"size"` // size of the CAR file
 	ModTime time.Time `json:"modTime"`
 
-	place              string // where Path led when it was published or loaded
+	place              string // Path with symbolic links resolved, as of when it was published or loaded
 	carPath, indexPath string
 	index              *index
-	broken             error        // why index is nil
+	broken             error        // the error from loading the index, if any
 	reported           *atomic.Bool // a failure to read a block has been logged
 }
 
-// sourceAt is a source that is not open.
+// sourceAt returns an unopened source for path.
 func sourceAt(path string) *source {
 	place, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -43,12 +43,12 @@ func sourceAt(path string) *source {
 	return &source{Path: path, place: place}
 }
 
-// same reports whether both are of one file or directory, perhaps under two names.
+// same reports whether s and o refer to the same file or directory, possibly through different paths.
 func (s *source) same(o *source) bool {
 	return s.Path != "" && (s.Path == o.Path || s.place == o.place)
 }
 
-// open loads the index; the source's files are in cars. If that fails, broken says why.
+// open loads the source's index. cars is the path of the cars/ directory. On failure, open sets s.broken.
 func (s *source) open(cars string) {
 	if s.Path == "" {
 		return
@@ -72,7 +72,7 @@ func (s *source) open(cars string) {
 	}
 }
 
-// multihashes calls fn for each multihash in order, which is valid during the call.
+// multihashes calls fn for each multihash in order. The multihash is valid only during the call.
 func (s *source) multihashes(fn func(multihash.Multihash) error) error {
 	f, err := os.Open(s.indexPath)
 	if err != nil {
@@ -82,8 +82,8 @@ func (s *source) multihashes(fn func(multihash.Multihash) error) error {
 	return s.index.each(f, fn)
 }
 
-// problem says why the source's blocks cannot be served now, or may not be:
-// its file is gone or no longer the one that was read in.
+// problem returns an error if the source's blocks may not be servable, because its index could not be loaded or its CAR
+// file is missing or has changed since it was published.
 func (s *source) problem() error {
 	if s.broken != nil || s.Path == "" {
 		return s.broken
@@ -92,14 +92,14 @@ func (s *source) problem() error {
 	if err != nil {
 		return err
 	}
-	// The time of a CAR of ours says nothing: the directory may have been copied.
+	// Ignore the modification time of a CAR in cars/, because the state directory may have been copied.
 	if st.Size() != s.Size || s.CAR == "" && !st.ModTime().Equal(s.ModTime) {
 		return fmt.Errorf("%s has changed since it was published", s.carPath)
 	}
 	return nil
 }
 
-// vanished reports whether the source is a CAR of the user's that has been moved or deleted.
+// vanished reports whether the source is a user-provided CAR file that has been moved or deleted.
 func (s *source) vanished() bool {
 	if s.Index == "" {
 		return false
@@ -108,8 +108,7 @@ func (s *source) vanished() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// block returns the bytes of k, compared with k. The error is a
-// format.ErrNotFound if the source does not have it.
+// block returns the block for k, verified against k. It returns a format.ErrNotFound if the source does not have it.
 func (s *source) block(k cid.Cid) ([]byte, error) {
 	if s.index == nil || !s.index.filter.Has(k.Hash()) {
 		return nil, format.ErrNotFound{Cid: k}
@@ -137,7 +136,8 @@ func (s *source) block(k cid.Cid) ([]byte, error) {
 		err = checkBlock(k, data)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s has changed since it was published: %v", s.carPath, err) // no caller may take it for an error of the request
+		// Use %v so that callers cannot mistake the cause for an error in the request.
+		return nil, fmt.Errorf("%s has changed since it was published: %v", s.carPath, err)
 	}
 	return data, nil
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// A state is what holds between two changes. It is immutable once current:
-// readers take the pointer and need no lock, a change works on a clone.
+// A state is a snapshot of the publisher between two changes. It is immutable once it is stored in Publisher.now, so
+// readers need no lock. A change modifies a clone.
 type state struct {
 	head     cid.Cid
 	signed   *schema.SignedHead // nil before the first advertisement
@@ -21,7 +21,7 @@ type state struct {
 	addrs    []string // for new advertisements
 	told     []string // addresses in the newest advertisement
 	metadata []byte   // for new contexts
-	updated  []byte   // what UpdateMetadata last set
+	updated  []byte   // the value last set by UpdateMetadata
 	contents map[string]*content
 }
 
@@ -31,7 +31,7 @@ func (s *state) clone() *state {
 	return &c
 }
 
-// keys are the context IDs, sorted.
+// keys returns the context IDs in sorted order.
 func (s *state) keys() []string { return slices.Sorted(maps.Keys(s.contents)) }
 
 func (s *state) sign(topic string, key crypto.PrivKey) (err error) {
@@ -42,7 +42,7 @@ func (s *state) sign(topic string, key crypto.PrivKey) (err error) {
 	return err
 }
 
-// files are the names in cars/ that contents refer to.
+// files returns the set of file names in cars/ that are in use.
 func (s *state) files() map[string]bool {
 	used := make(map[string]bool)
 	for _, c := range s.contents {
@@ -50,11 +50,11 @@ func (s *state) files() map[string]bool {
 			used[src.CAR], used[src.Index] = true, true
 		}
 	}
-	delete(used, "") // most sources have one of both
+	delete(used, "") // most sources set only one of CAR and Index
 	return used
 }
 
-// change is the manifest line that leads from before to s.
+// change returns the manifest line that transforms before into s.
 func (s *state) change(p *Publisher, before *state) change {
 	c := change{
 		Time: time.Now().UTC(), Head: s.head, Ads: s.ads,
@@ -73,20 +73,21 @@ func (s *state) change(p *Publisher, before *state) change {
 	return c
 }
 
-// A content is one context and the paths that hold it. Immutable.
+// A content is everything that is published under one context ID, together with the paths that provide it. It is
+// immutable once committed.
 type content struct {
 	ContextID   []byte    `json:"context"`
-	Ads         []cid.Cid `json:"ads"`     // that carry its entries, oldest first
-	Entries     []cid.Cid `json:"entries"` // of each of those
+	Ads         []cid.Cid `json:"ads"`     // advertisements that carry the entries, oldest first
+	Entries     []cid.Cid `json:"entries"` // the Entries link of each of Ads
 	Metadata    []byte    `json:"metadata"`
 	Multihashes int       `json:"multihashes"`
 	Blocks      int       `json:"blocks"`
 	Bytes       int64     `json:"bytes"`
 	Since       time.Time `json:"since,omitzero"`
-	Sources     []*source `json:"sources"` // by path
+	Sources     []*source `json:"sources"` // sorted by path
 }
 
-// source returns what the content has of the same file or directory as o, nil if nothing.
+// source returns the source of c that refers to the same file or directory as o, or nil.
 func (c *content) source(o *source) *source {
 	if n := slices.IndexFunc(c.Sources, o.same); n >= 0 {
 		return c.Sources[n]
@@ -94,7 +95,7 @@ func (c *content) source(o *source) *source {
 	return nil
 }
 
-// with returns the content with src in the place of what its path had.
+// with returns a copy of c that includes src, replacing any source for the same file or directory.
 func (c *content) with(src *source) *content {
 	out := c.without(src)
 	out.Sources = append(out.Sources, src)
@@ -102,32 +103,33 @@ func (c *content) with(src *source) *content {
 	return out
 }
 
-// without returns the content without the file or directory of src, perhaps with no source left.
+// without returns a copy of c without the source for the same file or directory as src. The copy may have no sources.
 func (c *content) without(src *source) *content {
 	out := *c
 	out.Sources = slices.DeleteFunc(slices.Clone(c.Sources), src.same)
 	return &out
 }
 
-// Content is one context of the chain.
+// Content describes the content that is published under one context ID.
 type Content struct {
-	// ContextID is the sha2-256 multihash of the content's sorted multihashes.
+	// ContextID is the sha2-256 multihash of the content's sorted multihashes, or the ID passed to AddMultihashes.
 	ContextID []byte
-	// Since is when it was published.
+	// Since is the time at which the content was published.
 	Since time.Time
-	// Paths hold the content, absolute, sorted; none if a program listed the multihashes.
+	// Paths are the sorted absolute paths that have this content. There are none for content from AddMultihashes.
 	Paths []string
-	// Roots of the CARs, as far as their blocks are there.
+	// Roots are the roots of the content's CARs, excluding any whose block is missing.
 	Roots []cid.Cid
-	// Ads carry the entries, oldest first; later ones may have replaced the metadata.
+	// Ads are the advertisements that carry the entries, oldest first. Later advertisements may have updated the
+	// metadata.
 	Ads []cid.Cid
-	// Metadata of the context.
+	// Metadata is the current metadata of the context.
 	Metadata []byte
-	// Multihashes advertised, and the blocks and bytes they stand for.
+	// Multihashes is the number of advertised multihashes. Blocks and Bytes are the number and total size of the
+	// blocks.
 	Multihashes, Blocks int
 	Bytes               int64
-	// Problems says for which paths blocks cannot be served, and why; empty when
-	// all is well.
+	// Problems has one message for each path whose blocks cannot be served. It is normally empty.
 	Problems []string
 }
 

@@ -20,11 +20,11 @@ import (
 	format "github.com/ipfs/go-ipld-format"
 )
 
-// The trustless gateway (https://specs.ipfs.tech/http-gateways/trustless-gateway/) is boxo's, with deserialized
-// responses turned off. boxo is designed to fetch blocks from the network, so it commits to a status before it has
-// read any. This file corrects its responses for a gateway that knows what it has:
+// The trustless gateway (https://specs.ipfs.tech/http-gateways/trustless-gateway/) is built on the gateway of boxo,
+// with deserialized responses disabled. boxo is designed to fetch blocks from the network, so it commits to a status
+// code before it has read any block. This file corrects its responses for a gateway whose blocks are all local:
 //
-//   - A request for a block or path that is not published gets 404, whatever its format and preconditions.
+//   - A request for a block or path that is not published gets 404, regardless of its format and preconditions.
 //   - Only complete, successful responses can be cached. Errors have Cache-Control: no-store, and a CAR that cannot be
 //     completed aborts the response.
 //   - entity-bytes implies dag-scope=entity, and an empty range returns the entity's root block.
@@ -87,7 +87,8 @@ func (g trustlessGateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 			return
 		}
 		if r.Header.Get("If-None-Match") != "" {
-			// boxo would answer 304 without looking for the block, which keeps removed content in caches.
+			// boxo would respond with 304 without checking that the block exists, which keeps removed content in
+			// caches.
 			if has, _ := g.blocks.Has(r.Context(), root); !has {
 				r.Header.Del("If-None-Match")
 			}
@@ -96,7 +97,8 @@ func (g trustlessGateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 
 	g.boxo.ServeHTTP(w, r)
 
-	// boxo sets this header, too late for it to be sent, when a CAR stream fails. Only net/http recovers from the panic.
+	// When a CAR stream fails, boxo sets this header, but too late for it to be sent. Abort the response instead,
+	// provided that the handler runs under an http.Server, which recovers from the panic.
 	if w.Header().Get("X-Stream-Error") != "" && r.Context().Value(http.ServerContextKey) != nil {
 		w.Flush()
 		panic(http.ErrAbortHandler)
@@ -122,7 +124,8 @@ func (w *gatewayWriter) WriteHeader(status int) {
 		status = http.StatusBadRequest
 	}
 	if status >= http.StatusBadRequest {
-		// boxo may already have set the headers of the content. Even a 404 must not be cached: the content may be published next.
+		// boxo may already have set the headers for a successful response. Even a 404 must not be cached, because the
+		// content may be published later.
 		w.Header().Set("Cache-Control", "no-store")
 		for _, name := range []string{"Etag", "Content-Disposition", "Content-Location"} {
 			w.Header().Del(name)
@@ -168,7 +171,8 @@ func (b localBackend) GetCAR(
 	return b.BlocksBackend.GetCAR(ctx, p, params)
 }
 
-// isEmptyRange reports whether node is a UnixFS file of which r selects no bytes. Negative offsets count from its end.
+// isEmptyRange reports whether node is a UnixFS file and r selects none of its bytes. Negative offsets are relative to
+// the end of the file.
 func isEmptyRange(node format.Node, r *gateway.DagByteRange) bool {
 	if r == nil {
 		return false

@@ -24,11 +24,11 @@ import (
 
 // ProfileKubo and Profile2025 are the values of Config.Profile.
 const (
-	ProfileKubo = "kubo-v1"        // as `ipfs add --cid-version=1` with its long-standing defaults
+	ProfileKubo = "kubo-v1"        // matches `ipfs add --cid-version=1` with its long-standing defaults
 	Profile2025 = "unixfs-v1-2025" // IPIP-499: chunks of 1 MiB, 1,024 links
 )
 
-// profiles are the shapes of the DAGs we build. Every number is part of a content's CID.
+// profiles holds the DAG parameters of each profile. Changing any of them changes the CIDs of content.
 var profiles = map[string]uio.UnixFSProfile{
 	ProfileKubo: {
 		CIDVersion: 1, MhType: multihash.SHA2_256, ChunkSize: 262144, FileDAGWidth: 174, RawLeaves: true,
@@ -37,30 +37,29 @@ var profiles = map[string]uio.UnixFSProfile{
 	Profile2025: uio.UnixFS_v1_2025,
 }
 
-// cidBuilder names blocks by CIDv1 and sha2-256.
+// cidBuilder creates CIDv1s with sha2-256 multihashes.
 var cidBuilder = cid.V1Builder{Codec: cid.DagProtobuf, MhType: multihash.SHA2_256, MhLength: -1}
 
-// An importer turns files and directories into UnixFS blocks, which it writes
-// as soon as they are complete: of a file it holds one chunk and one inner node
-// of each level, of a directory its names and links.
+// An importer converts files and directories to UnixFS blocks, and writes each block as soon as it is complete. For a
+// file, it keeps only one chunk and one inner node per level in memory. For a directory, it keeps the names and links.
 //
-// Regular files become balanced DAGs with raw leaves, directories basic or
-// HAMT-sharded ones, symbolic links UnixFS symbolic links; neither modes nor
-// times are kept. Everything else is left out and named, and so is the
-// state directory itself, and what below the path given cannot be read. Hidden files, those whose
-// name begins with a dot, are left out and counted unless hidden is set; the path given is never
-// hidden.
+// Regular files become balanced DAGs with raw leaves, directories become basic or HAMT-sharded directories, and
+// symbolic links become UnixFS symbolic links. File modes and modification times are not preserved.
+//
+// The importer skips special files, unreadable files below the root path, and the directories in never. It reports each
+// in a note. Unless hidden is set, it also skips and counts files whose names start with a dot. The root path itself is
+// never treated as hidden.
 type importer struct {
 	car    *carWriter
 	shape  uio.UnixFSProfile
 	hidden bool
-	never  []fs.FileInfo // directories left out: the state directory and Config.Skip
+	never  []fs.FileInfo // directories to skip: the state directory and Config.Skip
 	meter  *meter
 
-	left, cars int // hidden files, and CARs
+	left, cars int // numbers of hidden files skipped, and of CARs imported as plain files
 }
 
-// unreadable is the error of a file that cannot be read, and none of the CAR that is written.
+// unreadable marks an error from reading an input file, as opposed to an error from writing the CAR.
 type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }
@@ -97,7 +96,7 @@ func (im *importer) skip(path, reason string) {
 }
 
 func (im *importer) file(ctx context.Context, path string) (format.Node, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // a pipe may have taken its place
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // do not block if it has become a named pipe
 	if err != nil {
 		return nil, unreadable{err}
 	}
@@ -166,7 +165,7 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 		}
 		if cause := (unreadable{}); errors.As(err, &cause) {
 			im.meter.note("%s is left out: %v", filepath.Join(path, e.Name()), cause)
-			if !errors.Is(cause, fs.ErrNotExist) { // it went away: what is published is what is there
+			if !errors.Is(cause, fs.ErrNotExist) { // a file that was deleted during the import is not a failure
 				im.meter.unreadable++
 			}
 			continue
@@ -188,8 +187,8 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 	return node, sink{w: im.car}.Add(ctx, node)
 }
 
-// newDirectory returns an empty directory that becomes a HAMT when it has to.
-// All it depends on is said here, not left to boxo's package variables.
+// newDirectory returns an empty directory that converts itself to a HAMT when it grows too large. All parameters are
+// set explicitly, so that CIDs do not depend on the package-level defaults of boxo.
 func (im *importer) newDirectory() (uio.Directory, error) {
 	dir, err := uio.NewDirectory(sink{w: im.car},
 		uio.WithCidBuilder(cidBuilder),
@@ -202,8 +201,8 @@ func (im *importer) newDirectory() (uio.Directory, error) {
 	return dir, nil
 }
 
-// importSize adds up the bytes of the files that add would read, for progress.
-// It is an estimate: files may change, and what cannot be read now fails later.
+// importSize returns the total size of the files that add would read, for progress reporting. It is only an estimate:
+// files may change, and errors are ignored.
 func (im *importer) importSize(ctx context.Context, path string) int64 {
 	var total int64
 	_ = filepath.WalkDir(path, func(p string, e fs.DirEntry, err error) error {
@@ -223,7 +222,7 @@ func (im *importer) importSize(ctx context.Context, path string) int64 {
 	return total
 }
 
-// A watchedReader ends with its context and reports what is read.
+// A watchedReader reports progress as it is read, and fails once its context is done.
 type watchedReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -242,9 +241,8 @@ func (w *watchedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// sink is the DAG service boxo's builders write to: it puts blocks into a CAR
-// and has none to give back. The builders never ask for one, because directories
-// are built new and their shards stay in memory until they are complete.
+// sink is a write-only DAG service that stores the blocks from boxo's builders in a CAR. The builders never read a
+// block back, because directories are built from scratch and their shards stay in memory until they are complete.
 type sink struct {
 	format.DAGService // nil
 	w                 *carWriter
