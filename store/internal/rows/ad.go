@@ -14,24 +14,25 @@ type Verdict uint8
 
 const (
 	_ Verdict = iota
-	// Pending: scanned, waiting to be applied.
+	// Pending means that a chain walk has found the ad, and it is waiting to be applied.
 	Pending
-	// Applied: its effect is in the store.
+	// Applied means that the ad's effect is in the store.
 	Applied
-	// Superseded: passed over, as a newer removal of its context was known.
+	// Superseded means that the ad was skipped because a newer ad removes its context.
 	Superseded
-	// Rejected: permanently unusable; the reason is kept.
+	// Rejected means that the ad is permanently unusable. The reason is stored.
 	Rejected
-	// SkippedFrozen: met while the store took no content. If the store has the ad's
-	// record, its metadata was replaced; the ad's multihashes are not here.
+	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
+	// were not stored. If its record already existed, the metadata was updated.
 	SkippedFrozen
-	// MarkedDone: counted as done because a mark was set above it, not applied here.
+	// MarkedDone means that the ad was not applied by this store, but is considered done because the progress
+	// mark was set above it.
 	MarkedDone
 )
 
 var verdictNames = [...]string{"unknown", "pending", "applied", "superseded", "rejected", "skipped-frozen", "marked-done"}
 
-// String returns the verdict's name as logs and stories show it.
+// String returns the name of the verdict, as used in logs and test scripts.
 func (v Verdict) String() string {
 	if int(v) >= len(verdictNames) {
 		return verdictNames[0]
@@ -39,8 +40,8 @@ func (v Verdict) String() string {
 	return verdictNames[v]
 }
 
-// Ledger is the outcome of an ad. Every ad has one, for ever, so it is small: the
-// publisher is a number, and the time is in milliseconds.
+// Ledger is a ledger entry, which records the outcome of one ad. Entries are kept forever, so the encoding is
+// compact: the publisher is stored as a peer number, and the time in milliseconds.
 type Ledger struct {
 	Publisher uint32
 	Pos       Position
@@ -49,8 +50,7 @@ type Ledger struct {
 	Reason    string
 }
 
-// ledgerEpoch is 2025-01-01 in Unix milliseconds: times of the ledger count
-// from there.
+// ledgerEpoch is 2025-01-01 in Unix milliseconds. Ledger times are encoded relative to it.
 const ledgerEpoch = 1_735_689_600_000
 
 func (w *Ledger) fields(c *codec) {
@@ -69,21 +69,21 @@ func (w *Ledger) fields(c *codec) {
 	w.Reason = string(c.take(len(c.b)))
 }
 
-// Trouble says why something is tried again, and when. The zero Trouble: nothing has failed.
-// The trouble is a part of the row of the ad or walk that is tried.
+// Trouble is the retry state of an ad or a chain walk, and is stored in the row of that ad or walk. The zero
+// value means that nothing has failed.
 type Trouble struct {
 	Attempts uint32
-	Since    time.Time // of the first failure
-	Next     time.Time // not tried again before
-	Reason   string    // last error; kept up to 1 KiB
+	Since    time.Time // time of the first failure
+	Next     time.Time // earliest time of the next attempt
+	Reason   string    // last error, truncated to 1 KiB
 }
 
-// IsZero tells whether there is no trouble.
+// IsZero reports whether no failure is recorded.
 func (t Trouble) IsZero() bool {
 	return t.Attempts == 0 && nanos(t.Since) == 0 && nanos(t.Next) == 0 && t.Reason == ""
 }
 
-// fields writes nothing if there is no trouble, and cuts the reason to the length that rows have.
+// fields encodes the zero Trouble as no bytes, and truncates the reason to MaxReasonBytes.
 func (t *Trouble) fields(c *codec) {
 	if !c.more(!t.IsZero()) {
 		return
@@ -98,9 +98,10 @@ func (t *Trouble) fields(c *codec) {
 	c.need(!t.IsZero())
 }
 
+// MaxReasonBytes is the maximum length of a stored reason or error text.
 const MaxReasonBytes = 1 << 10
 
-// CutReason makes a reason one that is kept: UTF-8 of at most MaxReasonBytes.
+// CutReason converts s to valid UTF-8 and truncates it to at most MaxReasonBytes.
 func CutReason(s string) string {
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if len(s) <= MaxReasonBytes {
@@ -113,20 +114,21 @@ func CutReason(s string) string {
 	return s[:n]
 }
 
-// Scan is a walk back along a publisher's chain that has not come to a known ad
-// yet: it goes on at Next, which has position Pos.
+// Scan is an unfinished walk backward along a publisher's chain, which has not reached a known ad yet. The walk
+// resumes at the ad Next, whose position is Pos.
 //
 //	pos   ≤ mark        Pos          pending
 //	      ✓ ✓ ✓   ?  ?  Next ◄─────  ·  ·  ·  ·  head
 //	              unknown            recorded
 type Scan struct {
 	Next    cid.Cid
-	Pos     Position // in the key of its row
-	Depth   int      // so many more ads are passed, those further back count as done; 0: no limit
+	Pos     Position // stored in the row's key
+	Depth   int      // number of ads left to visit, after which older ads are considered done; 0 means no limit
 	Trouble Trouble
 }
 
-// fields writes a depth, which few walks have, before the CID and behind an undefined one.
+// fields encodes Depth only if it is nonzero, which is rare. In that case, the row starts with an undefined CID
+// as a marker, followed by Depth and then Next.
 func (w *Scan) fields(c *codec) {
 	depth := uint64(w.Depth)
 	if depth > 0 {
@@ -144,16 +146,16 @@ func (w *Scan) fields(c *codec) {
 	w.Trouble.fields(c)
 }
 
-// MaxCursorBytes bounds a cursor.
+// MaxCursorBytes is the maximum length of Cursor.Cursor.
 const MaxCursorBytes = 512
 
-// Cursor is how far the entries of an ad in work are put.
+// Cursor records how many of an uncommitted ad's entries have been put, so that the ad can be resumed.
 type Cursor struct {
 	Ad     cid.Cid
-	ID     uint64 // record ID of the generation the postings went to
+	ID     uint64 // record ID of the generation that received the postings
 	First  Position
 	Puts   uint64
-	Cursor []byte // the caller's
+	Cursor []byte // opaque data supplied by the caller
 }
 
 func (w *Cursor) fields(c *codec) {

@@ -10,27 +10,27 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Row is a pointer to the value of a row. The method fields names the fields in their order:
-// it reads them, or writes them and leaves the row as it is.
+// Row is implemented by a pointer to each row type. The fields method visits the row's fields in encoding
+// order, and serves for both encoding and decoding. Encoding does not modify the row.
 type Row interface{ fields(c *codec) }
 
-// PeerRow is a Row of which each peer has one at most, under a prefix and the peer's ID.
+// PeerRow is a Row that exists at most once per peer. Its key is a prefix followed by the peer ID.
 type PeerRow interface {
 	Row
 	prefix() byte
 }
 
-// Key is the key of the row that a peer has.
+// Key returns the key of peer p's row of the same type as w.
 func Key(w PeerRow, p peer.ID) []byte { return PeerKey(w.prefix(), p) }
 
-// Encode writes a row.
+// Encode returns the encoding of a row.
 func Encode(w Row) []byte {
 	c := codec{b: make([]byte, 0, 128)}
 	w.fields(&c)
 	return c.b
 }
 
-// Decode reads a row as Encode writes it. Anything else is ErrCorrupt.
+// Decode decodes a row produced by Encode. It returns ErrCorrupt for any other input.
 func Decode[T any, P interface {
 	*T
 	Row
@@ -47,25 +47,26 @@ func decode(w Row, b []byte) error {
 	return nil
 }
 
-// codec writes the fields of a row one after the other, or reads them. After the first thing
-// out of place all that it reads is zero.
+// codec encodes or decodes the fields of a row in sequence. After the first decoding error, all further reads
+// yield zero values.
 type codec struct {
-	b       []byte // written so far, or left to read
+	b       []byte // output so far, or remaining input
 	reading bool
 	bad     bool
 }
 
-// whole tells whether a row was read to its end, and nothing was out of place.
+// whole reports whether the input was consumed completely and without errors.
 func (c *codec) whole() bool { return !c.bad && len(c.b) == 0 }
 
-// need marks the row being read as corrupt unless a condition holds, as it does for each row written.
+// need marks the input as corrupt if the condition is false. It does nothing when encoding.
 func (c *codec) need(is bool) {
 	if c.reading && !is {
 		c.bad, c.b = true, nil
 	}
 }
 
-// more tells whether the row goes on with fields that stand only at the end of some rows.
+// more reports whether the row continues with optional trailing fields. When decoding, that is the case if
+// input remains. When encoding, more returns write.
 func (c *codec) more(write bool) bool {
 	if c.reading {
 		return len(c.b) > 0
@@ -73,7 +74,7 @@ func (c *codec) more(write bool) bool {
 	return write
 }
 
-// take reads n bytes, which are a part of the row.
+// take consumes n bytes of input. The result aliases the input.
 func (c *codec) take(n int) []byte {
 	if c.need(n <= len(c.b)); c.bad {
 		return nil
@@ -91,7 +92,7 @@ func (c *codec) byte(v *byte) {
 	}
 }
 
-// flags are the bits of a byte, from the lowest on.
+// flags encodes or decodes booleans as the bits of one byte, starting at the least significant bit.
 func (c *codec) flags(flags ...*bool) {
 	var b byte
 	for n, is := range flags {
@@ -114,7 +115,7 @@ func (c *codec) uvarint(v *uint64) {
 		return
 	}
 	u, n := binary.Uvarint(c.b)
-	c.need(n > 0 && (n == 1 || c.b[n-1] != 0)) // else it is missing, too long, or padded
+	c.need(n > 0 && (n == 1 || c.b[n-1] != 0)) // reject missing, overflowing and padded varints
 	if *v = 0; !c.bad {
 		*v, c.b = u, c.b[n:]
 	}
@@ -128,7 +129,7 @@ func (c *codec) uint32(v *uint32) {
 	}
 }
 
-// number is a peer's number, which is never 0.
+// number encodes or decodes a peer number, which is never 0.
 func (c *codec) number(v *uint32) {
 	c.uint32(v)
 	c.need(*v != 0)
@@ -161,8 +162,8 @@ func nanos(t time.Time) int64 {
 	return t.UnixNano()
 }
 
-// pos is a position. Those of an indexer are mostly multiples of 2^32, which leaves room
-// between two ads; these take few bytes.
+// pos encodes or decodes a position. Most positions are multiples of 2^32, because the indexer leaves gaps
+// between ads, so these have a short encoding.
 func (c *codec) pos(v *Position) {
 	const low = 1<<32 - 1
 	u := uint64(*v)<<1 | 1
@@ -181,7 +182,7 @@ func (c *codec) pos(v *Position) {
 	}
 }
 
-// length is the length of the next field, at most limit.
+// length encodes or decodes the length of the next field. A decoded length must not exceed limit.
 func (c *codec) length(n, limit int) int {
 	u := uint64(n)
 	c.uvarint(&u)
@@ -191,7 +192,7 @@ func (c *codec) length(n, limit int) int {
 	return int(u)
 }
 
-// text is a string of at most limit bytes.
+// text encodes or decodes a string of at most limit bytes.
 func text[T ~string](c *codec, v *T, limit int) {
 	n := c.length(len(*v), limit)
 	if c.reading {
@@ -224,17 +225,18 @@ func (c *codec) cid(v *cid.Cid) {
 	}
 }
 
-// An ad block has at most 1 MiB. So has one string of a row, and a list has at most so many items.
+// Limits on the length of a string and the number of list items in a row. They are derived from the maximum
+// size of an ad block, which is 1 MiB.
 const (
 	maxRowString = 1 << 20
 	MaxRowItems  = 1 << 16
 )
 
-// items returns a list for the caller to go through: the one to write, or one of as many items
-// as are to be read.
+// items encodes or decodes the length of a list, and returns the list so that the caller can visit its
+// elements. When decoding, it allocates a list of the decoded length.
 func items[T any, S ~[]T](c *codec, list *S) S {
 	n := c.length(len(*list), MaxRowItems)
-	c.need(n <= len(c.b)) // each takes a byte at least
+	c.need(n <= len(c.b)) // each item occupies at least one byte
 	if !c.reading {
 		return *list
 	}

@@ -1,34 +1,38 @@
-// Package rows has the keys and values of the store's database of rows: one type
-// for each kind of row, its fields, and the rules that need nothing but the row,
-// such as which advertisement wins a register. It reads and writes no database.
+// Package rows defines the schema of the store's row database. It has one type for each kind of row, with its
+// encoding and the rules that depend only on the row, such as which advertisement (ad) may overwrite a value.
+// The package performs no I/O.
 //
-// What is read is exactly what is written. Anything else is ErrCorrupt, never a panic.
-// What this package writes is format 8 of the store: a change of it needs a new format
-// number.
+// Decoding accepts only what the encoder can produce. Any other input causes ErrCorrupt, never a panic. The
+// encoding is part of the store's on-disk format, so changing it requires a new format number.
 //
 // # Keys
 //
-// A key is one prefix byte and its parts; keys.go has all of them. In parts peer and ctx
-// are a length byte and the bytes, numbers are big-endian with their length in bytes
-// (id8 is a record ID, num4 the number of a peer), and hash12 is 12 bytes of
-// SHA-256 under the index secret. So a publisher's keys sort by position, and a
-// mark moves by a short scan from where it was.
+// A key is a prefix byte followed by components; keys.go lists all keys. The components are:
 //
-// A record that no advertisement made (Relayed) is that of a peer whose ID begins with
-// 80 00 and goes on with the provider's.
+//	peer, ctx  a length byte, followed by the peer ID or context ID
+//	id8        a record ID, 8 bytes, big-endian
+//	num4       a peer number, 4 bytes, big-endian
+//	pos8       a position, 8 bytes, big-endian
+//	hash12     the first 12 bytes of a SHA-256 hash keyed with the index secret
+//
+// A publisher's keys therefore sort by position, and advancing its progress mark needs only a short scan from
+// the previous mark.
+//
+// Relayed records, which no ad created, are stored under a pseudo peer ID: the bytes 80 00 followed by the
+// provider's ID.
 //
 // # Values
 //
-// Fields stand one after the other without names, in the order in which the method fields of
-// the row's type has them, and a value ends with its last field. Every length is bounded.
+// A value is a sequence of untagged fields, in the order given by the fields method of the row's type. No bytes
+// may follow the last field, and every length has a limit.
 //
-//	int, num  a uvarint; a num is the number of a peer
-//	pos       a uvarint: of a multiple of 2^32 its upper half doubled, else the position doubled and 1
-//	time      a varint of Unix nanoseconds; 0: none
-//	bytes     a uvarint length and the bytes; so are text, peer, ctx and cid (undefined: empty)
-//	list      a uvarint count and the items
+//	int, num  a uvarint; num is a peer number
+//	pos       a uvarint: (p>>32)<<1 if p is a multiple of 2^32, otherwise p<<1 | 1
+//	time      a varint of Unix nanoseconds; 0 is the zero time
+//	bytes     a uvarint length, then the bytes; also used for text, peer, ctx and cid (empty if undefined)
+//	list      a uvarint count, then the items
 //
-// Flags (record.go) leave out of a record what other fields say already. So a record with
-// one publisher and one ad takes 12 bytes beside its context ID and metadata, and
-// 18 in its context row; a ledger entry takes about 11 beside its key.
+// Record rows use flags to omit redundant fields (see record.go). A record with one publisher and one ad needs
+// 12 bytes in addition to its context ID and metadata, plus 18 bytes for its context row. A ledger entry needs
+// about 11 bytes in addition to its key.
 package rows

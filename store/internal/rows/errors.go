@@ -2,7 +2,7 @@ package rows
 
 import "errors"
 
-// Package store says what each of these means.
+// These errors are documented in package store.
 var (
 	ErrCorrupt = errors.New("store is corrupt")
 	ErrInvalid = errors.New("invalid argument")

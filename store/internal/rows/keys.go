@@ -9,59 +9,58 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// The whole key schema: prefix, parts and what the row says. The package comment
-// explains the parts.
+// The complete key schema. Each comment shows the key's prefix and components, followed by the content of the
+// row. The package comment defines the components.
 const (
-	PrefixAbove      = 'a' // a peer pos8           ad above the mark that is done, by publisher
-	PrefixAssignment = 'c' // c peer                role and ranges, by publisher
-	PrefixGeneration = 'd' // d id8 num4 pos8       generation of a record besides its own, by publisher and first position
-	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error, frozen mark
-	PrefixProvider   = 'g' // g peer                registry entry, by provider
-	PrefixCursor     = 'h' // h peer pos8           how far the entries of an ad in work are put, by publisher
-	PrefixRecord     = 'i' // i id8                 record, or the record a generation belongs to, by record ID
-	PrefixAnnounced  = 'j' // j peer                newest head announced and not looked at, by publisher
-	PrefixContext    = 'k' // k num4 hash12         record ID of (provider, context)
-	PrefixLedger     = 'l' // l hash12              what became of an advertisement, by its CID
-	PrefixProgress   = 'm' // m peer                contiguous mark and counts, by publisher
-	PrefixElsewhere  = 'E' // E peer hash12         no longer written: ad whose content another indexer has
-	PrefixAgain      = 'o' // o peer pos8           ad to be applied although it has a verdict, by publisher
-	PrefixNumber     = 'p' // p peer                number of a peer
-	PrefixPeer       = 'q' // q num4                peer of a number
-	PrefixRevisit    = 'r' // r peer                request to apply ads again, by publisher
-	PrefixScan       = 's' // s peer pos8           where a walk along a chain goes on, by publisher
-	PrefixTombstone  = 't' // t peer pos8 peer ctx  no longer written: what to tidy up once the mark has passed pos
-	PrefixRenumbered = 'v' // v peer                number of a provider that was removed at least once
-	PrefixPending    = 'w' // w peer pos8           ad known and waiting, by publisher
-	PrefixExtended   = 'x' // x peer ctx            extended providers of (provider, context); ctx empty: whole chain
-	PrefixDead       = 'y' // y id8                 record ID removed, its postings not yet reclaimed or its record remembers that
-	PrefixRemoved    = 'z' // z num4                provider's number removed, its records not yet swept
-	PrefixLeans      = 'L' // L peer peer           content of the second's ads stands as the first's, by publishers
-	PrefixState      = 'S' // S peer                whether a publisher is heard from, by publisher
-	PrefixPlaces     = 'H' // H peer                what places positions are, by publisher
-	PrefixRegistered = 'R' // R peer                sequence number of the last register request, by provider
+	PrefixAbove      = 'a' // a peer pos8           completed ad above the publisher's progress mark
+	PrefixAssignment = 'c' // c peer                the store's role and ranges for a publisher
+	PrefixGeneration = 'd' // d id8 num4 pos8       additional generation, by record, publisher and first position
+	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error and progress when frozen
+	PrefixProvider   = 'g' // g peer                provider's registry entry
+	PrefixCursor     = 'h' // h peer pos8           resume point within a publisher's uncommitted ad
+	PrefixRecord     = 'i' // i id8                 record, or forward from a generation's ID to its record
+	PrefixAnnounced  = 'j' // j peer                publisher's latest unprocessed announce
+	PrefixContext    = 'k' // k num4 hash12         record ID of (provider, context ID)
+	PrefixLedger     = 'l' // l hash12              outcome of an ad, by CID
+	PrefixProgress   = 'm' // m peer                publisher's progress mark and counters
+	PrefixElsewhere  = 'E' // E peer hash12         obsolete: ad whose content is on another indexer
+	PrefixAgain      = 'o' // o peer pos8           publisher's ad that is queued for reprocessing
+	PrefixNumber     = 'p' // p peer                peer ID to peer number
+	PrefixPeer       = 'q' // q num4                peer number to peer ID
+	PrefixRevisit    = 'r' // r peer                request to reprocess a publisher's ads
+	PrefixScan       = 's' // s peer pos8           resume point of a walk along a publisher's chain
+	PrefixTombstone  = 't' // t peer pos8 peer ctx  obsolete: removal to clean up after the mark passes pos
+	PrefixRenumbered = 'v' // v peer                current number of a provider that has been removed before
+	PrefixPending    = 'w' // w peer pos8           publisher's ad that is waiting to be applied
+	PrefixExtended   = 'x' // x peer ctx            extended providers of a context; chain-level if ctx is empty
+	PrefixDead       = 'y' // y id8                 removed record ID whose postings or tombstone await cleanup
+	PrefixRemoved    = 'z' // z num4                number of a removed provider whose records await deletion
+	PrefixLeans      = 'L' // L peer peer           second publisher relies on content stored for the first
+	PrefixState      = 'S' // S peer                publisher's liveness and polling state
+	PrefixPlaces     = 'H' // H peer                mapping from a publisher's positions to chain heights
+	PrefixRegistered = 'R' // R peer                sequence number of a provider's last register request
 
-	KeyFrozen = "f" // the frozen latch
-	KeyWhy    = "W" // why the latch was set, if that was said
-	KeyLogSeq = "b" // number of the last log frame of rows that is in the database
-	KeyNextID = "n" // first record ID not reserved yet
-	KeyTotals = "u" // counts for Stats
-	KeyPolicy = "P" // which publisher may publish for which provider, as the caller writes it
+	KeyFrozen = "f" // present while the store is frozen
+	KeyWhy    = "W" // reason for the freeze, if one was given
+	KeyLogSeq = "b" // sequence number of the last batch of rows applied to the database
+	KeyNextID = "n" // first record ID that has not been reserved
+	KeyTotals = "u" // totals reported by Stats
+	KeyPolicy = "P" // the caller's policy on which publisher may publish for which provider
 )
 
 const (
-	// MaxContextIDBytes and MaxMetadataBytes are the bounds of the IPNI
-	// specification.
+	// MaxContextIDBytes and MaxMetadataBytes are the limits in the IPNI specification.
 	MaxContextIDBytes = 64
 	MaxMetadataBytes  = 1024
-	// MaxMultihashBytes bounds a posting's key: two varints and a digest of
-	// at most 128 bytes come nowhere near it.
+	// MaxMultihashBytes is the maximum length of a multihash. It leaves ample room for two varints and a
+	// 128-byte digest.
 	MaxMultihashBytes = 300
 
 	MaxPeerBytes = 128
 	maxCIDBytes  = 160
 )
 
-// AppendPart writes a peer or a context ID as a key part: one length byte, the bytes.
+// AppendPart appends a peer ID or context ID to a key, preceded by a length byte.
 func AppendPart[T peer.ID | []byte](k []byte, part T) []byte {
 	return append(append(k, byte(len(part))), part...)
 }
@@ -87,20 +86,20 @@ func NumberKey(prefix byte, n uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte{prefix}, n)
 }
 
-// keyHashBytes is the length of a hash in a key: at 10^10 records and ads two of
-// them are equal with probability 1e-9.
+// keyHashBytes is the length of a hash in a key. With 10^10 records and ads, the probability of any collision
+// is 1e-9.
 const keyHashBytes = 12
 
-// KeySecret keys the hashes in keys. It is made of the index secret, so that no
-// outsider can make two hashes equal.
+// KeySecret is the key for the hashes in row keys. It is derived from the index secret, which prevents an
+// attacker from constructing collisions.
 type KeySecret [32]byte
 
-// NewKeySecret derives the key of hashes from the index secret.
+// NewKeySecret derives a KeySecret from the index secret.
 func NewKeySecret(secret []byte) KeySecret {
 	return sha256.Sum256(append([]byte("signpost row key\x00"), secret...))
 }
 
-// hash stands for a context ID or a CID in a key.
+// hash returns the keyed hash that represents a context ID or CID in a row key.
 func (s *KeySecret) hash(b []byte) (h [keyHashBytes]byte) {
 	var buf [32 + maxCIDBytes]byte
 	sum := sha256.Sum256(append(append(buf[:0], s[:]...), b...))
@@ -126,8 +125,8 @@ func GenerationKey(record uint64, publisher uint32, first Position) []byte {
 	return binary.BigEndian.AppendUint64(GenerationPrefix(record, publisher), uint64(first))
 }
 
-// KeyEnd is the first key after all keys that begin with k. k must not be all
-// 0xff, which no key of the schema is.
+// KeyEnd returns the smallest key that is greater than all keys with the prefix k. k must not consist entirely
+// of 0xff bytes, which no key in the schema does.
 func KeyEnd(k []byte) []byte {
 	end := append([]byte(nil), k...)
 	for i := len(end) - 1; i >= 0; i-- {
@@ -139,8 +138,8 @@ func KeyEnd(k []byte) []byte {
 	return nil
 }
 
-// The parse functions are the inverses; they reject anything the functions
-// above would not have written.
+// The parse functions below are the inverses of the key constructors above. They return ErrCorrupt for any key
+// that the constructors cannot produce.
 
 func ParsePeerKey(prefix byte, k []byte) (peer.ID, error) {
 	c := keyReader(prefix, k)
@@ -178,7 +177,7 @@ func parseGenerationKey(k []byte) (record uint64, publisher uint32, first Positi
 	return record, publisher, first, c.keyEnd()
 }
 
-// ParseHashKey returns the number before the hash of a key, if the key has one.
+// ParseHashKey validates a context key or ledger key. For a context key, it returns the provider number.
 func ParseHashKey(prefix byte, k []byte) (n uint32, err error) {
 	c := keyReader(prefix, k)
 	if prefix == PrefixContext {
@@ -234,7 +233,7 @@ func (c *codec) contextPart() []byte {
 	return append([]byte(nil), ctx...)
 }
 
-// CheckSize refuses n bytes unless least ≤ n ≤ most; what names them in the error.
+// CheckSize returns ErrInvalid unless least ≤ n ≤ most. what describes the value in the error message.
 func CheckSize(what string, n, least, most int) error {
 	if n < least || n > most {
 		return fmt.Errorf("%s of %d bytes: %w", what, n, ErrInvalid)
@@ -242,7 +241,8 @@ func CheckSize(what string, n, least, most int) error {
 	return nil
 }
 
-// CheckPeer refuses a peer ID that no key holds; what names it in the error.
+// CheckPeer returns ErrInvalid if a peer ID is empty or too long for a key. what describes the peer in the
+// error message.
 func CheckPeer(what string, p peer.ID) error {
 	if len(p) == 0 || len(p) > MaxPeerBytes {
 		return fmt.Errorf("%s ID of %d bytes: %w", what, len(p), ErrInvalid)
@@ -250,7 +250,8 @@ func CheckPeer(what string, p peer.ID) error {
 	return nil
 }
 
-// CheckCID refuses a CID that no row holds; what names it in the error.
+// CheckCID returns ErrInvalid if a CID is undefined or too long for a row. what describes the CID in the error
+// message.
 func CheckCID(what string, c cid.Cid) error {
 	if !c.Defined() || c.ByteLen() > maxCIDBytes {
 		return fmt.Errorf("%s CID of %d bytes: %w", what, c.ByteLen(), ErrInvalid)

@@ -9,13 +9,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// ChainID names a publisher's chain on every node alike: 16 bytes of a hash of
-// the publisher and the chain's first ad.
+// ChainID identifies a publisher's chain, and is the same on every indexer. It is a truncated hash of the
+// publisher's ID and the CID of the chain's first ad.
 type ChainID [16]byte
 
-// Place is where in its chain an ad is, on every node alike: Height counts the
-// ads from the chain's first, which has 1. The zero Place is one not known. Of two
-// ads of one chain the one with the greater height is the newer.
+// Place identifies an ad by its chain and height, and is the same on every indexer. The first ad of a chain has
+// height 1, and newer ads have greater heights. The zero Place means that the place is unknown.
 type Place struct {
 	Chain  ChainID
 	Height uint64
@@ -23,18 +22,21 @@ type Place struct {
 
 const maxRuns = 1024
 
-// Run says the places of the positions from Pos to End, with Step between them. End 0: up to
-// the mark, as only the last run may. Step 0: there is only one position yet. Height 0: the
-// places are not known.
+// Run maps evenly spaced positions to consecutive heights. It covers the positions Pos, Pos+step, and so on up
+// to end, and Place is the place of Pos.
+//
+// If end is 0, the run extends to the progress mark; only the last run may do so. If step is 0, the run has
+// only one position so far. If Height is 0, the places are unknown.
 type Run struct {
 	Pos, step, end Position
 	Place
 }
 
-// Runs are those of one publisher, ascending. They are replaced, never edited.
+// Runs maps one publisher's positions to places, and also records the abandoned branches of its chain. It is
+// sorted by position. A Runs value is immutable: methods that change it return a new slice.
 type Runs []Run
 
-// At returns the place of a position at or below the mark.
+// At returns the place of a position at or below the progress mark, or the zero Place if it is unknown.
 func (rs Runs) At(pos Position) Place {
 	n, found := slices.BinarySearchFunc(rs, pos, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
 	if found && rs[n].Height > 0 {
@@ -51,7 +53,7 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
-// Ended returns runs of which none goes on above the mark.
+// Ended returns rs with its last run ended at mark, if that run is still open-ended.
 func (rs Runs) Ended(mark Position) Runs {
 	n := len(rs)
 	if n == 0 || rs[n-1].end != 0 {
@@ -62,7 +64,8 @@ func (rs Runs) Ended(mark Position) Runs {
 	return rs
 }
 
-// With returns runs with one more, which has one position above the mark.
+// With ends the last run at mark and appends r, which covers a single position above mark. It does not append a
+// run of unknown places directly after another one.
 func (rs Runs) With(mark Position, r Run) Runs {
 	rs = rs.Ended(mark)
 	if len(rs) > 0 && r.Height == 0 && rs[len(rs)-1].Height == 0 {
@@ -71,7 +74,8 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	return append(rs.room(1), r)
 }
 
-// room returns runs to which n can be added. Of too many the oldest are forgotten that tell only places.
+// room returns rs with enough runs evicted that n more can be added without exceeding maxRuns. It evicts the
+// oldest runs first, and keeps those that describe abandoned branches if possible.
 func (rs Runs) room(n int) Runs {
 	for len(rs)+n > maxRuns {
 		i := max(slices.IndexFunc(rs, func(r Run) bool { return !rs.isLeft(r) && !r.isName() }), 0)
@@ -80,7 +84,7 @@ func (rs Runs) room(n int) Runs {
 	return slices.Clip(rs)
 }
 
-// Next returns runs with the position of the ad that follows the one at from.
+// Next returns rs extended by the position to, whose ad directly follows the ad at position from.
 func (rs Runs) Next(from, to Position) Runs {
 	if len(rs) == 0 {
 		return rs
@@ -106,7 +110,7 @@ func (rs Runs) Next(from, to Position) Runs {
 	return rs.With(from, Run{Pos: to, Place: place})
 }
 
-// Before returns the runs below pos, which is at or below the mark.
+// Before returns rs truncated to the positions below pos, which must be at or below mark.
 func (rs Runs) Before(pos, mark Position) Runs {
 	n := len(rs)
 	for n > 0 && rs[n-1].Pos >= pos {
@@ -123,14 +127,16 @@ func (rs Runs) Before(pos, mark Position) Runs {
 	return rs
 }
 
-// leftBranch is the chain of positions whose ads the publisher's chain no longer has. Their
-// height is 0, so that earlier releases take their places for unknown. A name of these ads, which is the
-// same in all stores that have their content, is the chain of the run behind, of one position that no ad has.
+// leftBranch is a sentinel ChainID for a run that covers an abandoned branch: ads that are no longer in the
+// publisher's chain. Such a run has height 0, so that earlier releases treat its places as unknown.
+//
+// A branch may have a name, which is the same in all stores that have its content. The name is stored as the
+// ChainID of the following run, which covers a single unused position.
 var leftBranch = ChainID{1}
 
 func (r Run) isName() bool { return r.Height == 0 && r.Chain != ChainID{} && r.Chain != leftBranch }
 
-// LeftNames names the branches that the chain has left. The zero ChainID is a branch without a name.
+// LeftNames returns the names of the abandoned branches. An unnamed branch is reported as the zero ChainID.
 func (rs Runs) LeftNames() (names []ChainID) {
 	for n, r := range rs {
 		if !rs.isLeft(r) {
@@ -143,7 +149,7 @@ func (rs Runs) LeftNames() (names []ChainID) {
 	return names
 }
 
-// joined makes one name of several; zero if one of them is zero.
+// joined combines several branch names into one. The result is zero if any of the names is zero.
 func joined(names []ChainID) (name ChainID) {
 	if len(names) == 1 {
 		return names[0]
@@ -158,25 +164,28 @@ func joined(names []ChainID) (name ChainID) {
 	return name
 }
 
-// Leave returns runs in which the positions above pos, up to last, are those of a branch that
-// the chain has left for an ad at next. name: what the branch has; zero if some of it may not be here.
+// Leave returns rs with the positions in (pos, last] marked as an abandoned branch. The chain continues at
+// position next. name identifies the branch's content, and is zero if this store may not have all of that
+// content.
 func (rs Runs) Leave(pos, last, next Position, name ChainID) Runs {
 	kept := rs.Before(pos+1, last)
 	if pos >= last {
 		return kept
 	}
 	left := append(kept.room(2), Run{Pos: pos + 1, end: last, Place: Place{Chain: leftBranch}})
-	if name = joined(append(rs[len(kept):].LeftNames(), name)); name != (ChainID{}) && last+1 < next { // there is room for it
+	// The name can be stored only if there is an unused position between last and next.
+	if name = joined(append(rs[len(kept):].LeftNames(), name)); name != (ChainID{}) && last+1 < next {
 		left = append(left, Run{Pos: last + 1, end: last + 1, Place: Place{Chain: name}})
 	}
 	return left
 }
 
-// maxLeftParts bounds the parts that WithLeft tells apart.
+// maxLeftParts is the maximum number of names that WithLeft stores separately. If there are more, it combines
+// them into one.
 const maxLeftParts = 64
 
-// WithLeft returns runs that tell of more ads which the chain no longer has, without their positions. Their
-// runs begin with position 1, which no ad has.
+// WithLeft returns rs with additional abandoned branches whose positions are unknown. Their runs use the
+// positions from 1 upward, which are never assigned to ads.
 func (rs Runs) WithLeft(names []ChainID) Runs {
 	known, n := rs.LeftNames(), 0
 	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool { return slices.Contains(known, c) })
@@ -202,8 +211,8 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 	return rs
 }
 
-// LeftTo returns the newest position of an ad that the publisher's chain no longer has: on a branch that it
-// left, or in a chain that it had before. 0: there is none.
+// LeftTo returns the highest position of an ad that is no longer in the publisher's chain, because it is on an
+// abandoned branch or in a previous chain. It returns 0 if there is no such ad.
 func (rs Runs) LeftTo() (pos Position) {
 	for _, r := range rs {
 		if rs.isLeft(r) {
@@ -213,7 +222,7 @@ func (rs Runs) LeftTo() (pos Position) {
 	return pos
 }
 
-// ForgetLeft returns runs without the left branches that end at or below a position.
+// ForgetLeft returns rs without the abandoned branches that end at or below the position to.
 func (rs Runs) ForgetLeft(to Position) Runs {
 	out, forget := slices.Clone(rs), false
 	for i, r := range rs {
@@ -232,7 +241,8 @@ func (rs Runs) isLeft(r Run) bool {
 	return last.Height > 0 && r.Chain != last.Chain
 }
 
-// LeftAmong tells whether ads of a left branch are between first and last; true if their positions are not known.
+// LeftAmong reports whether an abandoned branch overlaps the positions from first to last. A branch whose
+// positions are unknown is assumed to overlap.
 func (rs Runs) LeftAmong(first, last Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
 		return rs.isLeft(r) && (r.Pos == 1 || r.Pos <= last && (r.end == 0 || first <= r.end))
@@ -266,8 +276,9 @@ func (rs *Runs) fields(c *codec) {
 	c.need(len(*rs) <= maxRuns)
 }
 
-// ChainOf names the chain of a publisher that begins with an ad, or the part of a chain after one ad, up to and with
-// another.
+// ChainOf returns an ID derived from a publisher and some of its ads. With one ad, the ID identifies the chain
+// that starts with that ad. With two, it identifies the range from the first (exclusive) to the second
+// (inclusive).
 func ChainOf(pub peer.ID, ads ...cid.Cid) (c ChainID) {
 	h := sha256.New()
 	h.Write(AppendPart([]byte("signpost chain\x00"), pub))

@@ -6,22 +6,21 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// Position is the place of an advertisement in its publisher's chain. It
-// strictly grows along the chain and may leave gaps; 0 means "none". Positions
-// of different publishers are not comparable.
+// Position is the sequence number of an advertisement in its publisher's chain. Positions strictly increase
+// along the chain and may have gaps; 0 means none. Positions of different publishers are not comparable.
 type Position uint64
 
 // MaxPosition is the highest position an ad may have.
 const MaxPosition Position = 1<<63 - 1
 
-// AdRef names an advertisement and its place. Prev is undefined at the genesis
-// of a chain.
+// AdRef identifies an advertisement, its predecessor and its position. Prev is undefined for the first ad of a
+// chain.
 type AdRef struct {
 	Ad, Prev cid.Cid
 	Pos      Position
 }
 
-// CheckRef refuses an ad without CID, or at a position that no ad has.
+// CheckRef returns ErrInvalid if ref has an invalid CID or its position is out of range.
 func CheckRef(ref AdRef) error {
 	if err := CheckCID("ad", ref.Ad); err != nil {
 		return err
@@ -37,7 +36,7 @@ func CheckRef(ref AdRef) error {
 	return nil
 }
 
-// CheckRefs is CheckRef for many.
+// CheckRefs calls CheckRef for each element and returns the first error.
 func CheckRefs(refs []AdRef) error {
 	for _, ref := range refs {
 		if err := CheckRef(ref); err != nil {
@@ -47,12 +46,12 @@ func CheckRefs(refs []AdRef) error {
 	return nil
 }
 
-// PendingAd is an ad to be applied, with the trouble it has met. Its row, which is that of an
-// above, pending or again row, has the position in the key.
+// PendingAd is an ad that is waiting to be applied, with its retry state. It is the value type of the rows
+// under PrefixAbove, PrefixPending and PrefixAgain. The position is stored in the key.
 type PendingAd struct {
 	AdRef
 	Trouble Trouble
-	Again   bool // listed by AgainBacklog
+	Again   bool // the ad is queued for reprocessing; see AgainBacklog
 }
 
 func (w *PendingAd) fields(c *codec) {
@@ -62,7 +61,7 @@ func (w *PendingAd) fields(c *codec) {
 	w.Trouble.fields(c)
 }
 
-// DecodeAd reads an above, pending or again row.
+// DecodeAd decodes a row under PrefixAbove, PrefixPending or PrefixAgain.
 func DecodeAd(k, v []byte) (w PendingAd, err error) {
 	w.Again = k[0] == PrefixAgain
 	if _, w.Pos, err = ParsePeerPosKey(k[0], k); err == nil {

@@ -2,7 +2,7 @@ package rows
 
 import "time"
 
-// Progress is how far a publisher is.
+// Progress is the row that records how much of a publisher's chain is applied.
 type Progress struct {
 	Mark     AdRef
 	MarkTime time.Time
@@ -10,17 +10,17 @@ type Progress struct {
 	Pending  uint64 // rows under PrefixPending
 	Again    uint64 // rows under PrefixAgain
 	Scans    uint64 // rows under PrefixScan
-	// Height counts the ads at or below the mark, with those that other indexers have
-	// applied before. Multihashes counts those put here by committed ads.
+	// Height is the number of ads at or below the mark, including those that previous owners applied.
+	// Multihashes is the number of multihashes that committed ads have put into this store.
 	Height, Multihashes uint64
-	// Epoch is the highest position in use when progress was last forgotten. Ledger
-	// entries up to there do not count any more.
+	// Epoch is at least the highest position that was in use when the publisher's progress was last reset.
+	// Ledger entries at or below this position are ignored.
 	Epoch Position
 }
 
 func (*Progress) prefix() byte { return PrefixProgress }
 
-// fields ends before a group of which all is 0, as is all behind it.
+// fields omits the trailing groups of fields in which all values are zero.
 func (w *Progress) fields(c *codec) {
 	c.cid(&w.Mark.Ad)
 	c.cid(&w.Mark.Prev)
@@ -29,13 +29,13 @@ func (w *Progress) fields(c *codec) {
 	c.time(&w.MarkTime)
 	c.uvarint(&w.Above)
 	c.uvarint(&w.Pending)
-	c.uvarint(new(uint64)) // rows under PrefixTombstone
+	c.uvarint(new(uint64)) // unused; reserved for the count of rows under PrefixTombstone
 	if !c.more(w.unsettled() || w.counted()) {
 		return
 	}
 	c.uvarint(&w.Again)
 	c.uvarint(&w.Scans)
-	from := Position(min(w.Again, 1)) // at or below the lowest again row; earlier releases read it
+	from := Position(min(w.Again, 1)) // lower bound of the positions under PrefixAgain; earlier releases need it
 	c.pos(&from)
 	c.need((w.Again == 0) == (from == 0))
 	if !c.more(w.counted()) {
@@ -52,19 +52,19 @@ func (w *Progress) unsettled() bool { return w.Again != 0 || w.Scans != 0 }
 
 func (w *Progress) counted() bool { return w.Height != 0 || w.Multihashes != 0 || w.Epoch != 0 }
 
-// Chain tells whether anything is known of the publisher's chain.
+// Chain reports whether the store knows any part of the publisher's chain.
 func (w Progress) Chain() bool {
 	return w.Mark.Ad.Defined() || w.Above > 0 || w.Pending > 0 || w.Scans > 0
 }
 
-// Passed tells whether the store does not wait for an ad any more: a mark was set above the ad,
-// or the publisher's progress was forgotten.
+// Passed reports whether the ad at pos no longer needs to be applied, because it is at or below the mark or the
+// publisher's progress has been reset.
 func (w Progress) Passed(pos Position) bool { return pos <= max(w.Mark.Pos, w.Epoch) }
 
-// Counted are the prefixes of the rows that Progress counts.
+// Counted lists the prefixes of the rows that Progress counts.
 var Counted = []byte{PrefixAbove, PrefixPending, PrefixAgain, PrefixScan}
 
-// Count is the number of a publisher's rows under a prefix.
+// Count returns a pointer to the counter for the publisher's rows under a prefix in Counted.
 func (w *Progress) Count(prefix byte) *uint64 {
 	switch prefix {
 	case PrefixAbove:
@@ -77,7 +77,7 @@ func (w *Progress) Count(prefix byte) *uint64 {
 	return &w.Scans
 }
 
-// Sub counts n rows less.
+// Sub subtracts n from the counter for a prefix, stopping at zero.
 func (w *Progress) Sub(prefix byte, n uint64) {
 	count := w.Count(prefix)
 	*count -= min(n, *count)

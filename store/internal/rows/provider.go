@@ -9,8 +9,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Provider is a registry entry: two registers, the newest ad and the
-// newest addresses.
+// Provider is a provider's registry entry. It holds the latest ad and the latest addresses, each with a
+// Register that decides which ads may overwrite it.
 type Provider struct {
 	Last       Register
 	LastAd     cid.Cid
@@ -29,10 +29,11 @@ func (w *Provider) fields(c *codec) {
 	c.strings(&w.Addrs)
 }
 
-// ExtendedSet is the set of extended providers of one context, or of the
-// whole chain for the empty context ID. A set without providers and without
-// Override removes the stored one. Publisher and Pos name the ad a stored set is
-// from, as far as that is known; in what is to be stored they say nothing.
+// ExtendedSet is the set of extended providers of one context, or of the whole chain if the context ID is
+// empty. Storing a set that has neither providers nor Override deletes the existing set.
+//
+// In a set read from the store, Publisher and Pos identify the ad that wrote it, if known. They are ignored
+// when a set is stored.
 type ExtendedSet struct {
 	Override  bool
 	Providers []ExtendedProvider
@@ -40,22 +41,22 @@ type ExtendedSet struct {
 	Pos       Position
 }
 
-// ExtendedProvider also serves what the advertising provider serves. Empty
-// Metadata means "as the matched record".
+// ExtendedProvider is an additional provider of the advertising provider's content. If Metadata is empty, the
+// metadata of the matched record applies.
 type ExtendedProvider struct {
 	ID       peer.ID
 	Addrs    []string
 	Metadata []byte
 }
 
-// Extended is one extended provider set; one without effect only remembers
-// that newer ads took it away.
+// Extended is the row for one set of extended providers. A row with an empty set is a tombstone, which prevents
+// older ads from restoring the set.
 type Extended struct {
 	Register
 	Set ExtendedSet
 }
 
-// Held says whether the set has any effect: an override without providers hides
+// Held reports whether the set has any effect. An override without providers has an effect, because it hides
 // the chain-level set.
 func (w Extended) Held() bool { return len(w.Set.Providers) > 0 || w.Set.Override }
 
@@ -70,8 +71,8 @@ func (w *Extended) fields(c *codec) {
 	}
 }
 
-// Registered is the last register request of a provider. Bare: the registry did not know the
-// provider before.
+// Registered records a provider's last register request. Bare is true if the provider is in the registry only
+// because it registered.
 type Registered struct {
 	Seq  uint64
 	Bare bool
@@ -84,12 +85,12 @@ func (w *Registered) fields(c *codec) {
 	c.flags(&w.Bare)
 }
 
-// Number is the row with a peer's number.
+// Number is the row that holds a peer's number.
 type Number uint32
 
 func (w *Number) fields(c *codec) { c.number((*uint32)(w)) }
 
-// DecodePeer decodes the peer of a number.
+// DecodePeer decodes the row that maps a peer number to a peer ID.
 func DecodePeer(b []byte) (peer.ID, error) {
 	if len(b) == 0 || len(b) > MaxPeerBytes {
 		return "", fmt.Errorf("decode peer of %d bytes: %w", len(b), ErrCorrupt)
@@ -97,16 +98,16 @@ func DecodePeer(b []byte) (peer.ID, error) {
 	return peer.ID(b), nil
 }
 
-// Limits of a registry row. An ad has at most 1 MiB, so no real one comes near.
+// Limits on the addresses in a row. They are far above what real ads, which are at most 1 MiB, contain.
 const (
 	maxAddrs     = 4096
 	maxAddrBytes = 16 << 10
 )
 
-// CheckAddrs refuses addresses that no row holds.
+// CheckAddrs returns ErrInvalid if the addresses exceed the limits of a row.
 func CheckAddrs(addrs []string) error { return CheckAddrsWithin(addrs, maxAddrs, maxAddrBytes) }
 
-// CheckAddrsWithin refuses more than most addresses, and one of more than mostBytes.
+// CheckAddrsWithin returns ErrInvalid if there are more than most addresses, or one is longer than mostBytes.
 func CheckAddrsWithin(addrs []string, most, mostBytes int) (err error) {
 	if len(addrs) > most {
 		return fmt.Errorf("%d addresses: %w", len(addrs), ErrInvalid)

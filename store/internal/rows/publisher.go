@@ -7,12 +7,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Publisher has a publisher's addresses, last error and mark of the freeze.
+// Publisher is the row that holds a publisher's addresses, its last error, and its progress when the store
+// froze.
 type Publisher struct {
 	Addrs         []string
 	LastError     string
 	LastErrorTime time.Time
-	Frozen        Stand // when the store was frozen; without meaning if it is not
+	Frozen        Stand // progress at the time of the freeze; meaningful only while the store is frozen
 }
 
 func (*Publisher) prefix() byte { return PrefixPublisher }
@@ -29,24 +30,25 @@ func (w *Publisher) fields(c *codec) {
 	}
 }
 
-// Phase is whether a publisher answers.
+// Phase is the liveness state of a publisher.
 type Phase uint8
 
 const (
-	// PhaseActive: the publisher answers, or has not been silent for long.
+	// PhaseActive means that the publisher responds, or has been unresponsive only briefly.
 	PhaseActive Phase = iota
-	// PhaseInactive: the publisher has been silent for long; its providers are hidden.
+	// PhaseInactive means that the publisher has been unresponsive for long enough that its providers are
+	// hidden.
 	PhaseInactive
-	// PhaseRemoved: the publisher was silent for too long, and its content is removed.
+	// PhaseRemoved means that the publisher was unresponsive for so long that its content was removed.
 	PhaseRemoved
-	// PhaseReturning: a removed publisher answers again. Its chain is to be indexed from
-	// the first ad.
+	// PhaseReturning means that a removed publisher responds again. Its chain must be indexed from the first
+	// ad.
 	PhaseReturning
 )
 
 var phaseNames = [...]string{"active", "inactive", "removed", "returning"}
 
-// String returns the phase's name as the admin API shows it.
+// String returns the name of the phase, as used in the admin API.
 func (p Phase) String() string {
 	if int(p) >= len(phaseNames) {
 		return "unknown"
@@ -54,18 +56,18 @@ func (p Phase) String() string {
 	return phaseNames[p]
 }
 
-// PublisherState is the state of polling a publisher. The indexer decides by it. The store only
-// keeps the state, and changes it together with a removal.
+// PublisherState is the state that determines how a publisher is polled. The indexer interprets it. The store
+// only persists it, and updates it atomically when it removes the publisher.
 type PublisherState struct {
 	Phase   Phase
-	Contact time.Time     // the last fetch of its signed head
-	Tried   time.Time     // the last poll that failed
-	Silent  time.Duration // how long the publisher counts as silent
-	// PollInterval and PollRetry replace the indexer's for this publisher. 0: the
-	// indexer's. Negative: the indexer does not poll.
+	Contact time.Time     // time of the last successful fetch of the signed head
+	Tried   time.Time     // time of the last failed poll
+	Silent  time.Duration // how long the publisher is considered to have been unresponsive
+	// PollInterval and PollRetry override the indexer's settings for this publisher. Zero selects the indexer's
+	// setting, and a negative value disables polling.
 	PollInterval, PollRetry time.Duration
-	// What remains of a removed publisher: when, how often by now, where it was
-	// reached and its last ad.
+	// The remaining fields describe a removed publisher: the time of the last removal, the number of removals
+	// so far, its last known addresses and its last ad.
 	Removed  time.Time
 	Removals uint64
 	Addrs    []string
@@ -88,9 +90,9 @@ func (w *PublisherState) fields(c *codec) {
 	c.cid(&w.LastAd)
 }
 
-// Announced is the newest head that was announced for a publisher and not looked at yet.
+// Announced is the latest announced head of a publisher that has not been processed yet.
 type Announced struct {
-	Publisher peer.ID // in the key of its row
+	Publisher peer.ID // stored in the row's key
 	Head      cid.Cid
 	Addrs     []string
 	Time      time.Time

@@ -5,40 +5,41 @@ import (
 	"fmt"
 )
 
-// Record is the state of (provider, context ID). Without metadata (Pos 0) it only remembers
-// removals. The row has the number Writer instead of the register's Publisher; package
-// records translates between them.
+// Record is the row for a (provider, context ID) pair. A record whose Pos is 0 has no metadata, and lookups do
+// not return it. On disk, Register.Publisher is stored as the peer number Writer; package records converts
+// between the two.
 type Record struct {
 	Provider  uint32
 	ContextID []byte
 	Register
 	Writer   uint32
 	Metadata []byte
-	// Own is the generation whose postings carry the record's own ID. Others is the
-	// number of further generations, which have rows of their own.
+	// Own is the generation that uses the record's own ID for its postings. Others is the number of additional
+	// generations, which are stored in separate rows.
 	Own    Generation
 	Others uint64
 }
 
-// Held tells whether the record has metadata, so that lookups return it.
+// Held reports whether the record has metadata. Lookups return only such records.
 func (w Record) Held() bool { return w.Pos != 0 }
 
-// OnlyRemembers tells whether the record has no content, and only remembers publishers' positions.
+// OnlyRemembers reports whether the record is a tombstone. A tombstone has neither metadata nor postings, and
+// only keeps the positions in SeenList.
 func (w Record) OnlyRemembers() bool { return !w.Held() && w.Own.ID == 0 && w.Others == 0 }
 
-// Empty tells whether the record says nothing any more.
+// Empty reports whether the record holds no information and can be deleted.
 func (w Record) Empty() bool { return w.OnlyRemembers() && len(w.SeenList) == 0 }
 
-// Flags of a record row; its first byte. A forward has none.
+// Flags in the first byte of a record row. In a forward row, the first byte is 0.
 const (
-	recordFlag   = 1 << iota // set in every record
-	recordHeld               // by, pos, metadata follow
-	recordSeen               // seens follow
-	recordOwn                // own follows
-	recordOwnBy              // own.publisher is by
-	recordOwnOne             // own.first and own.max are one
-	recordOwnNow             // own.max is pos
-	recordOthers             // others follows
+	recordFlag   = 1 << iota // always set
+	recordHeld               // Writer, Pos and Metadata are present
+	recordSeen               // SeenList is present
+	recordOwn                // Own is present
+	recordOwnBy              // Own.Publisher equals Writer and is omitted
+	recordOwnOne             // Own.First equals Own.Last and is omitted
+	recordOwnNow             // Own.Last equals Pos and is omitted
+	recordOthers             // Others is present
 )
 
 func (w Record) flags() byte {
@@ -91,7 +92,7 @@ func (w *Record) fields(c *codec) {
 	c.need(f == w.flags())
 }
 
-// ownFields leaves out what the metadata's fields say already.
+// ownFields encodes or decodes w.Own, omitting the fields that the flags f mark as redundant.
 func (w *Record) ownFields(c *codec, f byte) {
 	own := &w.Own
 	if f&recordOwnBy == 0 {
@@ -112,10 +113,10 @@ func (w *Record) ownFields(c *codec, f byte) {
 	c.uvarint(&own.Postings)
 }
 
-// IsForward tells rows of IDs that only point to their record.
+// IsForward reports whether a row under PrefixRecord is a forward, which maps a generation's ID to its record.
 func IsForward(b []byte) bool { return len(b) > 0 && b[0] == 0 }
 
-// EncodeForward is the row of a generation's ID that is not the record's own.
+// EncodeForward encodes a forward to a record. Each generation other than the record's own has such a row.
 func EncodeForward(record uint64) []byte { return binary.AppendUvarint([]byte{0}, record) }
 
 func DecodeForward(b []byte) (record uint64, err error) {
@@ -125,7 +126,7 @@ func DecodeForward(b []byte) (record uint64, err error) {
 	return DecodeID(b[1:])
 }
 
-// DecodeID decodes the row of (provider, context).
+// DecodeID decodes the row that maps (provider, context ID) to a record ID.
 func DecodeID(b []byte) (id uint64, err error) {
 	if id, err = DecodeCount(b); err == nil && id == 0 {
 		err = fmt.Errorf("decode record ID: %w", ErrCorrupt)
@@ -133,8 +134,7 @@ func DecodeID(b []byte) (id uint64, err error) {
 	return id, err
 }
 
-// DecodeCount decodes a row that is one uvarint, such as that of a removed record ID, which says how
-// many postings carry it.
+// DecodeCount decodes a row that consists of one uvarint, such as the posting count of a removed record ID.
 func DecodeCount(b []byte) (n uint64, err error) {
 	c := codec{b: b, reading: true}
 	if c.uvarint(&n); !c.whole() {
@@ -143,13 +143,13 @@ func DecodeCount(b []byte) (n uint64, err error) {
 	return n, err
 }
 
-// Generation is the set of postings that one publisher put for a record between two
-// removals. If it has a row of its own, Publisher and First are in the key.
+// Generation is the set of postings that one publisher added to a record between two removals. If the
+// generation has its own row, Publisher and First are stored in the key.
 type Generation struct {
-	ID          uint64 // record ID the postings carry; 0: none
+	ID          uint64 // record ID used in the postings; 0 means no generation
 	Publisher   uint32
-	First, Last Position // first and last position that joined
-	Postings    uint64   // put by committed ads
+	First, Last Position // positions of the oldest and newest ad in the generation
+	Postings    uint64   // number of postings added by committed ads
 }
 
 func (w *Generation) fields(c *codec) {

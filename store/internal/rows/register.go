@@ -6,16 +6,16 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Seen is what a row remembers of one publisher: Last is the newest position that touched the
-// row, and Removed the newest that a removal has reached. Ads of the publisher at or below
-// Removed have no effect any more. Removed ≤ Last.
+// Seen is the history that a row keeps for one publisher. Last is the highest position of an ad that touched
+// the row, and Removed is the highest position covered by a removal. The publisher's ads at or below Removed no
+// longer have any effect. Removed ≤ Last.
 type Seen struct {
 	Publisher     peer.ID
 	Last, Removed Position
 }
 
-// SeenList has at most one entry a publisher. An entry that the mark has passed says
-// nothing new, and is dropped when the row is next written.
+// SeenList has at most one entry per publisher. An entry becomes redundant when the publisher's progress mark
+// passes it, and is dropped the next time the row is written.
 type SeenList []Seen
 
 // Of returns the entry of a publisher, with zero positions if there is none.
@@ -28,7 +28,7 @@ func (ss SeenList) Of(p peer.ID) Seen {
 	return Seen{Publisher: p}
 }
 
-// Set replaces the entry of a publisher.
+// Set adds or replaces the entry for s.Publisher.
 func (ss *SeenList) Set(s Seen) {
 	for i := range *ss {
 		if (*ss)[i].Publisher == s.Publisher {
@@ -49,21 +49,21 @@ func (ss *SeenList) fields(c *codec) {
 	}
 }
 
-// Register says which ad wrote a value, and which may. Of a publisher's ads the newest
-// wins, and between publishers the one applied last. Publisher and Pos name the ad that
-// wrote the value; Pos 0 with a publisher: it came by handoff.
+// Register decides which ads may overwrite a value. Among the ads of one publisher, the newest wins. Between
+// publishers, the ad that is applied last wins. An ad never overwrites a value that a newer ad of the same
+// publisher has touched, so a publisher's ads can be applied in any order with the same result.
 //
-// So any order of work within a publisher ends as oldest to newest would: an ad older
-// than that publisher's newest does not write.
+// Publisher and Pos identify the ad that wrote the current value. If Publisher is set and Pos is 0, the value
+// was received in a handoff.
 type Register struct {
 	Publisher peer.ID
 	Pos       Position
 	SeenList  SeenList
 }
 
-// Accepts decides whether an ad may write the value. again: the ad is at or below the
-// mark, so it is applied a second time, and must not replace what other publishers
-// wrote since.
+// Accepts reports whether publisher p's ad at pos may overwrite the value. again indicates that the ad is at or
+// below the progress mark and is being reprocessed. Such an ad must not overwrite what other publishers have
+// written since.
 func (g *Register) Accepts(p peer.ID, pos Position, again bool) bool {
 	if g.Publisher == p && pos < g.Pos {
 		return false
@@ -74,14 +74,14 @@ func (g *Register) Accepts(p peer.ID, pos Position, again bool) bool {
 	return pos >= g.SeenList.Of(p).Last
 }
 
-// Note remembers that an ad touched the register, whether or not it wrote the value.
+// Note records that an ad touched the register, whether or not it wrote the value.
 func (g *Register) Note(p peer.ID, pos Position) {
 	s := g.SeenList.Of(p)
 	s.Last = max(s.Last, pos)
 	g.SeenList.Set(s)
 }
 
-// Prune drops the entries that the marks have passed.
+// Prune drops the SeenList entries that are at or below their publisher's progress mark.
 func (g *Register) Prune(markOf func(peer.ID) Position) {
 	g.SeenList = slices.DeleteFunc(g.SeenList, func(s Seen) bool { return s.Last <= markOf(s.Publisher) })
 }

@@ -6,28 +6,27 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// relayedPrefix begins the peer IDs that relayed records have, and loadPrefix those that stand for
-// loads. Each is a varint in a longer form than needed, which no multihash begins with, and so no
-// provider's ID either.
+// Prefixes of the pseudo peer IDs for relayed records and for bulk loads. Each is a non-minimal varint. No
+// valid multihash starts with one, so these IDs cannot collide with real peer IDs.
 const (
 	relayedPrefix = "\x80\x00"
 	loadPrefix    = "\x81\x00"
 )
 
-// Relayed is the peer ID under which the relayed records of a provider are.
+// Relayed returns the pseudo peer ID under which a provider's relayed records are stored.
 func Relayed(provider peer.ID) peer.ID { return relayedPrefix + provider }
 
-// CutRelayed is the reverse of Relayed; false if p is not such an ID.
+// CutRelayed is the inverse of Relayed. ok is false if p was not produced by Relayed.
 func CutRelayed(p peer.ID) (provider peer.ID, ok bool) {
 	text, ok := strings.CutPrefix(string(p), relayedPrefix)
 	return peer.ID(text), ok
 }
 
-// MaxLoadName bounds the name of a load, in bytes.
+// MaxLoadName is the maximum length of a bulk load's name, in bytes.
 const MaxLoadName = 64
 
-// Load is the peer ID under which the cursors of a load are.
+// Load returns the pseudo peer ID under which the cursors of a bulk load are stored.
 func Load(name string) peer.ID { return peer.ID(loadPrefix + name) }
 
-// Imported is the publisher of the ledger entries of imported advertisements, whose chain is not known.
+// Imported is the pseudo publisher in the ledger entries of imported advertisements, whose chain is unknown.
 const Imported = peer.ID(loadPrefix + "imported")

@@ -6,49 +6,48 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// MaxRevisitAds bounds the ads one revisit names.
+// MaxRevisitAds is the maximum length of Revisit.Ads.
 const MaxRevisitAds = 1024
 
-// Revisit is a stored request to apply ads of a publisher again that have a verdict. A request
-// stays until all its ads are applied, so neither a crash nor an absent publisher ends it. Each
-// publisher has one request at most, and newer ones are merged into it.
+// Revisit is a persistent request to reprocess ads of a publisher that already have an outcome. The request
+// remains stored until all of its ads are applied, so it survives crashes and publisher outages. A publisher
+// has at most one request; newer requests are merged into it.
 type Revisit struct {
-	// All asks for the newest Depth ads to be applied again; 0: for all of them.
+	// All requests reprocessing of the newest Depth ads, or of all ads if Depth is 0.
 	All   bool
 	Depth int
-	// Missed: ads noted for All were left as they are, as the store took no content. The walk
-	// begins anew once it does.
+	// Missed means that some ads queued for All were not reprocessed, because the store did not accept content.
+	// The chain walk restarts when the store accepts content again.
 	Missed bool
-	// Lost: ads of All were left as they are, as the publisher does not serve them any more.
-	// Once the rest is applied, the request only tells that.
+	// Lost means that some ads queued for All were not reprocessed, because the publisher no longer serves
+	// them. Once the other ads are applied, the request remains only to report this loss.
 	Lost bool
-	// Ads were rejected and are to be applied after all.
+	// Ads lists rejected ads that should be retried.
 	Ads []cid.Cid
-	// Skipped asks for the ads above Floor that were skipped while the store was frozen or
-	// the publisher closed. Until they are applied the publisher stands at Floor.
+	// Skipped requests the ads above Floor that were skipped while the store was frozen or was only a holder of
+	// the publisher. Until they are applied, the store reports Floor as the publisher's progress.
 	Skipped bool
 	Floor   Stand
-	// Fill asks for everything at or below Top that is not here, down to the
-	// genesis: see Backfill.
+	// Fill requests all missing ads from Top down to the start of the chain; see Backfill.
 	Fill bool
 	Top  AdRef
-	// Copied: what Fill asks for comes from another indexer (FillByCopy), and the walk leaves it out. If
-	// that indexer did not know of some removals, Follow asks for these too, though they were applied here.
+	// Copied means that the content for Fill is copied from another indexer (see FillByCopy), so the chain walk
+	// skips it. If that indexer had not yet applied some removals, Follow requests them again, even though this
+	// store has already applied them.
 	Copied bool
-	// Follow asks for the removals and updates by the ads above Until, up to and with Since,
-	// of records that this store has. The publisher was taken over at Since, and another
-	// indexer has the content of these ads. An undefined Until stands for the beginning of
-	// the chain. The position of Until is 0 if it is not known.
+	// Follow requests that the ads in (Until, Since] be applied for their removals and updates only, and only
+	// to records that this store already has. It is used when the publisher was taken over at Since and another
+	// indexer has the content of these ads. An undefined Until means the start of the chain. Until.Pos is 0 if
+	// the position is unknown.
 	Follow       bool
 	Since, Until AdRef
-	// Walked says that the walk back is over: AddAgain has noted all ads that are
-	// requested.
+	// Walked means that the chain walk has finished, and AddAgain has queued all requested ads.
 	Walked bool
-	// Number tells one request of a publisher from the next; the store sets it.
+	// Number distinguishes successive requests for a publisher. The store assigns it.
 	Number uint64
 }
 
-// CheckRevisit refuses a request of nothing, and one of too many ads.
+// CheckRevisit returns ErrInvalid if a request is empty or malformed, and ErrFull if it lists too many ads.
 func CheckRevisit(w Revisit) error {
 	if w.Depth < 0 || EmptyRevisit(w) || (w.Fill && !w.Top.Ad.Defined()) || (w.Follow && !w.Since.Ad.Defined()) {
 		return fmt.Errorf("revisit of nothing: %w", ErrInvalid)
@@ -64,7 +63,7 @@ func CheckRevisit(w Revisit) error {
 	return nil
 }
 
-// EmptyRevisit tells whether nothing is requested.
+// EmptyRevisit reports whether w requests nothing.
 func EmptyRevisit(w Revisit) bool {
 	return !w.All && len(w.Ads) == 0 && !w.Skipped && !w.Fill && !w.Follow
 }
@@ -74,7 +73,8 @@ func (*Revisit) prefix() byte { return PrefixRevisit }
 func (w *Revisit) fields(c *codec) {
 	c.flags(&w.All, &w.Skipped, &w.Fill, &w.Walked, &w.Follow)
 	depth, number := uint64(w.Depth), w.Number
-	// The highest bits of the number are flags. Programs that do not know them take them for a part of it.
+	// The top three bits of the number hold flags. Releases that do not know these flags treat them as part of
+	// the number.
 	flags := []*bool{&w.Missed, &w.Lost, &w.Copied}
 	for n, is := range flags {
 		if *is {
@@ -104,14 +104,14 @@ func (w *Revisit) fields(c *codec) {
 	c.need(CheckRevisit(*w) == nil)
 }
 
-// BearsOnMark tells whether removals have to be remembered for a request, as its walk may still note ads
-// below them.
+// BearsOnMark reports whether a request may still queue ads below the progress mark. While it may, records must
+// remember their removals, so that those older ads do not restore removed content.
 func BearsOnMark(w Revisit) bool {
 	return w.Skipped || w.Fill || w.Follow || (w.All || len(w.Ads) > 0) && !w.Walked
 }
 
-// Follows tells whether an ad that is noted for a request is applied only for its removals and
-// updates: another indexer has the ad's content, and this store does not take it.
+// Follows reports whether the queued ad at pos is applied for its removals and updates only. Another indexer
+// has the content of such an ad, so this store does not ingest it.
 func Follows(w Revisit, pos Position) bool {
 	return w.Follow && !w.Fill && w.Until.Pos < pos && pos <= w.Since.Pos
 }

@@ -8,29 +8,31 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Role is what this store is to a publisher.
+// Role is the store's responsibility for a publisher.
 type Role uint8
 
 const (
-	// RoleOwner takes new content.
+	// RoleOwner means that the store ingests the publisher's new content.
 	RoleOwner Role = iota + 1
-	// RoleHolder keeps its content: Put refuses, removals and updates go on.
+	// RoleHolder means that the store keeps the publisher's existing content. Put fails, but removals and
+	// updates are still applied.
 	RoleHolder
-	// RoleLeft: the store does not follow the publisher any more, and keeps its content.
+	// RoleLeft means that the publisher was unassigned. The store keeps its content but no longer tracks its
+	// chain.
 	RoleLeft
 )
 
-// Range is a part of a publisher's chain: the ads after From, up to and with
-// To. From undefined: from the genesis on. To undefined: up to the newest, and
-// growing.
+// Range is a part of a publisher's chain, from the ad From (exclusive) to the ad To (inclusive). If From is
+// undefined, the range starts at the first ad. If To is undefined, the range is open and grows with the chain.
 type Range struct{ From, To cid.Cid }
 
-// before tells whether next begins where r ends.
+// before reports whether next starts exactly where r ends.
 func (r Range) before(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
 
-// Stand is an ad with nothing undone at or below it. Height counts the ads up to there.
+// Stand is the progress that the store reports for a publisher: an ad such that it and all older ads are done.
+// Height is the number of ads up to and including that ad.
 type Stand struct {
-	Ad     cid.Cid // undefined: none
+	Ad     cid.Cid // undefined if no ad is done
 	Pos    Position
 	Height uint64
 }
@@ -42,8 +44,8 @@ func (s *Stand) fields(c *codec) {
 	c.need(s.Ad.Defined() == (s.Pos != 0))
 }
 
-// StandOf is the newest ad of a publisher below which no ad is missing: its mark, or the floor of
-// the ads that were skipped and are still to be applied.
+// StandOf returns the progress to report for a publisher. This is normally its progress mark. While skipped ads
+// are waiting to be reprocessed, it is the ad just before them.
 func StandOf(w Progress, r Revisit) Stand {
 	if r.Skipped && r.Floor.Pos < w.Mark.Pos {
 		return r.Floor
@@ -51,31 +53,31 @@ func StandOf(w Progress, r Revisit) Stand {
 	return Stand{Ad: w.Mark.Ad, Pos: w.Mark.Pos, Height: w.Height}
 }
 
-// Lack names ads within the ranges whose content only the publisher's previous
-// owner has. Only commit 50c7eec left such content there: see roles.FetchLacking.
+// Lack identifies ads within the store's ranges whose content only the publisher's previous owner has. The
+// store never creates such entries, but may find them in an existing data directory; see roles.FetchLacking.
 type Lack struct {
 	From peer.ID
 	Ads  []cid.Cid
 }
 
-// maxRanges bounds the ranges of a publisher. Beyond it the two oldest that make
-// one stretch are joined; if none do, the oldest is forgotten.
+// maxRanges is the maximum number of ranges per publisher. When it is exceeded, the oldest two adjacent ranges
+// are merged. If no ranges are adjacent, the oldest range is dropped.
 const maxRanges = 256
 
-// Assignment is a publisher that the store owns, holds or has left. The publisher
-// is in the key.
+// Assignment is the row that holds the store's role and ranges for a publisher. The publisher's ID is stored in
+// the key.
 type Assignment struct {
 	Publisher peer.ID
-	Continued peer.ID // the indexer from which the publisher was taken over last
+	Continued peer.ID // the indexer from which the publisher was last taken over
 	Time      time.Time
 	Role      Role
-	Ranges    []Range  // the oldest first; replaced, never edited
-	Tail      Position // of the last run's From here; 0: the genesis, or not known
-	Stop      Stand    // where the publisher was closed; zero if it is open
-	// Above names ads above Stop whose content the store has, or of an owner above the mark
-	// of the freeze. One ad stands for all.
+	Ranges    []Range  // oldest first; immutable
+	Tail      Position // position of Run()[0].From; 0 if that is the start of the chain, or unknown
+	Stop      Stand    // progress when the publisher was closed for handoff; zero if it is open
+	// Above is not empty if the store has content of ads above Stop or, for an owner, above its progress at the
+	// time of the freeze. One listed ad represents all such ads.
 	Above []cid.Cid
-	Lacks []Lack // within the ranges; none when the store is open
+	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 }
 
 func (*Assignment) prefix() byte { return PrefixAssignment }
@@ -98,13 +100,13 @@ func (w *Assignment) fields(c *codec) {
 	}
 }
 
-// Open tells whether the last range grows.
+// Open reports whether the last range is open, so that it grows with the chain.
 func (a Assignment) Open() bool {
 	n := len(a.Ranges)
 	return n > 0 && !a.Ranges[n-1].To.Defined()
 }
 
-// Run are the ranges at the end that make one stretch of the chain.
+// Run returns the longest suffix of Ranges that forms one contiguous part of the chain.
 func (a Assignment) Run() []Range {
 	n := max(len(a.Ranges)-1, 0)
 	for n > 0 && a.Ranges[n-1].before(a.Ranges[n]) {
@@ -113,14 +115,13 @@ func (a Assignment) Run() []Range {
 	return a.Ranges[n:]
 }
 
-// Whole tells whether all of the chain is held.
+// Whole reports whether the newest contiguous ranges reach back to the start of the chain.
 func (a Assignment) Whole() bool {
 	run := a.Run()
 	return len(run) > 0 && !run[0].From.Defined()
 }
 
-// WithRange is the assignment with another range at the end, which begins at a
-// position.
+// WithRange returns a copy of the assignment with r appended. from is the position of r.From.
 func (a Assignment) WithRange(r Range, from Position) Assignment {
 	if n := len(a.Ranges); n == 0 || !a.Ranges[n-1].before(r) {
 		a.Tail = from
@@ -140,8 +141,8 @@ func (a Assignment) WithRange(r Range, from Position) Assignment {
 	return a
 }
 
-// Ended returns the assignment with its last range ended at an ad, and without that
-// range if the range is empty.
+// Ended returns a copy of the assignment in which the open range ends at the given ad. If this makes the range
+// empty, it is dropped.
 func (a Assignment) Ended(at Stand) Assignment {
 	if !a.Open() {
 		return a
@@ -159,8 +160,9 @@ func (a Assignment) Ended(at Stand) Assignment {
 	return a
 }
 
-// Filled returns the assignment after a backfill: its last run begins after an ad, or with the first
-// of the chain if from is undefined. The caller sets Tail if from is defined.
+// Filled returns a copy of the assignment after a backfill. Its newest contiguous ranges extend back to the ad
+// from (exclusive), or to the start of the chain if from is undefined. If from is defined, the caller must set
+// Tail.
 func (a Assignment) Filled(from cid.Cid) Assignment {
 	n := len(a.Ranges) - len(a.Run())
 	top := a.Ranges[n].From

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Totals are the counts behind Stats.
+// Totals is the row that holds the store-wide counters reported by Stats.
 type Totals struct {
 	Postings, Records uint64
-	Dead              uint64 // postings of removed record IDs, not reclaimed
-	LastPeer          uint32 // number given out last
+	Dead              uint64 // postings of removed record IDs that have not been reclaimed
+	LastPeer          uint32 // last peer number allocated
 }
 
 func (w *Totals) fields(c *codec) {
@@ -21,7 +21,7 @@ func (w *Totals) fields(c *codec) {
 	c.uint32(&w.LastPeer)
 }
 
-// Latch is there while the store is frozen, and Why if a reason was given.
+// The Latch row exists while the store is frozen. The Why row holds the reason, if one was given.
 type (
 	Latch struct{ Time time.Time }
 	Why   struct{ Text string }
@@ -30,7 +30,7 @@ type (
 func (w *Latch) fields(c *codec) { c.time(&w.Time) }
 func (w *Why) fields(c *codec)   { text(c, &w.Text, maxRowString) }
 
-// DecodeSeq decodes a row of 8 bytes: the next record ID, or the number of a log frame.
+// DecodeSeq decodes a row that holds an 8-byte counter: the next record ID, or the sequence number of a batch.
 func DecodeSeq(b []byte) (uint64, error) {
 	if len(b) != 8 || binary.BigEndian.Uint64(b) == 0 {
 		return 0, fmt.Errorf("decode %d bytes of a number: %w", len(b), ErrCorrupt)
@@ -38,10 +38,11 @@ func DecodeSeq(b []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// MaxPolicyBytes bounds the policy.
+// MaxPolicyBytes is the maximum size of the policy.
 const MaxPolicyBytes = 4 << 20
 
-// CheckPolicy: the store knows of a policy that it is JSON, no more.
+// CheckPolicy returns ErrCorrupt if a policy is too large or is not valid JSON. The store does not interpret
+// the policy in any other way.
 func CheckPolicy(b []byte) error {
 	if len(b) > MaxPolicyBytes || !json.Valid(b) {
 		return fmt.Errorf("policy of %d bytes: %w", len(b), ErrCorrupt)
