@@ -1,3 +1,3 @@
-// Package database has what the store's two Pebble databases share: their log messages, durable names of
-// files, and what counts as damage.
+// Package database contains helpers shared by the store's two Pebble databases: a log adapter, durable creation
+// of files and directories, and classification of read errors.
 package database

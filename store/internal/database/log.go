@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Logger passes Pebble's own messages on. Fatalf is for failures that Pebble cannot go on after.
-// Failed writes do not come here: the engine's Disk hides them.
+// Logger forwards Pebble's log messages to slog. Pebble calls Fatalf for unrecoverable failures. Write errors
+// never reach Fatalf, because engine.Disk hides them from Pebble.
 type Logger struct{ Log *slog.Logger }
 
 func (l Logger) Infof(format string, args ...any) {
@@ -28,9 +28,9 @@ func (l Logger) Fatalf(format string, args ...any) {
 	panic("store: " + text)
 }
 
-// MakeDir makes a directory, and makes its name durable, and the names of all above it: one of
-// them may be new, or left unsynced by a process that ended right here. MakeDir passes over
-// a parent that it cannot open or sync: this process did not make that one.
+// MakeDir creates a directory and syncs all of its ancestors, so that its path is durable. Any ancestor may be
+// new, or may have been created by a process that crashed before syncing it. MakeDir skips ancestors that are
+// read-only, inaccessible or do not support syncing, because this process cannot have created entries in them.
 func MakeDir(fs vfs.FS, dir string) error {
 	err := fs.MkdirAll(dir, 0o755)
 	if errors.Is(err, syscall.EROFS) {
@@ -50,7 +50,7 @@ func MakeDir(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// WriteFile writes a file and syncs it. The file's name is durable only after SyncDir.
+// WriteFile writes and syncs a file. The caller must call SyncDir to make the directory entry durable.
 func WriteFile(fs vfs.FS, name string, content []byte) error {
 	f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -62,7 +62,7 @@ func WriteFile(fs vfs.FS, name string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// SyncDir makes names in a directory durable.
+// SyncDir makes the entries of a directory durable.
 func SyncDir(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 )
 
-// OpenTable opens a table for reading.
+// OpenTable opens an sstable for reading.
 func OpenTable(opts *pebble.Options, path string) (*sstable.Reader, error) {
 	f, err := opts.FS.Open(path)
 	if err != nil {
@@ -29,13 +29,14 @@ func OpenTable(opts *pebble.Options, path string) (*sstable.Reader, error) {
 	return r, nil
 }
 
-// IsUnreadable tells whether the disk could not read a block: of a file, or of what the file system knows of it.
+// IsUnreadable reports whether err is an I/O error (EIO) from reading a file's data or metadata.
 func IsUnreadable(err error) bool {
 	var file *fs.PathError
 	return errors.As(err, &file) && slices.Contains([]string{"read", "open", "stat"}, file.Op) && errors.Is(file.Err, syscall.EIO)
 }
 
-// IsDamage tells whether reading again would not help.
+// IsDamage reports whether a read error is permanent, because a file is unreadable, missing, truncated or
+// corrupt.
 func IsDamage(err error) bool {
 	return IsUnreadable(err) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) || pebble.IsCorruptionError(err)
 }
