@@ -1,4 +1,4 @@
-// Package open puts the layers of the store together.
+// Package open assembles the layers of the store.
 package open
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store opens a data directory with all layers.
+// Store opens a data directory, loads the in-memory state and starts the background tasks.
 func Store(cfg engine.Config) (*state.State, error) {
 	start := time.Now()
 	s := state.New(engine.New(cfg))
