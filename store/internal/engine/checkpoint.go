@@ -9,18 +9,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Checkpoint writes a copy of the store to dir, which must not exist, while its parent
-// must. The copy is what a crash during the call would have left, with all commits
-// before the call. Open opens it, with the same secret, which is not in it. Everything
-// goes on meanwhile. Files are linked where the file system can, so a copy on the same
-// one costs little until the originals are replaced. After an error the caller has to
-// remove dir.
+// Checkpoint writes a consistent copy of the store to dir, which must not exist but whose parent must. The copy
+// is equivalent to the state after a crash during the call, and contains all commits made before the call. It
+// does not contain the secret, and must be opened with the same one.
+//
+// The store remains usable during the call. Files are hard-linked if possible, so a copy on the same file
+// system needs little space until the originals are replaced. After an error, the caller must remove dir.
 func (c *Store) Checkpoint(dir string) error {
 	return c.s.Write("checkpoint store to "+dir, nil, func() error { return c.s.checkpoint(dir) })
 }
 
-// checkpoint copies the log last, and keeps the log from being shortened: so its
-// copy has every change that the copies of the databases lack.
+// checkpoint copies the log last and blocks log truncation while it runs. The copied log therefore contains
+// every change that is missing from the copied databases.
 func (s *DB) checkpoint(dir string) error {
 	disk := s.Disk
 	if _, err := disk.Stat(dir); err == nil {
@@ -42,7 +42,7 @@ func (s *DB) checkpoint(dir string) error {
 	if err := s.Log.Checkpoint(disk.PathJoin(dir, "log")); err != nil {
 		return err
 	}
-	// With the format number the copy is complete.
+	// The format file is written last, and marks the copy as complete.
 	if err := WriteFormat(disk, dir); err != nil {
 		return err
 	}

@@ -2,20 +2,19 @@ package engine
 
 import "time"
 
-// Condition is what may be wrong with a store, as far as it knows without
-// reading.
+// Condition describes the problems that the store currently knows about. Obtaining it does not read from disk.
 type Condition struct {
-	// Failed is why the store takes no writes, and wraps ErrFailed. Nil: the store takes them.
+	// Failed is nil if the store accepts writes. Otherwise it gives the cause, and wraps ErrFailed.
 	Failed error
-	// NoSpace is why the store takes no content, and wraps ErrNoSpace. Nil: there is room.
+	// NoSpace is nil if there is enough free disk space for content. Otherwise it wraps ErrNoSpace.
 	NoSpace error
-	// LostShare is that of Stats.
+	// LostShare is the fraction of multihashes whose postings may have been lost, as in Stats.
 	LostShare float64
 	// DurableLag is the age of the oldest commit that is not durable.
 	DurableLag time.Duration
 }
 
-// Condition returns the present failures. Of a closed store it is zero.
+// Condition returns the store's current problems. For a closed store, it normally returns the zero Condition.
 func (c *Store) Condition() (now Condition) {
 	now.NoSpace = c.s.Space.err()
 	err := c.s.Enter()

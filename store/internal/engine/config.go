@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Config has the fields of the store's Config, which explains them.
+// Config mirrors store.Config, which documents the fields.
 type Config struct {
 	Dir          string
 	FS           vfs.FS
@@ -28,16 +28,16 @@ type Config struct {
 	Tuning
 }
 
-// Tuning has settings for tests. 0 is the default of each.
+// Tuning contains settings for tests. A zero field selects the default.
 type Tuning struct {
-	LeaveDamage      bool // damage stays until it is repaired
+	LeaveDamage      bool // disables automatic repair of damage
 	LockPatience     time.Duration
-	LogBytes         int64 // the log is shortened above
+	LogBytes         int64 // log size that triggers truncation
 	HealMin, HealMax time.Duration
-	MaxFound         int    // records that a lookup returns
-	MaxRegistered    int    // providers that only registered
-	MinReclaim       uint64 // dead postings that are worth a pass
-	MoveRows         int    // rows that one change moves a mark over
+	MaxFound         int    // maximum number of records that a lookup returns
+	MaxRegistered    int    // maximum number of providers known only through Register
+	MinReclaim       uint64 // minimum number of dead postings for a reclaim pass
+	MoveRows         int    // maximum number of rows that a progress mark passes in one transaction
 }
 
 // Defaults of Config.
@@ -50,7 +50,7 @@ const (
 	minLogBytes    = 16 << 20
 )
 
-// WithDefaults fills in what is not given.
+// WithDefaults returns a copy of c with defaults for the unset fields.
 func (c Config) WithDefaults() Config {
 	if c.FS == nil {
 		c.FS = vfs.Default

@@ -1,14 +1,14 @@
 package engine
 
-// Counts are exact and cost one read.
+// Counts contains exact totals that are cheap to read.
 type Counts struct {
-	// Postings are multihashes put per committed ad and not removed since: one
-	// named by two ads of a record counts twice.
+	// Postings is the number of multihashes that committed ads have added and that have not been removed since.
+	// A multihash that two ads add to the same record is counted twice.
 	Postings uint64
-	// Records are (provider, context ID) pairs with metadata. Those of a
-	// provider being removed count until they are swept.
+	// Records is the number of (provider, context ID) pairs that have metadata. The records of a removed
+	// provider are included until they have been deleted in the background.
 	Records uint64
-	// Garbage are postings of removed records whose space is not given back.
+	// Garbage is the number of postings of removed records whose space has not been reclaimed.
 	Garbage uint64
 }
 
@@ -21,7 +21,7 @@ func (c *Store) Counts() (Counts, error) {
 	return c.s.ShownCounts(), nil
 }
 
-// ShownCounts is Counts for a caller that has entered.
+// ShownCounts is like Counts, but the caller must have called Enter.
 func (s *DB) ShownCounts() Counts {
 	s.View.RLock()
 	defer s.View.RUnlock()

@@ -16,22 +16,25 @@ import (
 
 const (
 	logDir = "log"
-	newLog = ".new" // suffix of a log that is not yet in the place of the damaged one
-	// idBytes is less than a new record ID takes in the log: its row alone has a key of 9 bytes.
+	newLog = ".new" // suffix of the new log directory until it replaces the damaged one
+	// idBytes is a lower bound on the log space used by allocating a record ID. The key of its row alone is 9
+	// bytes.
 	idBytes = 16
 )
 
-// damagedLog is the log of a store that SalvageLog opens.
+// damagedLog is the extra state of a store that SalvageLog has opened.
 type damagedLog struct {
-	rows wal.Pos // of the last frame of rows that the databases have
+	rows wal.Pos // log position of the last batch of rows that was recovered
 }
 
-// SalvageLog replaces the damaged log of a store that is not open. Before it has setAside move the
-// damaged one away, the tables get all changes up to the damage, and those behind it if no change
-// of rows is missing in between. If the rows then have changes that may have come after lost
-// postings, the index remembers that postings are lost. After an error SalvageLog can be repeated.
+// SalvageLog replaces the damaged log of a store that is not open. It replays the log and flushes the result to
+// sstables, calls setAside to move the damaged log away, and installs an empty log. It can be retried after an
+// error.
+//
+// Replay continues past a damaged section as long as no batch of rows is missing. If the recovered rows include
+// changes that may be newer than lost postings, the index is marked as having lost postings.
 func SalvageLog(ctx context.Context, cfg Config, setAside func() error) error {
-	cfg.LogBytes = math.MaxInt64 // it is not shortened
+	cfg.LogBytes = math.MaxInt64 // disable log truncation
 	s := New(cfg)
 	s.damaged = &damagedLog{}
 	fs, log := s.Config.FS, s.Config.FS.PathJoin(s.Config.Dir, logDir)
@@ -54,9 +57,9 @@ func SalvageLog(ctx context.Context, cfg Config, setAside func() error) error {
 	return errors.Join(fs.Rename(log+newLog, log), database.SyncDir(fs, s.Config.Dir))
 }
 
-// replayDamaged is replay for a damaged log. It ends where a change of rows is missing.
+// replayDamaged replays a damaged log. It stops at the first gap in the sequence of row batches.
 func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error) error {
-	seq := uint64(0) // of the last frame of rows
+	seq := uint64(0) // sequence number of the last batch of rows
 	cfg := s.logConfig()
 	cfg.Dir = s.Disk.PathJoin(s.Config.Dir, logDir)
 	err := wal.Salvage(cfg, func(pos wal.Pos, kind byte, payload []byte) error {
@@ -81,8 +84,9 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 	return inPart("log", err)
 }
 
-// lostBefore marks postings as lost if two things hold: the index may lack postings that stood in the
-// log before pos, and the rows have changes after seq, which came later than these postings.
+// lostBefore handles a gap in the log that ends at pos and follows the row batch seq. It marks postings as lost
+// if the index had not flushed everything before pos, and the row database contains batches newer than seq.
+// Such rows may refer to postings that were in the gap.
 func (s *DB) lostBefore(pos wal.Pos, seq uint64) error {
 	if s.Index == nil || s.RowSeq <= seq || uint64(pos) <= s.Index.Flushed()+1 || s.Index.LostShare() == 1 {
 		return nil
@@ -90,14 +94,14 @@ func (s *DB) lostBefore(pos wal.Pos, seq uint64) error {
 	return s.Index.MarkLost()
 }
 
-// flushSalvaged writes all to tables, and returns where the next log begins.
+// flushSalvaged flushes both databases to sstables, and returns the position at which the new log starts.
 func (s *DB) flushSalvaged(ctx context.Context) (next wal.Pos, err error) {
 	if err := s.Index.Flush(ctx); err != nil {
 		return 0, fmt.Errorf("flush postings: %w", err)
 	}
 	next = wal.Pos(s.Index.Flushed() + 1)
-	// The index may have postings of records that the rows do not know: their IDs must not be
-	// used again.
+	// The index may contain postings for records whose rows were lost. Skip enough record IDs that theirs are
+	// never reused.
 	id := s.ids.reserved
 	if next > s.damaged.rows {
 		id += uint64(next-s.damaged.rows)/idBytes + idBlock

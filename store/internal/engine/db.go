@@ -18,12 +18,16 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// DB is two databases under one write-ahead log: rows, in Pebble, and
-// postings. It is safe for concurrent use.
+// DB is the row database and the postings index, with their shared write-ahead log. It is safe for concurrent
+// use.
 //
-// Locks, in the order they are taken: life (held for reading by every method, for
-// writing by Close and while the parts are opened anew), Mu (one change of rows at a
-// time), View (what readers see). The layers above keep state under Mu and View too.
+// Locks must be acquired in this order:
+//
+//  1. life, which every method holds for reading. Close and recovery hold it for writing.
+//  2. Mu, which serializes transactions on rows.
+//  3. View, which protects the in-memory state that readers see.
+//
+// The layers above also use Mu and View to protect their own state.
 type DB struct {
 	Store
 	Config  Config
@@ -31,37 +35,37 @@ type DB struct {
 	Space   *space
 	lock    *pebble.Lock
 	Rows    *pebble.DB
-	blocks  *pebble.Cache // of rows
+	blocks  *pebble.Cache // block cache of Rows
 	Log     *wal.Log
-	logged  atomic.Pointer[wal.Log] // log, once there is one
+	logged  atomic.Pointer[wal.Log] // Log, for use without locks; nil until the log is open
 	Index   *postings.Index
 	Dead    deadSet
 	Metrics *counts
 	Syncer  *syncer
-	tail    *tail         // of keys
-	Changes atomic.Uint64 // of rows: odd while one is under way
+	tail    *tail         // recently added keys, for followers
+	Changes atomic.Uint64 // incremented before and after each commit, so odd during a commit
 
-	load  func() error // reads what the layers above keep in memory, in each life
-	tasks []*Task      // of the layers above, and one for the log
+	load  func() error // loads the in-memory state of the layers above, once per incarnation
+	tasks []*Task      // tasks of the layers above, and log truncation
 
 	life      sync.RWMutex
 	closed    bool
-	Lives     uint64        // how often the parts were opened anew
-	down      error         // why the parts are not open: ErrFailed
-	recovered chan struct{} // closed and replaced with each life
+	Lives     uint64        // number of recoveries so far
+	down      error         // wraps ErrFailed while a recovery has closed the databases; otherwise nil
+	recovered chan struct{} // closed and replaced after each recovery
 
-	safe      atomic.Uint64 // the log is durable below, for certain
+	safe      atomic.Uint64 // the log is known to be durable below this position
 	stopWatch context.CancelFunc
 	watcher   sync.WaitGroup
 
 	Mu     sync.Mutex
 	ids    idAllocator
-	RowSeq uint64 // of the last frame of rows
+	RowSeq uint64 // sequence number of the last batch of rows
 
-	posting sync.Mutex // one frame of postings at a time, in order of positions
-	Tidying sync.Mutex // held while the log is shortened, or must not be
+	posting sync.Mutex // ensures that postings are added to the index in log order
+	Tidying sync.Mutex // held to truncate the log, or to prevent truncation
 
-	damaged   *damagedLog // nil: the log is sound
+	damaged   *damagedLog // nil except in SalvageLog
 	stopTasks context.CancelFunc
 	running   sync.WaitGroup // the tasks and the syncer
 
@@ -69,10 +73,10 @@ type DB struct {
 	Totals rows.Totals // written under Mu and View
 }
 
-// Store has the methods of a store that are about durability, the disk and the keys of multihashes.
+// Store provides the public methods that concern durability, the disk and the stream of index keys.
 type Store struct{ s *DB }
 
-// New makes an engine that is not open yet.
+// New returns an engine that is not open yet.
 func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
 	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
@@ -81,10 +85,10 @@ func New(cfg Config) *DB {
 	return s
 }
 
-// Open opens the data directory, making it if there is none. load reads what the
-// layers above keep in memory, now and after each recovery; tasks run meanwhile. If
-// Open fails with ErrNewerFormat, ErrInUse or ErrCorrupt, it has changed nothing in the
-// directory but the lock file.
+// Open opens the data directory, creating it if necessary. It calls load to read the in-memory state of the
+// layers above, and calls it again after each recovery. The tasks run in the background while the store is
+// open. If Open returns ErrNewerFormat, ErrInUse or ErrCorrupt, the stored content is unchanged, although a
+// lock file may have been created.
 func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	fs, dir := s.Config.FS, s.Config.Dir
 	if dir == "" {
@@ -96,7 +100,7 @@ func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	if err := database.MakeDir(fs, dir); err != nil {
 		return fmt.Errorf("make store directory %s: %w", dir, err)
 	}
-	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // no process writes there
+	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // a read-only file system needs no lock
 		return err
 	}
 	s.load, s.tasks = load, append(tasks, s.shortenLog())
@@ -106,7 +110,7 @@ func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	return nil
 }
 
-// lockDir takes the lock of the directory, unless it is taken.
+// lockDir locks the data directory, unless s already holds the lock.
 func (s *DB) lockDir() (err error) {
 	if s.lock == nil {
 		s.lock, err = LockDir(s.Config.FS, s.Config.Dir, s.Config.LockPatience)
@@ -134,7 +138,7 @@ func (s *DB) openLocked() error {
 	}
 	s.Disk = s.NewDisk()
 	err = s.openParts()
-	if err != nil || !exists { // a new store has nothing to look up
+	if err != nil || !exists { // a failed disk is fatal for a new store, which has no lookups to serve
 		err = errors.Join(s.Disk.Err(), err)
 	}
 	if err == nil {
@@ -150,18 +154,21 @@ func (s *DB) openLocked() error {
 	return nil
 }
 
-// NewDisk is the disk of one life.
+// NewDisk returns the fail-stop file system for a new incarnation.
 func (s *DB) NewDisk() *Disk {
 	disk := newFailStop(s.Config.FS, s.onFailure)
 	disk.beforeTable = s.syncLog
 	return disk
 }
 
-// openParts opens the rows, the log and the index, in this order, and loads what is kept
-// in memory. The rows are brought up to the end of the log before the index is opened:
-// compactions of the index ask which record IDs are dead, and the rows tell. The rows
-// as read are durable, as is all that the log replays. If the disk takes no writes, such as a
-// full one, openParts succeeds all the same: then Disk has failed, and lookups can go on.
+// openParts opens the row database, the log and the index, in that order, and then loads the in-memory state.
+//
+// The log is replayed into the row database before the index is opened, because index compactions need the set
+// of dead record IDs, which is loaded from the rows. This is safe because the opened rows and the replayed log
+// are both durable.
+//
+// openParts succeeds even if the disk rejects writes, for example because it is full. In that case s.Disk is in
+// the failed state, and the store can still serve lookups.
 func (s *DB) openParts() (err error) {
 	fs, dir := s.Disk, s.Config.Dir
 	if err := raiseFormat(fs, dir); err != nil {
@@ -205,12 +212,12 @@ func (s *DB) openParts() (err error) {
 	return inPart("rows", errors.Join(s.loadCounts(), s.load()))
 }
 
-// ForgetBlocks empties the cache of rows, so that the next reads come from the files.
+// ForgetBlocks empties the block cache of the row database, so that subsequent reads come from disk.
 func (s *DB) ForgetBlocks() { s.blocks.Reserve(int(s.blocks.MaxSize()))() }
 
-// syncLog makes the log durable. A table that is written before the log is open
-// holds only durable changes. Disk hides failed writes from the log, so syncLog
-// asks Disk last.
+// syncLog makes the log durable. It does nothing before the log is open, because an sstable written at that
+// time contains only changes that are already durable. Disk hides write errors from the log, so syncLog checks
+// Disk for a failure after syncing.
 func (s *DB) syncLog() error {
 	log := s.logged.Load()
 	if log == nil {
@@ -230,8 +237,8 @@ func (s *DB) syncLog() error {
 	return nil
 }
 
-// syncLogIfAble is syncLog, but returns nil once the disk has failed: new tables then stay in
-// memory, and need not wait for the log.
+// syncLogIfAble is like syncLog, but returns nil if the disk has failed. New sstables are then kept in memory,
+// so they do not have to wait for the log.
 func (s *DB) syncLogIfAble() error {
 	if err := s.syncLog(); s.Disk.Err() == nil {
 		return err
@@ -239,8 +246,7 @@ func (s *DB) syncLogIfAble() error {
 	return nil
 }
 
-// isSafe notes that the log is durable below pos. No sync before the call has
-// failed.
+// isSafe records that the log is durable below pos. The caller must have checked that no earlier sync failed.
 func (s *DB) isSafe(pos wal.Pos) {
 	for {
 		safe := s.safe.Load()
@@ -250,7 +256,7 @@ func (s *DB) isSafe(pos wal.Pos) {
 	}
 }
 
-// closeParts closes what openParts has opened.
+// closeParts closes everything that openParts opened.
 func (s *DB) closeParts() error {
 	var errs []error
 	defer func() {
@@ -269,8 +275,8 @@ func (s *DB) closeParts() error {
 	return errors.Join(errs...)
 }
 
-// beginLife starts the syncer and the tasks on parts that were just opened. It returns how many
-// commits of the life before are lost.
+// beginLife starts the syncer and the background tasks after the databases have been opened. It returns the
+// number of commits that the previous incarnation lost.
 func (s *DB) beginLife() (lost Seq) {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stopTasks, lost = stop, s.Syncer.begin(ctx.Done())
@@ -281,14 +287,14 @@ func (s *DB) beginLife() (lost Seq) {
 	return lost
 }
 
-// endLife ends what beginLife has started, and closes the parts. The caller holds life.
+// endLife stops the syncer and the background tasks, and closes the databases. The caller must hold s.life.
 func (s *DB) endLife() error {
 	s.stopTasks()
 	s.running.Wait()
 	return errors.Join(s.Syncer.snap.Close(), s.closeParts())
 }
 
-// loadCounts reads the counts and where record IDs go on.
+// loadCounts loads the totals and the state of the record ID allocator.
 func (s *DB) loadCounts() (err error) {
 	s.View.Lock()
 	defer s.View.Unlock()
@@ -302,7 +308,7 @@ func (s *DB) loadCounts() (err error) {
 func (s *DB) Close() error {
 	s.tail.close()
 	s.stopWatch()
-	s.watcher.Wait() // the watcher locks life
+	s.watcher.Wait() // must come first, because the watcher acquires s.life
 	s.life.Lock()
 	defer s.life.Unlock()
 	if s.closed {
@@ -326,7 +332,8 @@ func (s *DB) Close() error {
 	return err
 }
 
-// Enter is called first by every method of the store, and Exit last.
+// Enter prevents the databases from being closed or reopened until Exit is called. It returns an error if they
+// are not open. Every method that uses the databases must call it first.
 func (s *DB) Enter() error {
 	s.life.RLock()
 	err := s.down
@@ -339,7 +346,7 @@ func (s *DB) Enter() error {
 	return err
 }
 
-// EnterWrite is Enter for methods that write.
+// EnterWrite is like Enter, but also returns an error if the disk has failed.
 func (s *DB) EnterWrite() error {
 	if err := s.Enter(); err != nil {
 		return err
@@ -351,10 +358,10 @@ func (s *DB) EnterWrite() error {
 	return nil
 }
 
-// Exit ends what Enter or EnterWrite began.
+// Exit releases the lock acquired by a successful Enter or EnterWrite.
 func (s *DB) Exit() { s.life.RUnlock() }
 
-// Write runs fn between EnterWrite and Exit, and gives the error of fn to Named.
+// Write runs fn between EnterWrite and Exit, and wraps its error with Named.
 func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
 	if err := s.EnterWrite(); err != nil {
 		return err
@@ -363,7 +370,8 @@ func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
 	return Named(what, of, fn())
 }
 
-// Named begins an error with what a method does, and to which peer or ad. of may be nil.
+// Named prefixes err with the operation (what) and the peer or ad that it concerns (of, which may be nil). It
+// returns nil if err is nil.
 func Named(what string, of fmt.Stringer, err error) error {
 	switch {
 	case err == nil:
@@ -379,8 +387,8 @@ func (s *DB) onFailure(err error) {
 	s.Config.Logger.Error("write to disk failed: lookups go on, writes when the disk is well again", "dir", s.Config.Dir, "err", err)
 }
 
-// DiskUsage returns the bytes that the store takes on disk, with the write-ahead log; 0 when
-// closed.
+// DiskUsage returns the size of the store on disk in bytes, including the write-ahead log. It returns 0 if the
+// store is closed.
 func (c *Store) DiskUsage() int64 {
 	if c.s.Enter() != nil {
 		return 0
@@ -389,7 +397,7 @@ func (c *Store) DiskUsage() int64 {
 	return c.s.Bytes()
 }
 
-// Bytes is DiskUsage for a caller that has entered.
+// Bytes is like DiskUsage, but the caller must have called Enter.
 func (s *DB) Bytes() int64 {
 	return int64(s.Rows.Metrics().DiskSpaceUsage()+s.Index.DiskBytes()) + s.Log.Size()
 }

@@ -10,30 +10,29 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// deadSet has the IDs of removed records whose postings may still be there. Lookups pass
-// over these postings, and compactions drop them. It takes one bit an ID, in pages. Reading
-// takes no lock.
+// deadSet is the set of removed record IDs whose postings may still be in the index. Lookups skip these
+// postings, and compactions drop them. The set is a paged bitmap with one bit per ID, and reads are lock-free.
 //
-// An ID is dead only once its removal is durable: a removal that a power loss undoes must
-// not have cost postings. The set forgets an ID when the index has dropped its last posting
-// (records.reclaim). IDs are never used again.
+// An ID is added only after its removal is durable. Otherwise a power loss could undo the removal after its
+// postings had been dropped. An ID leaves the set when the index has dropped its last posting (see
+// records.reclaim). IDs are never reused.
 type deadSet struct {
-	mu    sync.Mutex                  // one change at a time
-	pages atomic.Pointer[[]*deadPage] // replaced, never edited
-	Epoch atomic.Uint64               // changes before IDs become dead
+	mu    sync.Mutex                  // serializes modifications
+	pages atomic.Pointer[[]*deadPage] // copy-on-write
+	Epoch atomic.Uint64               // incremented before IDs are added
 
-	// Lookups hold Hold for reading while no ID may become dead.
+	// Hold prevents IDs from being added while a lookup holds it for reading.
 	Hold sync.RWMutex
-	// Keep is set when a load has begun, which may still put postings of removed records: then the set
-	// forgets no ID.
+	// Keep disables Forget. It is set when a bulk load starts, because the load may still add postings for
+	// records that have since been removed.
 	Keep atomic.Bool
 }
 
-const deadPageIDs = 1 << 18 // a billion IDs make a list of 30 KiB
+const deadPageIDs = 1 << 18 // the page list for a billion IDs is 30 KiB
 
 type deadPage struct {
 	bits [deadPageIDs / 64]atomic.Uint64
-	n    int // guarded by mu
+	n    int // number of bits set; guarded by deadSet.mu
 }
 
 func (d *deadSet) page(i uint64) *deadPage {
@@ -49,10 +48,10 @@ func (d *deadSet) has(id uint64) bool {
 	return p != nil && p.bits[id%deadPageIDs/64].Load()&(1<<(id%64)) != 0
 }
 
-// alive answers the index (postings.Config.Alive).
+// alive implements postings.Config.Alive.
 func (d *deadSet) alive(id uint64) bool { return !d.has(id) }
 
-// add makes IDs dead. It waits for the lookups that have locked Hold.
+// add marks IDs as dead. It waits for any lookups that hold d.Hold.
 func (d *deadSet) add(ids []uint64) {
 	if len(ids) == 0 {
 		return
@@ -75,7 +74,7 @@ func (d *deadSet) add(ids []uint64) {
 	}
 }
 
-// setPage replaces a page; nil frees it. The caller holds mu.
+// setPage replaces page i, or frees it if p is nil. The caller must hold d.mu.
 func (d *deadSet) setPage(i uint64, p *deadPage) {
 	old := *cmp.Or(d.pages.Load(), new([]*deadPage))
 	pages := make([]*deadPage, max(uint64(len(old)), i+1))
@@ -84,7 +83,7 @@ func (d *deadSet) setPage(i uint64, p *deadPage) {
 	d.pages.Store(&pages)
 }
 
-// Forget takes IDs out of the set: no posting carries them any more.
+// Forget removes IDs from the set after the index has dropped all of their postings.
 func (d *deadSet) Forget(ids []uint64) {
 	if d.Keep.Load() {
 		return
@@ -105,7 +104,7 @@ func (d *deadSet) Forget(ids []uint64) {
 	}
 }
 
-// load reads the IDs that were removed and not reclaimed.
+// load adds the IDs that the row database lists as removed but not yet reclaimed.
 func (d *deadSet) load(r pebble.Reader) error {
 	return ScanPrefix(r, []byte{rows.PrefixDead}, func(k, _ []byte) error {
 		id, err := rows.ParseIDKey(rows.PrefixDead, k)

@@ -1,15 +1,14 @@
-// Package engine keeps two databases under one write-ahead log: rows, in Pebble, and
-// postings, which lead from multihashes to record IDs. It knows neither publishers nor
-// advertisements.
+// Package engine manages two databases that share one write-ahead log. The row database is a Pebble instance,
+// and the postings index maps multihashes to record IDs. The engine knows nothing about publishers or
+// advertisements. It provides these guarantees:
 //
-//   - A change of rows is one atomic batch, and visible at once (tx.go).
-//   - Changes and postings become durable in the order in which they were made
-//     (log.go, durable.go).
-//   - After a failed write nothing reaches the disk, and reads go on (failstop.go). When
-//     the disk works again, the engine opens its parts anew, with exactly what was durable
-//     (recovery.go).
-//   - Lookups and compactions pass over the postings of removed records (dead.go).
+//  1. A transaction on rows is applied as one atomic batch and is visible immediately (tx.go).
+//  2. Transactions and postings become durable in the order in which they were written (log.go, durable.go).
+//  3. After a write fails, nothing more reaches the disk, and reads continue (failstop.go). When the disk works
+//     again, the engine reopens the databases with exactly the last durable state (recovery.go).
+//  4. Lookups and compactions skip the postings of removed records (dead.go).
 //
-// The layers above give Open a function that loads what they keep in memory, and tasks
-// that run in the background (task.go).
+// The period between opening the databases and closing or reopening them is called an incarnation ("life" in
+// identifiers). The layers above pass Open a function that loads their in-memory state for each incarnation,
+// and the tasks to run in the background (task.go).
 package engine

@@ -13,60 +13,59 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// syncer makes commits durable in the background: every SyncEvery, or after
-// SyncBytes, it syncs the write-ahead log and then moves the watermark.
+// syncer makes commits durable in the background. After every SyncEvery interval or SyncBytes of writes, it
+// syncs the write-ahead log and then advances the durable watermark.
 //
 //	commits   1 2 3 4 5 6 7 8
 //	                ▲       ▲
 //	         durable         applied; visible to Find
 //
-// If there are new keys since the last sync, it also waits until all followers (followers.go)
-// have them, which is a few milliseconds, and two seconds if one of them is gone.
+// If index keys were added since the last sync, the syncer also waits until all followers have received them
+// (see followers.go). This usually takes a few milliseconds, and up to two seconds if a follower has
+// disappeared.
 //
-// The log is replayed as a prefix, so what is durable is exactly the state of
-// the store when the sync began. The syncer keeps a snapshot of that state,
-// which is what DurableProgress and AdState.Durable read.
+// Recovery replays a prefix of the log, so a sync guarantees exactly the state that the store had when the sync
+// started. The syncer keeps a snapshot of that state for DurableProgress and AdState.Durable.
 type syncer struct {
 	s *DB
 
-	one      sync.Mutex // held during a sync
-	followed uint64     // followers have all keys before this one; guarded by one
+	one      sync.Mutex // serializes syncs
+	followed uint64     // all followers have the keys numbered below this; guarded by one
 
 	seq      Seq // last commit; guarded by DB.Mu
 	unsynced atomic.Int64
-	kick     chan struct{}   // has the syncer sync before its time
-	hasten   chan struct{}   // the same, but once in hastenEvery at most
-	quit     <-chan struct{} // closed when this life ends
+	kick     chan struct{}   // requests an immediate sync
+	hasten   chan struct{}   // like kick, but limited to one sync per hastenEvery
+	quit     <-chan struct{} // closed when the current incarnation ends
 
 	mu      sync.RWMutex
 	durable Seq
-	waiting time.Time     // when the oldest commit after the last sync began was made; zero: none
-	syncing time.Time     // the same for the sync under way
-	moved   chan struct{} // closed and replaced when durable moves
-	stopped bool          // durable will not move again
-	disk    *Disk         // of this life
-	lost    span          // from the first commit that a failure has lost to the last one
+	waiting time.Time     // time of the oldest commit not covered by a started sync; zero if none
+	syncing time.Time     // time of the oldest commit covered by the running sync; zero if none
+	moved   chan struct{} // closed and replaced when durable advances
+	stopped bool          // the store is closed, so durable will not advance again
+	disk    *Disk         // file system of the current incarnation
+	lost    span          // smallest span that includes all commits lost to disk failures
 
-	reading sync.RWMutex     // held while the snapshot is read, or replaced
+	reading sync.RWMutex     // guards snap
 	snap    *pebble.Snapshot // the durable state
-	dying   []dying          // by commits that are not durable
+	dying   []dying          // IDs removed by commits that are not durable yet
 }
 
-// Seq numbers the commits of one process run, from 1. It starts anew at every
-// Open.
+// Seq is the sequence number of a commit. It starts at 1 after each Open.
 type Seq uint64
 
-// span is the commits with from < Seq ≤ to.
+// span is the range of commits with from < Seq ≤ to.
 type span struct{ from, to Seq }
 
-// dying are record IDs that are dead once a commit is durable.
+// dying lists the record IDs that become dead when commit seq is durable.
 type dying struct {
 	seq Seq
 	ids []uint64
 }
 
-// begin begins a life, in which all that the database has is durable. It returns how many commits
-// of the life before are lost. Numbers go on behind theirs.
+// begin resets the syncer for a new incarnation, whose initial state is entirely durable. It returns the number
+// of commits that the previous incarnation lost. Their sequence numbers are not reused.
 func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -85,11 +84,11 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	return lost
 }
 
-// wasLost tells whether a failure has lost a commit. It is also true of the commits between two
-// failures, whose callers have long had their answer. The caller holds mu.
+// wasLost reports whether a commit was lost to a disk failure. It also returns true for durable commits between
+// two failures, which is harmless because their callers stopped waiting long ago. The caller must hold y.mu.
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
-// hastenEvery bounds how often SyncShortly causes a sync.
+// hastenEvery is the minimum interval between syncs triggered by SyncShortly.
 const hastenEvery = 50 * time.Millisecond
 
 func (y *syncer) run() {
@@ -107,9 +106,9 @@ func (y *syncer) run() {
 			hasten = y.hasten
 			continue
 		}
-		_ = y.s.Space.Admit(0) // room may come back while nothing is put
+		_ = y.s.Space.Admit(0) // detect freed disk space even when no Put is running
 		if y.unsynced.Load() > 0 {
-			_ = y.Sync() // the failure was logged where it happened
+			_ = y.Sync() // Disk has already logged the failure
 		}
 		for _, t := range y.s.tasks {
 			t.Soon()
@@ -117,15 +116,15 @@ func (y *syncer) run() {
 	}
 }
 
-// wrote counts bytes that went to the log.
+// wrote records that n bytes were appended to the log, and triggers a sync if SyncBytes is reached.
 func (y *syncer) wrote(n int) {
 	if y.unsynced.Add(int64(n)) >= y.s.Config.SyncBytes {
 		wait.Wake(y.kick)
 	}
 }
 
-// committed numbers a commit that was just applied, and notes which record IDs
-// are dead once it is durable. The caller holds DB.Mu.
+// committed assigns a sequence number to a commit that was just applied, and records the IDs that become dead
+// once it is durable. The caller must hold DB.Mu.
 func (y *syncer) committed(dead []uint64) Seq {
 	y.seq++
 	y.mu.Lock()
@@ -160,23 +159,23 @@ func (y *syncer) Sync() error {
 	return y.publish(seq, snap).Close()
 }
 
-// capture takes a snapshot of the rows that the sync will cover: each change in the
-// snapshot is in the log already.
+// capture returns the last commit and a snapshot of the rows for a sync to cover. Every change in the snapshot
+// has already been appended to the log.
 func (y *syncer) capture() (Seq, *pebble.Snapshot) {
 	y.s.Mu.Lock()
 	defer y.s.Mu.Unlock()
 	y.unsynced.Store(0)
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if y.syncing.IsZero() { // else the last sync failed
+	if y.syncing.IsZero() { // nonzero if the previous sync failed
 		y.syncing = y.waiting
 	}
 	y.waiting = time.Time{}
 	return y.seq, y.s.Rows.NewSnapshot()
 }
 
-// publish moves the watermark, the snapshot first, and returns the snapshot it
-// replaces.
+// publish installs snap as the durable state and then advances the watermark to seq. It returns the previous
+// snapshot, which the caller must close.
 func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
 	y.reading.Lock()
 	old := y.snap
@@ -197,7 +196,7 @@ func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
 	return old
 }
 
-// stop wakes the callers of WaitDurable, after the last life.
+// stop wakes all callers of WaitDurable when the store is closed.
 func (y *syncer) stop() {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -205,7 +204,7 @@ func (y *syncer) stop() {
 	close(y.moved)
 }
 
-// lag is the age of the oldest commit that is not durable.
+// lag returns the age of the oldest commit that is not durable, or 0 if there is none.
 func (y *syncer) lag() time.Duration {
 	y.mu.RLock()
 	defer y.mu.RUnlock()
@@ -217,24 +216,26 @@ func (y *syncer) lag() time.Duration {
 	return 0
 }
 
-// Read runs fn on the durable state.
+// Read calls fn with a snapshot of the durable state.
 func (y *syncer) Read(fn func(pebble.Reader) error) error {
 	y.reading.RLock()
 	defer y.reading.RUnlock()
 	return fn(y.snap)
 }
 
-// Durable returns the last commit that survives power loss. All before do too, except
-// those of which WaitDurable says ErrFailed.
+// Durable returns the latest commit that would survive a power loss. All earlier commits are also durable,
+// except those lost to a disk failure, for which WaitDurable returns ErrFailed.
 func (c *Store) Durable() Seq {
 	c.s.Syncer.mu.RLock()
 	defer c.s.Syncer.mu.RUnlock()
 	return c.s.Syncer.durable
 }
 
-// WaitDurable returns nil when commit seq and all before are durable, except those that
-// a failure has lost. It does not hasten the sync. Errors: that of ctx; ErrFailed if
-// the commit is lost, or if the store has failed before it was durable; ErrClosed.
+// WaitDurable waits until commit seq is durable. All earlier commits are then durable too, unless a disk
+// failure lost them. WaitDurable does not trigger a sync.
+//
+// It returns ErrFailed if the commit was lost or the disk failed before the commit became durable, ErrClosed if
+// the store was closed, and ctx.Err() if ctx is done.
 func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	y := c.s.Syncer
 	for {
@@ -262,20 +263,19 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	}
 }
 
-// SyncSoon makes all commits before the call durable as soon as the disk allows, and does not
-// wait for it. Callers that then use WaitDurable share a sync with all commits that are made
-// while the sync before is under way.
+// SyncSoon requests an immediate sync of all earlier commits, and returns without waiting for it. Callers can
+// then wait with WaitDurable. All commits made while one sync is running share the next sync.
 func (c *Store) SyncSoon() { wait.Wake(c.s.Syncer.kick) }
 
-// SyncShortly is SyncSoon for callers that do not wait: the sync begins within 50 ms, and all calls
-// of that time share it.
+// SyncShortly is like SyncSoon, but is meant for callers that do not wait for the result. The sync starts
+// within 50 ms, and is shared by all calls in that interval.
 func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.hasten) }
 
-// Flush hands all commits before the call to the operating system, so that they survive
-// the end of the process, however sudden. Power loss needs more: see Durable. It does
-// not wait for the disk.
+// Flush writes all earlier commits to the operating system, so that they survive a crash of the process. It
+// does not sync, so they may not survive a power loss; see Durable.
 func (c *Store) Flush() error {
-	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() }) // not before Write: a recovery replaces Log
+	// The closure defers reading c.s.Log until Write holds the lock, because a recovery replaces the log.
+	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() })
 }
 
 // Sync makes all commits before the call durable.

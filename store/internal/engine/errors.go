@@ -6,7 +6,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Package store says what each of these means.
+// These errors are documented in package store.
 var (
 	ErrFrozen      = errors.New("store is frozen")
 	ErrClosed      = errors.New("store is closed")

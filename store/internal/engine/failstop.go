@@ -17,33 +17,33 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Disk is a file system that stops at its first failed write: whatever is
-// written, created, renamed or removed after it never reaches the disk, which
-// is left as a crash at that instant would leave it. Pebble itself would
-// panic on a failed write of its log; here it goes on undisturbed into
-// memory, long enough for reads to be answered and for an orderly Close,
-// while the store refuses every write with ErrFailed.
+// Disk is a fail-stop file system. After the first failed write, no further write, creation, rename or removal
+// reaches the disk, which is left as if the process had crashed at that instant.
+//
+// Pebble panics on some write errors, so Disk hides them and redirects new files to memory. This lets Pebble
+// continue to serve reads and close cleanly, while the store rejects every write with ErrFailed.
 //
 //	              write fails
 //	disk ────────────────────────▶ stopped: new files in memory,
 //	                               writes to open files dropped,
 //	                               removals ignored, reads as before
 //
-// A failed sync counts as a failed write: what it should have covered may be
-// lost for good, so nothing after it may be called durable.
+// A failed sync is treated as a failed write. The data that it covered may be permanently lost, so nothing
+// written later can be reported as durable.
 //
-// Pebble calls neither ReuseForWrite nor OpenReadWrite, as it has no log and no shared cache here.
+// A store may stay in the failed state for a long time, and compactions into memory would eventually exhaust
+// it. Therefore pause blocks compactions, and endPause makes them fail.
 //
-// A store may stay failed for long, and compactions that go on would fill the
-// memory: after pause they stand still, until endPause makes them fail.
+// Disk does not wrap ReuseForWrite or OpenReadWrite. Pebble never calls them here, because it runs without its
+// own log and without a shared cache.
 type Disk struct {
 	vfs.FS
 	after  *vfs.MemFS // files created after the failure
 	cause  atomic.Pointer[error]
-	failed chan struct{} // closed at the failure
+	failed chan struct{} // closed on the first failure
 	onFail func(error)
-	// beforeTable is called before a table is created: what a table says must
-	// be durable in the log first.
+	// beforeTable is called before an sstable is created. It syncs the log, because the contents of an sstable
+	// must be durable in the log first.
 	beforeTable func() error
 
 	paused     chan struct{} // closed by pause
@@ -56,17 +56,17 @@ func newFailStop(fs vfs.FS, onFail func(error)) *Disk {
 		paused: make(chan struct{}), pauseEnded: make(chan struct{})}
 }
 
-// pause has compactions stand still, after a failure. It is called once.
+// pause blocks compactions after a failure. It must be called at most once.
 func (f *Disk) pause() { close(f.paused) }
 
-// endPause has compactions that stand still, and later ones, fail.
+// endPause makes all blocked and future compactions fail.
 func (f *Disk) endPause() { f.free.Do(func() { close(f.pauseEnded) }) }
 
-// errReleased ends a compaction of a failed store.
+// errReleased aborts a compaction in a failed store.
 var errReleased = fmt.Errorf("%w: compaction was given up", ErrFailed)
 
-// waitOut holds a compaction up until endPause; nil before pause. Pebble tries a
-// failed compaction again at once, so a failure takes a moment.
+// waitOut returns nil if pause has not been called. Otherwise it blocks until endPause and returns errReleased.
+// It sleeps briefly before returning, because Pebble retries a failed compaction immediately and would spin.
 func (f *Disk) waitOut() error {
 	select {
 	case <-f.paused:
@@ -80,13 +80,14 @@ func (f *Disk) waitOut() error {
 
 const releasePause = 5 * time.Millisecond
 
-// isCompaction tells compactions from flushes, by what Pebble says of the
-// files it creates (compaction.go, getDiskWriteCategoryForCompaction).
+// isCompaction distinguishes compactions from flushes by the write category that Pebble gives their files. See
+// getDiskWriteCategoryForCompaction in Pebble's compaction.go.
 func isCompaction(c vfs.DiskWriteCategory) bool {
 	return c == "pebble-compaction" || c == "pebble-blob-file-rewrite"
 }
 
-// Err is nil, or wraps ErrFailed and the first failure.
+// Err returns nil if no write has failed. Otherwise it returns an error that wraps ErrFailed and the first
+// failure.
 func (f *Disk) Err() error {
 	if p := f.cause.Load(); p != nil {
 		return *p
@@ -104,8 +105,8 @@ func (f *Disk) stop(op, name string, cause error) {
 	}
 }
 
-// isTable tells files Pebble writes in the background and may fail to write:
-// it tries again with a new file. Failures of all others must be hidden.
+// isTable reports whether a file is an sstable or blob file. Pebble writes these in the background and handles
+// a write error by retrying with a new file. Errors on all other files must be hidden from Pebble.
 func isTable(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
 }
@@ -126,7 +127,8 @@ func (f *Disk) createAfter(name string, category vfs.DiskWriteCategory) (vfs.Fil
 	return f.wrap(file, name, category), nil
 }
 
-// try does something that changes the disk, unless the disk has stopped, and stops it if that fails.
+// try runs an operation that modifies the disk, and reports whether it succeeded. It skips the operation if the
+// disk has already failed, and marks the disk as failed if the operation fails.
 func (f *Disk) try(op, name string, do func() error) (done bool) {
 	if f.stopped() {
 		return false
@@ -161,9 +163,9 @@ func (f *Disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 	return f.createAfter(name, category)
 }
 
-// isManifest tells files whose name must be on disk before Pebble makes the
-// marker that points to them: it syncs the directory only once for both, and
-// after a power loss in between there might be a marker to nothing.
+// isManifest reports whether a file is a Pebble manifest. Its directory entry must be durable before Pebble
+// creates the marker file that points to it. Pebble syncs the directory only once for both files, so a power
+// loss could otherwise leave a dangling marker.
 func isManifest(name string) bool {
 	return strings.HasPrefix(filepath.Base(name), "MANIFEST-")
 }
@@ -178,7 +180,7 @@ func (f *Disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil || isTable(name) {
 		return file, err
 	}
-	return f.wrap(file, name, vfs.WriteCategoryUnspecified), nil // the log syncs what it finds
+	return f.wrap(file, name, vfs.WriteCategoryUnspecified), nil // wrapped because the log syncs existing segments
 }
 
 func (f *Disk) OpenDir(name string) (vfs.File, error) {
@@ -194,7 +196,7 @@ func (f *Disk) Remove(name string) error {
 		_ = f.after.Remove(name)
 		return nil
 	}
-	return f.FS.Remove(name) // a file left over is tidied up at the next Open
+	return f.FS.Remove(name) // not fatal: the next Open deletes leftover files
 }
 
 func (f *Disk) RemoveAll(name string) error {
@@ -219,10 +221,11 @@ func (f *Disk) Link(oldname, newname string) error {
 		}
 		f.stop("link", oldname, err)
 	}
-	return vfs.Copy(f, oldname, newname) // into memory: Pebble goes on to read the table that it ingests
+	return vfs.Copy(f, oldname, newname) // copy to memory, because Pebble will read the table that it ingests
 }
 
-// Lock is for the databases. They are in a directory that DB has locked, or that is read-only.
+// Lock acquires the lock file of one of the databases. On a read-only file system, it marks the disk as failed
+// and pretends to succeed. This is safe because the enclosing directory is either locked by DB or read-only.
 func (f *Disk) Lock(name string) (io.Closer, error) {
 	lock, err := f.FS.Lock(name)
 	if !errors.Is(err, syscall.EROFS) {
@@ -250,7 +253,8 @@ func (f *Disk) Stat(name string) (vfs.FileInfo, error) {
 
 func (f *Disk) Unwrap() vfs.FS { return f.FS }
 
-// failStopFile is a file opened while the disk was well, or one of a later compaction.
+// failStopFile wraps a file that was opened on disk, or an in-memory compaction output created after the
+// failure.
 type failStopFile struct {
 	vfs.File
 	fs         *Disk
@@ -259,8 +263,8 @@ type failStopFile struct {
 	compaction bool
 }
 
-// write carries out one write operation, or drops it after the failure.
-// Tables go on being written: nothing on disk refers to them any more.
+// write runs one write or sync operation, or drops it if the disk has failed. Writes to sstables continue after
+// a failure; they are harmless because no manifest on disk will refer to these files.
 func (f *failStopFile) write(op string, do func() error) error {
 	if f.fs.stopped() && !f.table {
 		return nil
@@ -311,7 +315,7 @@ func (f *failStopFile) SyncTo(length int64) (fullSync bool, err error) {
 	return fullSync, err
 }
 
-// Close stops the disk instead of returning an error: Pebble has synced the file before.
+// Close marks the disk as failed instead of returning an error. Pebble has already synced the file.
 func (f *failStopFile) Close() error {
 	if err := f.File.Close(); err != nil {
 		f.fs.stop("close", f.name, err)

@@ -13,38 +13,38 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// ErrKeysGone: the store does not keep the keys any more that a follower still needs. The
-// follower has to open the keys anew.
+// ErrKeysGone means that the store has discarded keys that a follower still needs. The follower must start over
+// with OpenKeys.
 var ErrKeysGone = errors.New("keys are not kept any more")
 
-// KeysLease is how long a follower may use its keys after a request that returned all newer
-// ones.
+// KeysLease is how long a follower may rely on its set of keys after a FollowKeys call that brought it fully up
+// to date.
 const KeysLease = 2 * time.Second
 
 const (
 	maxFollowers   = 256
-	maxFollower    = 64      // bytes of a name
-	forgetFollower = 5       // leases after which a silent follower is forgotten
-	maxTail        = 4 << 20 // keys kept
-	tailChunk      = 1 << 16 // keys whose memory is allocated together
-	// keepTail is how long keys are kept after the last follower was heard: a frontend that
-	// starts again within that time goes on where it was.
+	maxFollower    = 64      // maximum length of a follower's name, in bytes
+	forgetFollower = 5       // number of lease periods after which an unresponsive follower is dropped
+	maxTail        = 4 << 20 // maximum number of keys retained
+	tailChunk      = 1 << 16 // number of keys per allocation
+	// keepTail is how long keys are retained after the last request from any follower. A frontend that restarts
+	// within this time can resume where it stopped.
 	keepTail = 10 * time.Minute
 	maxReply = 256 << 10
-	soonKeys = 64 << 10               // so many new keys are sent at once
-	keysWait = 500 * time.Millisecond // fewer wait so long, unless a sync needs them
+	soonKeys = 64 << 10               // this many new keys are sent immediately
+	keysWait = 500 * time.Millisecond // maximum delay for fewer keys, unless a sync is waiting for them
 )
 
-// Keys are what OpenKeys found.
+// Keys describes where a follower starts in the stream of index keys.
 type Keys struct {
-	Epoch   string // of this opening of the store
-	From    uint64 // where FollowKeys begins
-	Entries uint64 // about how many keys there are
+	Epoch   string // random ID that changes with each Open
+	From    uint64 // the from argument for the first call to FollowKeys
+	Entries uint64 // approximate number of keys in the index
 }
 
-// OpenKeys begins to follow the keys of all multihashes that are put. ScanKeys gives
-// those put before, FollowKeys all others. A follower that has begun before begins
-// anew.
+// OpenKeys registers a follower of the index keys. ScanKeys returns the keys of the multihashes that were put
+// before this call, and FollowKeys returns all later ones. If the follower is already registered, it starts
+// over.
 func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
@@ -60,8 +60,9 @@ func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	return Keys{Epoch: c.s.tail.epoch, From: from, Entries: c.s.Index.Entries()}, nil
 }
 
-// ResumeKeys has a follower go on with FollowKeys where another one has stopped: at from, of
-// that epoch. ErrKeysGone: keys put since then are not kept, so open them anew.
+// ResumeKeys registers a follower that continues with FollowKeys from the epoch and offset at which an earlier
+// follower stopped. It returns ErrKeysGone if the keys since then are no longer retained, in which case the
+// follower must call OpenKeys.
 func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
@@ -76,12 +77,11 @@ func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 	return Keys{Epoch: epoch, From: from, Entries: c.s.Index.Entries()}, nil
 }
 
-// KeyRegions is how many regions ScanKeys has. The first byte of a key is its region.
+// KeyRegions is the number of regions into which ScanKeys divides the keys. A key's region is its first byte.
 const KeyRegions = postings.Regions
 
-// ScanKeys calls fn with the keys of a region, ascending, with some of them several
-// times. A key is the first 64 bits of the keyed hash of a multihash. After an error
-// some may be missing.
+// ScanKeys calls fn for the keys of a region in ascending order, possibly with duplicates. A key is the first
+// 64 bits of the keyed hash of a multihash. If ScanKeys returns an error, some keys may have been missed.
 func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	if region < 0 || region >= KeyRegions {
 		return fmt.Errorf("region %d of %d: %w", region, KeyRegions, rows.ErrInvalid)
@@ -89,8 +89,8 @@ func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	return c.ScanKeysFrom(uint64(region)<<56, func(key uint64) bool { fn(key); return true })
 }
 
-// ScanKeysFrom calls fn with the keys of a region from one of them on, until fn returns false.
-// What ScanKeys says of keys is true of these.
+// ScanKeysFrom is like ScanKeys, but starts at the key from and covers the rest of that key's region. It stops
+// early if fn returns false.
 func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 	if err := c.s.Enter(); err != nil {
 		return err
@@ -99,17 +99,18 @@ func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 	return c.s.Index.ScanFrom(from, fn)
 }
 
-// AwaitFollowers waits until LoadPostings may add keys without outrunning a follower.
+// AwaitFollowers waits until LoadPostings can add keys without overwriting any that a follower still needs.
 func (s *DB) AwaitFollowers() { s.tail.room(s.Disk.failed) }
 
-// FollowKeys returns the keys put since from, and waits up to half a second for some.
-// With the next call, whose from is the end of this answer, the follower confirms that
-// it has them.
+// FollowKeys returns the keys that were added at or after the offset from, waiting up to half a second for some
+// to arrive. The follower acknowledges them by passing the end offset of this response as from in its next
+// call.
 //
-// lease is how long from the beginning of the call the follower may go by the keys it
-// has then. It is 0 if the follower has not got all keys yet, or did not confirm the
-// answer before. No ad becomes durable before all followers with a lease have its keys.
-// ErrKeysGone: open them anew.
+// lease is how long the follower may rely on its set of keys, measured from the start of the call. It is 0 if
+// more keys remain to be fetched, or if the follower did not acknowledge the previous response. No ad is
+// reported as durable until every follower with a valid lease has its keys.
+//
+// If FollowKeys returns ErrKeysGone, the follower must start over with OpenKeys.
 func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
 	if epoch != c.s.tail.epoch {
 		return nil, 0, fmt.Errorf("the store was opened anew: %w", ErrKeysGone)
@@ -117,29 +118,36 @@ func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uin
 	return c.s.tail.follow(ctx, follower, from)
 }
 
-// tail is the end of the sequence of all keys ever put: the last ones, as long as there are
-// followers. It outlives a recovery of the store in place.
+// tail streams newly added index keys to followers. A follower is a frontend that keeps a copy of the store's
+// keys, so that it need not query this indexer for multihashes that the indexer does not have.
+//
+// Keys are numbered consecutively, and the newest maxTail of them are retained in a ring buffer while there are
+// followers. A follower polls for new keys and receives a lease when it is up to date. The syncer does not
+// report a commit as durable until each follower has acknowledged its keys or lost its lease, so a follower
+// with a valid lease knows every key of every durable ad.
+//
+// The tail is preserved when the store recovers from a disk failure.
 type tail struct {
 	epoch string
 
 	mu          sync.Mutex
-	first, next uint64 // the keys with first ≤ number < next are kept
+	first, next uint64 // the keys numbered in [first, next) are retained
 	ring        [maxTail / tailChunk]*[tailChunk]uint64
-	urgent      uint64 // a sync waits until followers have the keys before this one
+	urgent      uint64 // a sync is waiting for followers to get the keys numbered below this
 	followers   map[string]*follower
-	heard       time.Time     // the last request of any follower
-	closed      bool          // room waits for no follower any more
+	heard       time.Time     // time of the last request from any follower
+	closed      bool          // makes room return without waiting
 	changed     chan struct{} // closed and replaced by wake
 }
 
 type follower struct {
-	has   uint64    // the follower has all keys before this one
-	sent  uint64    // the store has sent all keys before this one
-	until time.Time // end of the follower's lease
+	has   uint64    // the follower has acknowledged all keys numbered below this
+	sent  uint64    // all keys numbered below this have been sent
+	until time.Time // expiry of the follower's lease
 	heard time.Time
 }
 
-// count returns how many followers have a lease.
+// count returns the number of followers that have a valid lease.
 func (t *tail) count(now time.Time) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -155,13 +163,14 @@ func newTail() *tail {
 	return &tail{epoch: rand.Text(), followers: make(map[string]*follower), changed: make(chan struct{})}
 }
 
-// wake has follow, await and room look again. The caller holds mu.
+// wake makes follow, await and room recheck their conditions. The caller must hold t.mu.
 func (t *tail) wake() {
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
 
-// key is the place in the ring for the key of a number. The caller holds mu.
+// key returns the ring slot for the key with the given number, allocating it if necessary. The caller must hold
+// t.mu.
 func (t *tail) key(number uint64) *uint64 {
 	chunk := &t.ring[number%maxTail/tailChunk]
 	if *chunk == nil {
@@ -170,14 +179,14 @@ func (t *tail) key(number uint64) *uint64 {
 	return &(*chunk)[number%tailChunk]
 }
 
-// end is the number of keys so far.
+// end returns the number of keys added so far.
 func (t *tail) end() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.next
 }
 
-// add takes keys that can be found from now on.
+// add appends keys that have just become visible to lookups.
 func (t *tail) add(hs []postings.Hash) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,14 +206,14 @@ func (t *tail) add(hs []postings.Hash) {
 	}
 }
 
-// open has a follower begin with the next key.
+// open registers a follower that starts at the next key to be added.
 func (t *tail) open(name string) (from uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.next, t.join(name, t.next)
 }
 
-// resume has a follower begin with a key that is kept.
+// resume registers a follower that starts at an earlier key, which must still be retained.
 func (t *tail) resume(name string, from uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -218,7 +227,7 @@ func (t *tail) gone(from uint64) error {
 	return fmt.Errorf("keys from %d are wanted, there are those from %d to %d: %w", from, t.first, t.next, ErrKeysGone)
 }
 
-// join notes a follower. The caller holds mu.
+// join registers a follower at the given offset. The caller must hold t.mu.
 func (t *tail) join(name string, at uint64) error {
 	if name == "" || len(name) > maxFollower {
 		return fmt.Errorf("a follower's name has 1 to %d bytes: %w", maxFollower, rows.ErrInvalid)
@@ -232,13 +241,13 @@ func (t *tail) join(name string, at uint64) error {
 		f = &follower{}
 		t.followers[name] = f
 	}
-	// A lease stays: the follower may still go by it.
+	// Keep any existing lease, because the follower may still be relying on it.
 	t.heard = time.Now()
 	f.has, f.sent, f.heard = at, at, t.heard
 	return nil
 }
 
-// tidy forgets followers that are gone. The caller holds mu.
+// tidy drops followers that have stopped polling. The caller must hold t.mu.
 func (t *tail) tidy(now time.Time) {
 	maps.DeleteFunc(t.followers, func(_ string, f *follower) bool { return now.Sub(f.heard) > forgetFollower*KeysLease })
 }
@@ -277,9 +286,11 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	return keys, KeysLease, nil
 }
 
-// await returns when all followers with a lease have all keys before a number; false if quit was
-// closed before. A lease is extended only for a follower that gets all keys there are, and
-// only after it confirmed the answer before: so await takes one lease at most.
+// await waits until every follower with a valid lease has acknowledged the keys numbered below before. It
+// returns false if quit is closed first.
+//
+// The wait lasts at most one lease period, because a lease is renewed only when the follower has acknowledged
+// the previous response and is sent all remaining keys.
 func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -304,8 +315,8 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	}
 }
 
-// room waits while a follower lacks half of the ring, so that no key is replaced before the follower has
-// it. room gives up on a silent follower, and returns when quit is closed or the store closes.
+// room waits while any follower is more than half the ring behind, so that keys are not overwritten before they
+// are sent. It drops unresponsive followers, and returns early if quit is closed or the store is closing.
 func (t *tail) room(quit <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -319,7 +330,7 @@ func (t *tail) room(quit <-chan struct{}) {
 	}
 }
 
-// close ends room.
+// close makes current and future calls to room return.
 func (t *tail) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -327,7 +338,8 @@ func (t *tail) close() {
 	t.wake()
 }
 
-// wait unlocks mu until the next wake, for most at the longest; false if quit is closed.
+// wait releases t.mu until the next call to wake or until the duration most has elapsed. It returns false if
+// quit is closed.
 func (t *tail) wait(most time.Duration, quit <-chan struct{}) bool {
 	changed := t.changed
 	t.mu.Unlock()

@@ -19,23 +19,26 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// FormatNumber is the layout this code writes. It reads all from OldestFormat on, the first
-// that was released: a higher number is refused with ErrNewerFormat, a lower one with
-// ErrOldFormat. A change of the number of store/wal or of store/postings raises this one too:
-// doc/manual/upgrade.md tells operators by it which program opens a directory.
+// FormatNumber is the on-disk format that this code writes. OldestFormat is the oldest format that it reads,
+// and the first one that was released. Open returns ErrNewerFormat or ErrOldFormat for formats outside this
+// range.
+//
+// FormatNumber must also be incremented when the format of store/wal or store/postings changes, because
+// doc/manual/upgrade.md uses it to tell operators which version can open a directory.
 const (
 	FormatNumber = 9
 	OldestFormat = 8
 )
 
-// FormatFile stands beside the databases and is written before them.
+// FormatFile holds the format number. It is in the data directory, and is written before the databases are
+// created.
 const (
 	FormatFile   = "FORMAT"
 	formatPrefix = "signpost-store "
 )
 
-// FindFormat reads the format number without writing anything. exists is
-// false for a directory that holds no store yet.
+// FindFormat checks the format number of a directory without writing anything. exists is false if the directory
+// does not contain a store yet.
 func FindFormat(fsys vfs.FS, dir string) (exists bool, err error) {
 	number, err := readFormat(fsys, dir)
 	switch {
@@ -50,8 +53,7 @@ func FindFormat(fsys vfs.FS, dir string) (exists bool, err error) {
 	return true, nil
 }
 
-// CheckFormat refuses the number of a format that Open does not take:
-// ErrNewerFormat, ErrOldFormat.
+// CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
 func CheckFormat(number int) error {
 	switch {
 	case number < OldestFormat:
@@ -62,7 +64,7 @@ func CheckFormat(number int) error {
 	return nil
 }
 
-// SecretID tells one index secret from another without saying what it is.
+// SecretID returns a fingerprint that identifies an index secret without revealing it.
 func SecretID(secret []byte) string {
 	sum := sha256.Sum256(append([]byte("signpost index secret\x00"), secret...))
 	return hex.EncodeToString(sum[:16])
@@ -87,7 +89,8 @@ func readFormat(fsys vfs.FS, dir string) (int, error) {
 	return number, nil
 }
 
-// raiseFormat keeps older programs from a directory that this one is about to change.
+// raiseFormat updates the format file to FormatNumber, so that older versions cannot open a directory that this
+// version is about to modify.
 func raiseFormat(fsys vfs.FS, dir string) error {
 	number, err := readFormat(fsys, dir)
 	if err != nil || number == FormatNumber {
@@ -96,7 +99,7 @@ func raiseFormat(fsys vfs.FS, dir string) error {
 	return WriteFormat(fsys, dir)
 }
 
-// WriteFormat writes the file so that it is there whole or not at all.
+// WriteFormat atomically writes the format file.
 func WriteFormat(fsys vfs.FS, dir string) error {
 	tmp := fsys.PathJoin(dir, FormatFile+".tmp")
 	if err := database.WriteFile(fsys, tmp, []byte(formatPrefix+strconv.Itoa(FormatNumber)+"\n")); err != nil {
@@ -108,12 +111,12 @@ func WriteFormat(fsys vfs.FS, dir string) error {
 	return database.SyncDir(fsys, dir)
 }
 
-// lockPatience is how long Open waits for a lock: after a kill -9 the kernel
-// may hold it for a moment longer.
+// lockPatience is how long Open waits for the directory lock. After a process is killed, the kernel may take a
+// moment to release its lock.
 const lockPatience = 3 * time.Second
 
-// LockDir takes the directory's lock. A directory in use by a living process
-// gives ErrInUse when the patience is over.
+// LockDir locks a data directory. It returns ErrInUse if this process already holds the lock, or if another
+// process still holds it after the duration patience.
 func LockDir(fsys vfs.FS, dir string, patience time.Duration) (*pebble.Lock, error) {
 	for start := time.Now(); ; time.Sleep(min(50*time.Millisecond, patience-time.Since(start))) {
 		lock, err := pebble.LockDirectory(dir, fsys)

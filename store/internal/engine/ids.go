@@ -9,10 +9,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// idAllocator hands out record IDs from 1 up. It reserves them in blocks: the
-// row is written before or with the first use of a block, and the log is
-// replayed as a prefix, so an ID on disk is never handed out again. DB.Mu
-// guards it.
+// idAllocator allocates record IDs, starting at 1. It reserves them in blocks, and logs each reservation no
+// later than the first use of the block. Because recovery replays a prefix of the log, an ID that is on disk is
+// never allocated again. DB.Mu guards the allocator.
 type idAllocator struct {
 	next, reserved uint64
 }
@@ -29,8 +28,8 @@ func (a *idAllocator) load(r pebble.Reader) error {
 	return nil
 }
 
-// NewID returns an ID never used before, reserving a block with the change if
-// none is left. The IDs of a change that is not applied were not used.
+// NewID allocates a record ID, reserving a new block in the transaction if necessary. If the transaction is not
+// committed, its IDs remain available.
 func (t *Tx) NewID() (uint64, error) {
 	if t.ids.next == t.ids.reserved {
 		t.ids.reserved += idBlock

@@ -14,27 +14,27 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// The store has one write-ahead log for its two databases, so that rows and
-// postings have one order: what is left of the log after a crash is a prefix
-// of what was written, and a mark in it has its postings before it.
+// The two databases share one write-ahead log, which orders rows and postings relative to each other. A crash
+// leaves a prefix of the log, so a progress mark that survives is always preceded by the postings that it
+// covers. There are two kinds of frame:
 //
-//	change of rows ──► frame of kind rows:     seq8, Pebble batch
-//	Put            ──► frame of kind postings: id8, hashes of 10 bytes
+//	KindRows      8-byte sequence number, Pebble batch
+//	kindPostings  8-byte record ID, hashes of 10 bytes each
 //
-// The rows' database has no log of its own. Each of its batches carries the
-// number of its frame (KeyLogSeq), so that a replay knows where it stopped.
-// The index says up to which position it has flushed (postings.Flushed).
+// The row database has no log of its own. Each batch stores its sequence number under KeyLogSeq, which tells
+// replay where to resume. The index tracks the log position up to which it has flushed
+// (postings.Index.Flushed).
 
 const (
 	KindRows     = 1
 	kindPostings = 2
 
-	// hashesPerFrame bounds a frame of postings to about 2.5 MiB.
+	// hashesPerFrame limits a frame of postings to about 2.5 MiB.
 	hashesPerFrame = 1 << 18
 )
 
-// errLogLacks is for a log that does not reach from what the tables have to the last change in
-// them.
+// errLogLacks means that the log does not connect to the state in the sstables: it starts too late or ends too
+// early.
 var errLogLacks = fmt.Errorf("files are missing or cut: %w", rows.ErrCorrupt)
 
 func (s *DB) logConfig() wal.Config {
@@ -46,11 +46,11 @@ func (s *DB) logConfig() wal.Config {
 	return cfg
 }
 
-// CorruptFrame is the error for frames no store wrote.
+// CorruptFrame returns the error for a malformed log frame at pos.
 func CorruptFrame(pos wal.Pos) error { return fmt.Errorf("log frame at %d: %w", pos, rows.ErrCorrupt) }
 
-// logRows appends a batch to the log and applies it. The caller holds Mu, so
-// that the order of frames is that of the database.
+// logRows appends a batch to the log and applies it to the row database. The caller must hold s.Mu, so that
+// batches are logged in the order in which they are applied.
 func (s *DB) logRows(b *pebble.Batch) error {
 	seq := s.RowSeq + 1
 	if err := b.Set([]byte(rows.KeyLogSeq), binary.BigEndian.AppendUint64(nil, seq), nil); err != nil {
@@ -65,8 +65,8 @@ func (s *DB) logRows(b *pebble.Batch) error {
 	return s.Rows.Apply(b, pebble.NoSync)
 }
 
-// LogPostings appends hashes of one record ID to the log and puts them into
-// the index. It waits while the index is full.
+// LogPostings appends the hashes for one record ID to the log and adds them to the index. It blocks while the
+// index's memtables are full.
 func (s *DB) LogPostings(id uint64, hs []postings.Hash) error {
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], id)
@@ -93,9 +93,9 @@ func (s *DB) putLogged(id uint64, head []byte, hs []postings.Hash) error {
 	return nil
 }
 
-// LoadPostings puts postings into the index that are in no log, but for those of removed records. It
-// returns the number for which Index.Loaded says when all are durable. It waits while the index is full.
-// AwaitFollowers comes first.
+// LoadPostings adds postings to the index without logging them, skipping those of removed records. They are
+// durable once Index.Loaded reaches the returned number. LoadPostings blocks while the index's memtables are
+// full. The caller must call AwaitFollowers first.
 func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 	gone := func(p postings.Posting) bool { return p.ID == 0 || s.Dead.has(p.ID) }
 	if slices.ContainsFunc(ps, gone) {
@@ -112,14 +112,14 @@ func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 	return number, s.Disk.Err()
 }
 
-// replayRows brings the rows' database up to the end of the log.
+// replayRows applies the logged batches that are missing from the row database.
 func (s *DB) replayRows() (err error) {
 	if s.RowSeq, _, err = GetRow(s.Rows, []byte(rows.KeyLogSeq), rows.DecodeSeq); err != nil {
 		return inPart("rows", err)
 	}
 	inTables, last, from := s.RowSeq, uint64(0), wal.Pos(0)
 	if inTables == 0 {
-		from = 1 // nothing was dropped yet
+		from = 1 // nothing was flushed, so the log must be complete
 	}
 	err = s.replay(from, func(pos wal.Pos, kind byte, payload []byte) error {
 		if kind != KindRows {
@@ -156,7 +156,7 @@ func (s *DB) replayRows() (err error) {
 	return err
 }
 
-// replayPostings repeats the Puts the index has not flushed.
+// replayPostings adds the logged postings that the index had not flushed.
 func (s *DB) replayPostings() error {
 	var hs []postings.Hash
 	return s.replay(wal.Pos(s.Index.Flushed()+1), func(pos wal.Pos, kind byte, payload []byte) error {
@@ -175,8 +175,8 @@ func (s *DB) replayPostings() error {
 	})
 }
 
-// replay calls fn for each frame of the log from a position on, which the log must have; 0: for
-// all there are.
+// replay calls fn for each log frame from the position from onward, and fails if the log no longer contains
+// that position. If from is 0, it replays all remaining frames.
 func (s *DB) replay(from wal.Pos, fn func(pos wal.Pos, kind byte, payload []byte) error) error {
 	if s.damaged != nil {
 		return s.replayDamaged(fn)
@@ -188,19 +188,20 @@ func (s *DB) replay(from wal.Pos, fn func(pos wal.Pos, kind byte, payload []byte
 	return inPart("log", err)
 }
 
-// TidyLog drops the part of the log that the tables of both databases have. With force it
-// flushes the index first, so that they have all of the log.
+// TidyLog flushes the row database and drops the prefix of the log that both databases have flushed. If force
+// is true, it also flushes the index, so that the entire log becomes redundant.
 func (s *DB) TidyLog(ctx context.Context, force bool) error {
 	s.Tidying.Lock()
 	defer s.Tidying.Unlock()
 	if force {
-		// With a frame of no postings the index has all that the log has, also if only rows have changed.
+		// Log an empty frame of postings, so that the index's flushed position reaches the end of the log even
+		// if only rows have changed.
 		if err := errors.Join(s.putLogged(0, make([]byte, 8), nil), s.Index.Flush(ctx)); err != nil {
 			return err
 		}
 	}
 	s.Mu.Lock()
-	rows := s.Log.Next() // every frame of rows below is in the database's memory
+	rows := s.Log.Next() // every batch below this position has been applied to the row database
 	s.Mu.Unlock()
 	if err := s.Rows.Flush(); err != nil {
 		return err
@@ -211,17 +212,17 @@ func (s *DB) TidyLog(ctx context.Context, force bool) error {
 	return s.Log.Drop(min(rows, wal.Pos(s.Index.Flushed())+1))
 }
 
-// logSegments is how many segments make a log of the size at which it is shortened: the one being
-// written always stays.
+// logSegments is the number of segments in a log that has reached the truncation threshold. The log needs
+// several, because the active segment is never dropped.
 const logSegments = 4
 
-// shortenLog makes the task that keeps the log short.
+// shortenLog returns the background task that truncates the log.
 func (s *DB) shortenLog() *Task {
 	type state struct {
 		next    wal.Pos
 		flushed uint64
 	}
-	var seen state // when the log was last shortened
+	var seen state // state at the last truncation
 	return NewTask("log could not be shortened, it is tried again", func(ctx context.Context) error {
 		size, now := s.Log.Size(), state{s.Log.Next(), s.Index.Flushed()}
 		if size < s.Config.LogBytes || now == seen {

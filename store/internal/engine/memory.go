@@ -1,16 +1,17 @@
 package engine
 
-// memory is how Config.MemoryBytes is divided.
+// memory is the division of Config.MemoryBytes.
 //
 //	├── work ──┤── rows ──┤──────────────── postings ────────────────┤
 //	            memtables, memtable  memtable   cache      flushes,
 //	            cache      filling   flushing              compactions
 //
-// Work is a quarter, at most 32 MiB: the log's buffer, tables
-// being written, blocks being merged, readers of open tables, scratch of
-// writers, and all this once more until it is collected. A quarter of the rest
-// is for rows, and of what is for postings a quarter each is for the two
-// memtables and the cache.
+// A quarter of the budget, up to 32 MiB, is working memory. It covers the log buffer, sstables being written,
+// blocks being merged, sstable readers and scratch buffers, and the same amount again for garbage awaiting
+// collection.
+//
+// The row database gets a quarter of the remainder, and the postings index gets the rest. The index uses a
+// quarter of its share for each of its two memtables, and a quarter for its cache.
 type memory struct{ work, rows, postings int64 }
 
 const maxWorkBytes = 32 << 20
@@ -22,12 +23,13 @@ func memoryOf(bytes int64) (m memory) {
 	return m
 }
 
-// OffHeapBytes is how much of Config.MemoryBytes is used outside of Go's heap,
-// for a process that sets a limit to that (runtime/debug.SetMemoryLimit): the memtables
-// of postings. With cgo, which nothing that is shipped has, Pebble's caches are outside too.
+// OffHeapBytes returns how much of a Config.MemoryBytes budget is allocated outside the Go heap, namely the
+// memtables of the postings index. A process needs this value to compute its limit for
+// runtime/debug.SetMemoryLimit. In cgo builds Pebble's caches are also off-heap, but released binaries do not
+// use cgo.
 func OffHeapBytes(memoryBytes int64) int64 {
 	return memoryOf(Config{MemoryBytes: memoryBytes}.WithDefaults().MemoryBytes).postings / 4 * 2
 }
 
-// openFiles bounds the tables of rows kept open: a reader takes some 16 KiB.
+// openFiles returns the maximum number of open sstables for the row database. Each reader uses about 16 KiB.
 func openFiles(memoryBytes int64) int { return int(min(4096, max(128, memoryBytes>>16))) }

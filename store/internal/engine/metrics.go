@@ -9,8 +9,7 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 )
 
-// counts are the numbers of one store. They count whether or not there is a
-// registerer.
+// counts holds the metrics of one store. They are updated even if no registerer is configured.
 type counts struct {
 	Puts             prometheus.Counter     `metric:"signpost_store_puts_total" help:"Multihashes put into the index, distinct within a batch."`
 	Commits          *prometheus.CounterVec `metric:"signpost_store_commits_total" labels:"verdict" help:"Advertisements committed, by verdict."`
@@ -26,9 +25,9 @@ type counts struct {
 	durableSeconds   prometheus.Histogram   `metric:"signpost_store_durable_seconds" buckets:"0.001 2 14" help:"Age in seconds of the oldest commit of a sync when it became durable."`
 	followSeconds    prometheus.Histogram   `metric:"signpost_store_follow_seconds" buckets:"0.0005 2 14" help:"Seconds a sync waited until all frontends that follow this indexer's keys had the new ones."`
 
-	Hits, Misses, FindErrors prometheus.Counter // of finds
+	Hits, Misses, FindErrors prometheus.Counter // children of finds
 
-	*prometheus.Registry // of all, and of the metrics of the layers above
+	*prometheus.Registry // contains these metrics and those of the layers above
 }
 
 func newCounts() *counts {

@@ -8,18 +8,17 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// PebbleOptions fits Pebble to this data: random point writes and reads, no
-// scans of postings.
+// PebbleOptions returns the options for the row database, which is tuned for random point reads and writes.
 func (s *DB) PebbleOptions() *pebble.Options {
 	memory := memoryOf(s.Config.MemoryBytes).rows
 	opts := &pebble.Options{
 		FS:                 s.Disk,
 		FormatMajorVersion: postings.PebbleVersion,
-		DisableWAL:         true, // log.go
+		DisableWAL:         true, // the store has its own log; see log.go
 		Logger:             database.Logger{Log: s.Config.Logger},
 		EventListener:      s.eventListener(),
-		// Pebble takes its memtables out of the cache's size: up to four may
-		// stand, one filling and the others being flushed.
+		// Pebble charges its memtables to the cache. There can be up to four: one active, and the others being
+		// flushed.
 		CacheSize:                   memory,
 		MemTableSize:                uint64(min(max(memory/8, 256<<10), 64<<20)),
 		MemTableStopWritesThreshold: 4,
@@ -38,7 +37,7 @@ func (s *DB) PebbleOptions() *pebble.Options {
 		l.IndexBlockSize = 64 << 10
 		l.FilterPolicy = bloom.FilterPolicy(10)
 	}
-	// Snappy above, zstd in the bottom level, where nine tenths of the data is.
+	// Use zstd for the bottom level, which holds 90% of the data, and Snappy for the others.
 	opts.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionBalanced })
 	return opts
 }

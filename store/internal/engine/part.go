@@ -1,6 +1,6 @@
 package engine
 
-// PartError says in which part of a store opening ended.
+// PartError identifies the component of the store that failed to open.
 type PartError struct {
 	Part string
 	Err  error

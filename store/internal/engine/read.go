@@ -10,11 +10,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// With these the layers above name no type of Pebble.
+// These aliases let the layers above avoid importing Pebble.
 type (
-	// Reader is the rows as they are now, as of a moment, or as a change leaves them.
+	// Reader is a view of the rows: the live database, a snapshot, or a transaction's batch.
 	Reader = pebble.Reader
-	// Snapshot is the rows as of a moment.
+	// Snapshot is a point-in-time view of the rows.
 	Snapshot = pebble.Snapshot
 )
 
@@ -34,7 +34,7 @@ func GetRow[T any](r pebble.Reader, key []byte, decode func([]byte) (T, error)) 
 	return row, err == nil, errors.Join(err, closer.Close())
 }
 
-// Get reads the row that a peer has of a kind; the zero value if the peer has none.
+// Get reads peer p's row of type T. If there is none, it returns the zero value and ok is false.
 func Get[T any, P interface {
 	*T
 	rows.PeerRow
@@ -42,7 +42,7 @@ func Get[T any, P interface {
 	return GetRow(r, rows.Key(P(nil), p), rows.Decode[T, P])
 }
 
-// Each calls fn for all rows of a kind, in the order of peers. fn returns ErrStop to end.
+// Each calls fn for every row of type T, in key order. fn can return ErrStop to stop early.
 func Each[T any, P interface {
 	*T
 	rows.PeerRow
@@ -61,16 +61,16 @@ func Each[T any, P interface {
 	})
 }
 
-// ErrStop ends a scan early without being an error.
+// ErrStop is returned by a callback to stop a scan early. The scan then returns nil.
 var ErrStop = errors.New("stop")
 
-// Scan calls fn for the rows with start ≤ key < end, in order. Key and value
-// are valid during the call; fn returns ErrStop to end.
+// Scan calls fn for each row with start ≤ key < end, in ascending order. The key and value are valid only
+// during the call. fn can return ErrStop to stop early.
 func Scan(r pebble.Reader, start, end []byte, fn func(key, value []byte) error) error {
 	return scan(r, start, end, (*pebble.Iterator).First, (*pebble.Iterator).Next, fn)
 }
 
-// ScanBack is Scan from the last row to the first.
+// ScanBack is like Scan, but iterates in descending order.
 func ScanBack(r pebble.Reader, start, end []byte, fn func(key, value []byte) error) error {
 	return scan(r, start, end, (*pebble.Iterator).Last, (*pebble.Iterator).Prev, fn)
 }
@@ -92,18 +92,18 @@ func scan(r pebble.Reader, start, end []byte, first, next func(*pebble.Iterator)
 	return errors.Join(err, it.Close())
 }
 
-// ScanPrefix is Scan for all rows whose key begins with prefix.
+// ScanPrefix is like Scan, but visits the rows whose keys have the given prefix.
 func ScanPrefix(r pebble.Reader, prefix []byte, fn func(key, value []byte) error) error {
 	return Scan(r, prefix, rows.KeyEnd(prefix), fn)
 }
 
-// HasPrefix tells whether there is a row whose key begins with prefix.
+// HasPrefix reports whether any key has the given prefix.
 func HasPrefix(r pebble.Reader, prefix []byte) (some bool, err error) {
 	err = ScanPrefix(r, prefix, func(_, _ []byte) error { some = true; return ErrStop })
 	return some, err
 }
 
-// Has tells whether there is a row.
+// Has reports whether a row with the given key exists.
 func Has(r pebble.Reader, key []byte) (bool, error) {
 	_, ok, err := GetRow(r, key, func([]byte) (struct{}, error) { return struct{}{}, nil })
 	return ok, err

@@ -12,44 +12,43 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// A store whose disk failed recovers by itself, in place:
+// After a disk failure, the store recovers automatically, without restarting the process:
 //
-//	            write fails                probe succeeds
-//	  working ───────────────▶ failed ───────────────────▶ reopening ──▶ working,
-//	                           lookups go on,    ▲          methods         next life
-//	                           writes: ErrFailed └───────── wait ──┘
-//	                                               fails
+//	          write fails          probe succeeds
+//	working ───────────────▶ failed ──────────────▶ reopening ──▶ working (next incarnation)
+//	                           ▲                        │
+//	                           └──── reopening fails ───┘
 //
-// Reopening is what a restart does, with one thing more: this process knows
-// up to where the log was durable, and leaves out what stands behind. After a
-// failed sync the system may show bytes that are in its memory only and that
-// no later sync will write; building on them would lose what comes after them.
-// So a life, which is the time between two openings, leaves to the next exactly what
-// was durable. Every commit above the watermark is lost for certain: WaitDurable says
-// ErrFailed of it for ever.
+// In the failed state, lookups continue and writes return ErrFailed. During reopening, all methods block.
+//
+// Reopening works like a restart, except that the process knows how much of the log was durable and discards
+// the rest. This is necessary because, after a failed sync, the operating system may still return cached data
+// that no later sync will write to disk. Anything appended after that data would be lost.
+//
+// Each incarnation therefore starts from exactly the durable state of the previous one. Every commit above the
+// durable watermark is treated as lost, and WaitDurable returns ErrFailed for it from then on.
 
 const (
-	// healMin and healMax bound the time between two attempts to recover. Not
-	// below a second: a disk that fails at once again must not keep the node
-	// busy.
+	// healMin and healMax are the bounds of the backoff between recovery attempts. The minimum keeps a disk
+	// that fails again immediately from occupying the indexer with constant recoveries.
 	healMin = time.Second
 	healMax = 30 * time.Second
-	// probeBytes is more than the log writes at a time.
+	// probeBytes is the size of the test file. It exceeds the size of a single write to the log.
 	probeBytes = 1 << 20
 	ProbeFile  = "PROBE"
 )
 
-// Recovered returns a channel that is closed when the store recovers next from a failure
-// (ErrFailed). Commits that were not durable are gone then, as after a restart, so the caller
-// must not rely on what it read before.
+// Recovered returns a channel that is closed the next time the store recovers from a disk failure (see
+// ErrFailed). As after a restart, commits that were not durable are then lost, so the caller must discard any
+// state that it read earlier.
 func (c *Store) Recovered() <-chan struct{} {
 	c.s.life.RLock()
 	defer c.s.life.RUnlock()
 	return c.s.recovered
 }
 
-// watch brings the store back after each failure, until ctx ends. The store waits longer before it
-// tries if it has recovered only a moment ago.
+// watch recovers the store after each disk failure, until ctx is done. The backoff continues to grow if the
+// disk fails again soon after a recovery.
 func (s *DB) watch(ctx context.Context) {
 	delay, last := s.Config.HealMin, time.Time{}
 	for {
@@ -75,11 +74,11 @@ func (s *DB) watch(ctx context.Context) {
 	}
 }
 
-// pause lets work that is under way in a failed store end, and has the store do nothing
-// but answer lookups. Puts that wait for the index return. When
-// Mu could be taken, no change of rows is under way and none will begin, so
-// nothing waits for a compaction any more and they may stand still: they
-// would merge gigabytes into memory.
+// pause quiesces a failed store, so that it only serves lookups.
+//
+// It first halts the index, which releases blocked Puts. It then acquires Mu to wait for the running
+// transaction; no new one can start on a failed disk. At that point no writer is waiting for a compaction, so
+// compactions can be blocked. Otherwise they could write gigabytes of output to memory.
 func (s *DB) pause() {
 	s.Index.Halt()
 	s.Mu.Lock()
@@ -88,9 +87,9 @@ func (s *DB) pause() {
 	s.Disk.pause()
 }
 
-// UntilFailure is Write for long work, whose context also ends when the disk fails. A method that
-// waits for a compaction must use it: compactions stand still in a failed store, and the next life
-// begins only when all methods have returned.
+// UntilFailure is like Write for long-running work, and cancels the context passed to work if the disk fails.
+// Any method that waits for a compaction must use it to avoid a deadlock: compactions are blocked in a failed
+// store, and recovery waits for all methods to return.
 func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Context) error) error {
 	return s.Write(what, nil, func() error {
 		ctx, cancel := context.WithCancelCause(ctx)
@@ -103,12 +102,13 @@ func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Co
 			case <-ctx.Done():
 			}
 		}()
-		// After a failure work may say only that a part is closed, a moment before ctx ends.
+		// Include the disk error explicitly. After a failure, work may return a mere "closed" error just before
+		// ctx is canceled.
 		return errors.Join(work(ctx), cmp.Or(disk.Err(), context.Cause(ctx)))
 	})
 }
 
-// tryRecovery makes one attempt to recover.
+// tryRecovery makes one recovery attempt and reports whether it succeeded.
 func (s *DB) tryRecovery(cause error) bool {
 	if err := s.probe(cause); err != nil {
 		s.Config.Logger.Debug("disk is not well yet", "dir", s.Config.Dir, "err", err)
@@ -121,8 +121,8 @@ func (s *DB) tryRecovery(cause error) bool {
 	return true
 }
 
-// probe finds out whether writing works, and whether there is room if it was
-// room that lacked.
+// probe checks that the disk accepts writes again. If the failure was caused by a full disk, it also checks
+// that the reserve is free.
 func (s *DB) probe(cause error) error {
 	if vfs.IsNoSpaceError(cause) {
 		if err := s.Space.remeasure(); err != nil {
@@ -134,9 +134,9 @@ func (s *DB) probe(cause error) error {
 	return cmp.Or(database.WriteFile(fs, name, make([]byte, probeBytes)), fs.Remove(name))
 }
 
-// reopen begins the next life: it closes the parts, opens them anew and loads
-// what is kept in memory. After an error the store is down: no part is open
-// and every method gives ErrFailed until the next attempt.
+// reopen starts the next incarnation: it closes and reopens the databases, and reloads the in-memory state.
+// After an error the databases remain closed, and every method returns ErrFailed until a later attempt
+// succeeds.
 func (s *DB) reopen(cause error) error {
 	s.Disk.endPause()
 	s.life.Lock()
@@ -144,9 +144,9 @@ func (s *DB) reopen(cause error) error {
 	start := time.Now()
 	if s.down == nil {
 		s.down = cause
-		_ = s.endLife() // its errors are those of the failed disk
+		_ = s.endLife() // errors are expected, because the disk has failed
 	}
-	if err := s.lockDir(); err != nil { // it was read-only
+	if err := s.lockDir(); err != nil { // not locked yet if the file system was read-only
 		return err
 	}
 	s.Disk = s.NewDisk()
@@ -156,7 +156,7 @@ func (s *DB) reopen(cause error) error {
 	lost := s.beginLife()
 	s.down = nil
 	s.Lives++
-	s.Changes.Add(2) // some may be taken back
+	s.Changes.Add(2) // invalidate cached reads, because commits may have been lost
 	close(s.recovered)
 	s.recovered = make(chan struct{})
 	s.Metrics.failed.Set(0)

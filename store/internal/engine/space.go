@@ -11,55 +11,53 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// How often free space is looked at: when so much of the reserve was put as
-// hashes, and after so long. A hash put is 10 bytes in the log, 10 in a table
-// and at most some 30 while it is compacted, so between two looks Puts cost
-// less than a tenth of the reserve.
+// Free space is measured every spaceEvery, and whenever hashes totaling 1/spaceParts of the reserve have been
+// put. A hash occupies 10 bytes in the log, 10 in an sstable and up to about 30 more during compaction, so Puts
+// consume less than a tenth of the reserve between two measurements.
 const (
 	spaceParts = 64
 	spaceEvery = 250 * time.Millisecond
-	// spaceSlack is the part of the reserve that must be free above it before
-	// content is taken again, so that the two states do not alternate with
-	// every table that comes and goes.
+	// spaceSlack provides hysteresis. After space has run low, an extra 1/spaceSlack of the reserve must be
+	// free before content is accepted again. Otherwise the state would flip whenever an sstable is created or
+	// deleted.
 	spaceSlack = 16
 )
 
-// defaultReserve is what a store with so much memory may still have to write
-// when it takes no content any more. With M for the memory:
+// defaultReserve returns an estimate of the data that a store may still have to write after it stops accepting
+// content. For a memory budget of M, this is:
 //
-//	3/8 M   postings in two memtables, each a quarter of three quarters
-//	1/8 M   rows in four memtables
-//	1/2 M   log up to where it is shortened by force; and one segment
-//	2 M     a compaction of all of level 0, eight flushes, with the level below
-//	1/8 M   the same of rows; and 256 MiB at most of the level below
+//	3/8 M   two postings memtables, each a quarter of 3/4 M
+//	1/8 M   four row memtables
+//	1/2 M   the log, up to the size that forces truncation, plus one segment
+//	2 M     a compaction of all of level 0 (eight flushes) into the next level
+//	1/8 M   the same for rows, plus up to 256 MiB of the next level
 //
-// which is 25/8 M and some 320 MiB; rounded to 4 M and 256 MiB. Compactions
-// further down are kept small by Pebble when little is free.
+// The total is 25/8 M plus about 320 MiB, which is approximated as 4 M plus 256 MiB. Pebble limits the size of
+// compactions in lower levels when free space is low.
 func defaultReserve(memoryBytes int64) int64 { return 4*memoryBytes + 256<<20 }
 
-// space watches the free space of the file system the store is on, and says
-// whether content may be put. It is safe for concurrent use.
+// space monitors the free space on the store's file system, and decides whether content can be accepted. It is
+// safe for concurrent use.
 type space struct {
 	fs      vfs.FS
 	dir     string
-	reserve uint64 // 0: no watch
+	reserve uint64 // 0 disables monitoring
 	log     *slog.Logger
 	gauge   prometheus.Gauge
 	now     func() time.Time
 
-	budget atomic.Int64              // bytes that may be put before the next look
+	budget atomic.Int64              // bytes that may be put before the next measurement
 	due    atomic.Pointer[time.Time] // time of the next measurement; nil means now
-	low    atomic.Pointer[error]     // nil: there was room at the last look
+	low    atomic.Pointer[error]     // nil if the last measurement found enough space
 
-	mu sync.Mutex // one look at a time
+	mu sync.Mutex // serializes measurements
 }
 
 func newSpace(cfg Config, gauge prometheus.Gauge) *space {
 	return &space{fs: cfg.FS, dir: cfg.Dir, reserve: uint64(max(cfg.ReserveBytes, 0)), log: cfg.Logger, gauge: gauge, now: time.Now}
 }
 
-// Admit decides whether n more bytes of content may be put: nil, or an error
-// that wraps ErrNoSpace.
+// Admit returns nil if n more bytes of content may be put. Otherwise it returns an error that wraps ErrNoSpace.
 func (w *space) Admit(n int) error {
 	if w.reserve > 0 && (w.budget.Add(-int64(n)) < 0 || w.isDue()) {
 		w.measure()
@@ -73,7 +71,7 @@ func (w *space) isDue() bool {
 	return due == nil || !w.now().Before(*due)
 }
 
-// err is nil if the store may take content, according to the last look.
+// err returns nil if the last measurement found enough free space for content.
 func (w *space) err() error {
 	if low := w.low.Load(); low != nil {
 		return *low
@@ -81,17 +79,17 @@ func (w *space) err() error {
 	return nil
 }
 
-// enough is the free space from which content is taken again.
+// enough returns the free space at which the store resumes accepting content.
 func (w *space) enough() uint64 { return w.reserve + w.reserve/spaceSlack }
 
-// remeasure is err after a fresh look.
+// remeasure measures the free space now, and returns the result as err does.
 func (w *space) remeasure() error {
 	w.due.Store(nil)
 	return w.Admit(0)
 }
 
-// measure measures free space. A file system that cannot say has enough; after
-// another error the last measurement holds.
+// measure updates the free space. If the file system returns an error, the previous result remains in effect,
+// so a file system that never reports its usage is assumed to have enough space.
 func (w *space) measure() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -122,6 +120,6 @@ func (w *space) note(free uint64) {
 	}
 }
 
-// MinFree is how many bytes must be free where the store is, so that it takes content
-// for good: somewhat more than the reserve. 0 without a reserve.
+// MinFree returns the number of bytes that must be free on the store's file system to guarantee that it accepts
+// content. This is slightly more than the reserve, or 0 if there is no reserve.
 func (c *Store) MinFree() int64 { return int64(c.s.Space.enough()) }

@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Task is background work of the layers above the engine. A task runs in each life after each
-// sync, and when Soon wakes the task. After a failure it waits for taskRetry.
+// Task is a background job that the engine runs while the store is open. It runs each time the syncer wakes up,
+// and when Soon is called. After an error, it does not run again for taskRetry.
 type Task struct {
 	wake    chan struct{}
 	run     func(context.Context) error
@@ -17,15 +17,15 @@ type Task struct {
 
 const taskRetry = time.Minute
 
-// NewTask makes a task for Open. failure is the log message when run fails.
+// NewTask returns a task to pass to Open. failure is the message to log when run returns an error.
 func NewTask(failure string, run func(context.Context) error) *Task {
 	return &Task{wake: make(chan struct{}, 1), run: run, failure: failure}
 }
 
-// Soon has the task run without waiting for a sync.
+// Soon wakes the task without waiting for the next sync.
 func (t *Task) Soon() { wait.Wake(t.wake) }
 
-// perform runs a task whenever it is woken, until ctx ends.
+// perform runs a task each time it is woken, until ctx is done.
 func (s *DB) perform(ctx context.Context, t *Task) {
 	var failed time.Time
 	for {

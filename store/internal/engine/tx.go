@@ -12,18 +12,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Tx is one change of rows: it reads its own writes and is applied as one atomic
-// batch. It exists only while DB.Mu is held.
+// Tx is a transaction on the row database. It reads its own writes and is applied as one atomic batch. It may
+// be used only while DB.Mu is held.
 type Tx struct {
 	Batch   *Batch
 	ids     idAllocator
 	Totals  rows.Totals
-	applied []func() // what to do in memory once it is applied
-	Dead    []uint64 // record IDs that the change removes
-	Records []uint64 // IDs of the records whose rows the change writes
+	applied []func() // in-memory updates to run after the batch is applied
+	Dead    []uint64 // record IDs that the transaction removes
+	Records []uint64 // IDs of the record rows that the transaction modifies
 }
 
-// Batch is rows that are not written yet, over those that are.
+// Batch holds uncommitted writes. Reads see these writes on top of the database.
 type Batch struct {
 	*pebble.Batch
 	db *pebble.DB
@@ -32,7 +32,8 @@ type Batch struct {
 // NewBatch returns an empty batch.
 func (s *DB) NewBatch() *Batch { return &Batch{s.Rows.NewIndexedBatch(), s.Rows} }
 
-// Get reads past an empty batch, for which Pebble would make two iterators.
+// Get reads a row. If the batch is empty, it reads directly from the database, which saves Pebble from creating
+// two iterators.
 func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 	if b.Empty() {
 		return b.db.Get(key)
@@ -40,17 +41,17 @@ func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 	return b.Batch.Get(key)
 }
 
-// Begin begins a change. The caller holds Mu until Commit has returned.
+// Begin starts a transaction. The caller must hold s.Mu until Commit returns.
 func (s *DB) Begin(t *Tx) error {
 	if err := s.Disk.Err(); err != nil {
-		return err // pause relies on this
+		return err // pause relies on no transaction starting after a failure
 	}
 	t.Batch, t.ids, t.Totals = s.NewBatch(), s.ids, s.Totals
 	return nil
 }
 
-// Commit applies a change as one batch, unless making it failed with err. It returns
-// the commit's number. The result is visible at once and durable with the next sync.
+// Commit applies a transaction as one batch and returns its sequence number. The result is visible immediately,
+// and becomes durable with the next sync. If err is not nil, Commit discards the transaction and returns err.
 func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	if err == nil && t.Totals != s.Totals {
 		err = t.Set([]byte(rows.KeyTotals), rows.Encode(&t.Totals))
@@ -72,8 +73,8 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	return s.Syncer.committed(t.Dead), nil
 }
 
-// apply logs and writes a batch and closes it. A failed disk shows here at the
-// latest with the next batch. The caller holds Mu.
+// apply logs, applies and closes a batch. A disk failure may be reported only by the next call. The caller must
+// hold s.Mu.
 func (s *DB) apply(b *pebble.Batch) error {
 	n := b.Len()
 	if err := cmp.Or(s.logRows(b), b.Close(), s.Disk.Err()); err != nil {
@@ -83,7 +84,7 @@ func (s *DB) apply(b *pebble.Batch) error {
 	return nil
 }
 
-// After has f run once the change is applied.
+// After registers f to run after the transaction is applied. f runs with DB.Mu and DB.View held.
 func (t *Tx) After(f func()) { t.applied = append(t.applied, f) }
 
 func (t *Tx) Set(key, value []byte) error {
@@ -103,12 +104,12 @@ func (t *Tx) note(key []byte) {
 	}
 }
 
-// DeletePrefix deletes all rows whose key begins with prefix.
+// DeletePrefix deletes all rows whose keys have the given prefix.
 func (t *Tx) DeletePrefix(prefix []byte) error {
 	return t.Batch.DeleteRange(prefix, rows.KeyEnd(prefix), nil)
 }
 
-// Put writes the row that a peer has of a kind.
+// Put writes a row for peer p.
 func (t *Tx) Put(p peer.ID, row rows.PeerRow) error { return t.Set(rows.Key(row, p), rows.Encode(row)) }
 
 func (t *Tx) Has(key []byte) (bool, error) { return Has(t.Batch, key) }
