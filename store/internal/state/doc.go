@@ -1,7 +1,7 @@
-// Package state keeps in memory the facts that nearly every change of the store needs: how
-// far each publisher's chain is, whether this store owns or holds the publisher, which ads are
-// to be applied again, and the numbers that rows have instead of peer IDs.
+// Package state caches in memory the data that almost every transaction needs: each publisher's progress, the
+// store's role for it, its reprocessing request, and the mapping between peer IDs and the peer numbers used in
+// rows.
 //
-// A Tx changes the rows and this memory together. A Tx reads its own writes, and changes the
-// memory when its rows are applied.
+// A Tx updates the rows and the in-memory state together. It reads its own writes, and updates the in-memory
+// state when its batch is applied.
 package state

@@ -11,11 +11,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// What the methods of a store have in common: a look at the rows, a change of what they say of a
-// publisher, and a change of roles. An error begins with what the method does, and to which peer
-// or ad.
+// This file contains the wrappers that the store's public methods share: for reading rows, for changing a
+// peer's rows, and for changing roles. Each wrapper prefixes errors with the operation and the peer or ad
+// concerned.
 
-// Look runs fn on the rows of one moment. of may be nil.
+// Look calls fn with a snapshot of the rows. what and of are used in error messages, and of may be nil.
 func (s *State) Look(what string, of fmt.Stringer, fn func(engine.Reader) error) error {
 	if err := s.Enter(); err != nil {
 		return err
@@ -25,7 +25,7 @@ func (s *State) Look(what string, of fmt.Stringer, fn func(engine.Reader) error)
 	return engine.Named(what, of, errors.Join(fn(snap), snap.Close()))
 }
 
-// Change is Update for a change of what the rows say of a peer.
+// Change validates the peer ID p, and runs fn as a transaction on that peer's rows.
 func (s *State) Change(what string, p peer.ID, fn func(*Tx) error) error {
 	if err := rows.CheckPeer("peer", p); err != nil {
 		return err
@@ -34,23 +34,24 @@ func (s *State) Change(what string, p peer.ID, fn func(*Tx) error) error {
 	return err
 }
 
-// ChangeSeq is Change for a peer ID that the caller has checked. It returns the commit's number.
+// ChangeSeq is like Change, but does not validate p, and returns the commit's sequence number.
 func (s *State) ChangeSeq(what string, p peer.ID, fn func(*Tx) error) (seq engine.Seq, err error) {
 	err = s.Write(what, p, func() (err error) { seq, err = s.Update(fn); return err })
 	return seq, err
 }
 
-// Administer runs change, which calls Update, and no other change of roles meanwhile. All is on
-// disk when Administer returns nil. change returns ErrStop if there is nothing to change.
+// Administer runs change, serialized with all other role changes, and then syncs the log. change should call
+// Update, or return ErrStop if there is nothing to do. The changes are durable when Administer returns nil.
 func (s *State) Administer(what string, change func() error) error {
 	s.admin.Lock()
 	defer s.admin.Unlock()
 	return s.durably(what, change)
 }
 
-// durably runs change, and then syncs the log.
+// durably runs change and then syncs the log. Both happen in one call to Write, because a recovery between them
+// could lose the change without the sync reporting an error.
 func (s *State) durably(what string, change func() error) error {
-	return s.Write(what, nil, func() error { // with the sync: a store that recovers in between may have lost the change
+	return s.Write(what, nil, func() error {
 		err := change()
 		if errors.Is(err, engine.ErrStop) {
 			return nil
@@ -62,7 +63,7 @@ func (s *State) durably(what string, change func() error) error {
 	})
 }
 
-// AdministerPeer makes one change about a peer as Administer does.
+// AdministerPeer validates the peer ID p, and runs change as one transaction under Administer.
 func (s *State) AdministerPeer(what string, p peer.ID, change func(*Tx) error) error {
 	if err := rows.CheckPeer("peer", p); err != nil {
 		return err
@@ -73,13 +74,13 @@ func (s *State) AdministerPeer(what string, p peer.ID, change func(*Tx) error) e
 	})
 }
 
-// ChangeNow makes a change that is on disk when ChangeNow returns nil.
+// ChangeNow runs fn as a transaction, which is durable when ChangeNow returns nil.
 func (s *State) ChangeNow(what string, fn func(*Tx) error) error {
 	return s.durably(what, func() error { _, err := s.Update(fn); return err })
 }
 
-// Probe writes, reads and removes a row and makes that durable: nil says that
-// the store takes changes and its disk keeps them.
+// Probe checks that the store and its disk accept writes. It writes, reads and deletes a row, and then syncs
+// the log.
 func (s *State) Probe() error {
 	return s.ChangeNow("probe store", func(t *Tx) error {
 		key := []byte(rows.KeyPolicy + "probe")

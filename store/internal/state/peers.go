@@ -13,23 +13,25 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Rows that come in millions have numbers instead of peer IDs, given out from 1 up and never
-// again. A peer keeps its number as a publisher for ever. A provider has the same number until
-// an operator removes the provider, and then gets a new one. So removing a provider is one row,
-// and a task sweeps the records that carry the old number (records.sweepRemoved).
+// To save space, the kinds of row that exist in millions refer to peers by number instead of by peer ID.
+// Numbers are allocated from 1 and never reused.
+//
+// A peer's number as a publisher never changes. Its number as a provider is initially the same, but is replaced
+// when the provider is removed. Removing a provider therefore takes constant time, and a background task
+// deletes the records with the old number (see records.sweepRemoved).
 
-// peersCached bounds the peers kept in memory: each takes about 300 bytes. The
-// rest is read from their rows.
+// peersCached is the maximum number of peers cached in memory. Each uses about 300 bytes. Other peers are read
+// from the row database.
 const peersCached = 1 << 16
 
-// PeerTable translates between peers and numbers. names can be used at any time;
-// State.Mu guards numbers and Providers.
+// PeerTable maps between peer IDs and peer numbers. The names cache can be used without locks. State.Mu guards
+// numbers and Providers.
 type PeerTable struct {
 	names     *lru.Cache[uint32, peer.ID]
 	numbers   *lru.Cache[peer.ID, uint32]
 	Providers *lru.Cache[peer.ID, uint32]
-	// Removed are the provider numbers not yet swept. The map is replaced,
-	// never edited.
+	// Removed is the set of removed providers' numbers whose records have not been deleted yet. The map is
+	// copy-on-write.
 	Removed atomic.Pointer[map[uint32]bool]
 }
 
@@ -54,8 +56,8 @@ func (t *PeerTable) load(r engine.Reader) error {
 	return err
 }
 
-// SetRemoved says whether a provider number waits to be swept. The caller
-// holds State.View for writing.
+// SetRemoved adds a provider number to Removed, or deletes it from Removed. The caller must hold State.View for
+// writing.
 func (t *PeerTable) SetRemoved(n uint32, is bool) {
 	removed := maps.Clone(*t.Removed.Load())
 	if is {
@@ -66,7 +68,8 @@ func (t *PeerTable) SetRemoved(n uint32, is bool) {
 	t.Removed.Store(&removed)
 }
 
-// Name returns the peer of a number that some row names.
+// Name returns the peer ID for a number that was read from a row. It returns ErrCorrupt if the number is
+// unknown.
 func (t *PeerTable) Name(r engine.Reader, n uint32) (peer.ID, error) {
 	if p, ok := t.names.Get(n); ok {
 		return p, nil
@@ -82,7 +85,7 @@ func (t *PeerTable) Name(r engine.Reader, n uint32) (peer.ID, error) {
 	return p, nil
 }
 
-// Number returns the number of a peer; 0 if it has none.
+// Number returns the number of a peer, or 0 if it has none.
 func (t *Tx) Number(p peer.ID) (uint32, error) {
 	if n, ok := t.State.Peers.numbers.Get(p); ok {
 		return n, nil
@@ -94,7 +97,7 @@ func (t *Tx) Number(p peer.ID) (uint32, error) {
 	return uint32(w), err
 }
 
-// MakeNumber is Number, and gives a number to a peer without one.
+// MakeNumber returns the number of a peer, allocating one if it has none.
 func (t *Tx) MakeNumber(p peer.ID) (uint32, error) {
 	n, err := t.Number(p)
 	if err != nil || n != 0 {
@@ -108,7 +111,7 @@ func (t *Tx) MakeNumber(p peer.ID) (uint32, error) {
 	return n, t.Set(rows.PeerKey(rows.PrefixNumber, p), rows.Encode(&w))
 }
 
-// NewNumber gives a peer another number.
+// NewNumber allocates a new number and maps it to p, even if p already has a number.
 func (t *Tx) NewNumber(p peer.ID) (uint32, error) {
 	if t.Totals.LastPeer == math.MaxUint32 {
 		return 0, fmt.Errorf("more than %d peers: %w", uint32(math.MaxUint32), rows.ErrInvalid)
@@ -118,7 +121,7 @@ func (t *Tx) NewNumber(p peer.ID) (uint32, error) {
 	return n, t.Set(rows.NumberKey(rows.PrefixPeer, n), []byte(p))
 }
 
-// ProviderNumber returns the number of a peer as a provider; 0 if it has none.
+// ProviderNumber returns the number that a peer currently has as a provider, or 0 if it has none.
 func (t *Tx) ProviderNumber(p peer.ID) (uint32, error) {
 	if n, ok := t.State.Peers.Providers.Get(p); ok {
 		return n, nil

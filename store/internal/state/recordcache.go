@@ -9,22 +9,22 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// RecordCache has some of the records that lookups have read. While DB.Changes is even, each is equal to its
-// row. Reading takes no lock.
+// RecordCache is a direct-mapped cache of the records that lookups have read. Whenever DB.Changes is even,
+// which means that no commit is in progress, each cached record matches its row. Reads are lock-free.
 type RecordCache struct {
-	slots []atomic.Pointer[CachedRecord] // by the end of the ID
-	mu    sync.Mutex                     // held while a slot changes
+	slots []atomic.Pointer[CachedRecord] // indexed by record ID modulo the number of slots
+	mu    sync.Mutex                     // serializes writes to slots
 }
 
-// CachedRecord is shared by lookups, which do not change it.
+// CachedRecord is a record in the cache. Lookups share it and must not modify it.
 type CachedRecord struct {
 	ID uint64
 	rows.Record
 	ProviderID peer.ID
 }
 
-// memoryPerRecord gives the number of slots: one for so many bytes of Config.MemoryBytes. A usual record takes
-// 300 bytes, the largest some 1.5 KiB.
+// memoryPerRecord sizes the cache, which has one slot per memoryPerRecord bytes of Config.MemoryBytes. A
+// typical record uses 300 bytes, and the largest about 1.5 KiB.
 const memoryPerRecord = 16 << 10
 
 func newRecordCache(memory int64) *RecordCache {
@@ -35,7 +35,7 @@ func (c *RecordCache) slot(id uint64) *atomic.Pointer[CachedRecord] {
 	return &c.slots[id%uint64(len(c.slots))]
 }
 
-// Get returns nil if the cache does not have the record.
+// Get returns the cached record with the given ID, or nil if it is not cached.
 func (c *RecordCache) Get(id uint64) *CachedRecord {
 	if r := c.slot(id).Load(); r != nil && r.ID == id {
 		return r
@@ -43,13 +43,15 @@ func (c *RecordCache) Get(id uint64) *CachedRecord {
 	return nil
 }
 
-// Keep keeps a record that was read after DB.Changes was changes, if no change has begun since.
+// Keep adds a record to the cache, unless it may be stale. changes is the value of DB.Changes from before the
+// record was read; the record is cached only if no commit has started since then.
 func (s *State) Keep(r *CachedRecord, changes uint64) {
 	if !s.Records.mu.TryLock() {
 		return
 	}
 	defer s.Records.mu.Unlock()
-	if changes%2 == 0 && s.Changes.Load() == changes { // a change that begins now waits for mu, and then drops the record
+	// A commit that starts after this check waits for mu and then evicts the record.
+	if changes%2 == 0 && s.Changes.Load() == changes {
 		s.Records.slot(r.ID).Store(r)
 	}
 }

@@ -13,12 +13,17 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// State has the engine, and in memory the progress, role and requests of each publisher, and
-// the numbers of peers.
+// State combines the engine with the in-memory state: the progress, role and reprocessing request of each
+// publisher, and the peer numbers.
 //
-// Locks, in the order they are taken: admin (one change of roles or freeze at a time, until it
-// is on disk); that of Enter; Latch (held for reading while postings are written); Mu
-// and View of the engine. What is written under Mu and View may be read under either.
+// Locks must be acquired in this order:
+//
+//  1. admin, which serializes role changes and freezes until they are durable.
+//  2. The lock acquired by Enter.
+//  3. Latch, which is held for reading while postings are written.
+//  4. The engine's Mu, and then its View.
+//
+// A field that is written with both Mu and View held may be read with either one held.
 type State struct {
 	*engine.DB
 	KeySecret rows.KeySecret
@@ -26,42 +31,42 @@ type State struct {
 	Records   *RecordCache
 
 	admin   sync.Mutex
-	spinner sync.Mutex // held by the one goroutine that spins for Mu
+	spinner sync.Mutex // held by the single goroutine that is allowed to spin on Mu
 
 	Latch  sync.RWMutex
-	Frozen atomic.Bool // the latch is on disk
+	Frozen atomic.Bool // the store is frozen, and the freeze is durable
 
-	// Under Mu and View.
-	Publishers map[peer.ID]*Publisher // values are replaced, never edited
-	Latched    bool                   // the rows say that the store is frozen
+	// Written with both Mu and View held.
+	Publishers map[peer.ID]*Publisher // the values are copy-on-write
+	Latched    bool                   // a freeze is committed, but may not be durable yet
 	FrozenTime time.Time
 	FrozenWhy  string
 
-	// Under Mu.
-	Moving    map[peer.ID]bool // marks on their way
+	// Guarded by Mu.
+	Moving    map[peer.ID]bool // publishers whose progress mark the Moves task must advance
 	Announced map[peer.ID]bool // unknown publishers with a row under PrefixAnnounced
-	Cursors   int              // rows under PrefixCursor
+	Cursors   int              // number of rows under PrefixCursor
 
-	Reclaiming sync.Mutex // one pass at a time
+	Reclaiming sync.Mutex // serializes reclaim passes
 	Reclaims   *engine.Task
 	Moves      *engine.Task
 }
 
-// Publisher is what the rows say of a publisher. The zero value of a row stands for none.
+// Publisher is the in-memory copy of a publisher's rows. A missing row is represented by its zero value.
 type Publisher struct {
 	Assignment rows.Assignment
 	Revisit    rows.Revisit
-	// Known: the publisher has rows besides Assignment and Revisit.
+	// Known is true if the publisher has rows other than Assignment and Revisit.
 	Known    bool
 	Progress rows.Progress
 	Info     rows.Publisher
 	Runs     rows.Runs
-	// LeftOut is how many ads were passed without taking their content while the store was
-	// frozen. It is not on disk: after a restart it counts all ads passed since the freeze.
+	// LeftOut is the number of ads whose content was skipped because the store is frozen. It is not persisted:
+	// after a restart, it is estimated as the number of all ads processed since the freeze.
 	LeftOut uint64
 }
 
-// New is the state of an engine that is not open yet.
+// New returns the state for an engine that is not open yet.
 func New(e *engine.DB) *State {
 	s := &State{DB: e, KeySecret: rows.NewKeySecret(e.Config.Secret)}
 	e.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_store_frozen",
@@ -74,10 +79,10 @@ func New(e *engine.DB) *State {
 	return s
 }
 
-// Load replaces the state in memory by that of the rows. After an error the store must not be
-// used, except to read the publishers and roles of before.
+// Load rebuilds the in-memory state from the rows. After an error, the store must not be used, except to read
+// the previously loaded publishers and roles.
 func (s *State) Load() error {
-	s.View.Lock() // some methods take only this one
+	s.View.Lock() // some methods read the state without calling Enter
 	defer s.View.Unlock()
 	s.Peers, s.Records = newPeerTable(), newRecordCache(s.Config.MemoryBytes)
 	next := &State{Publishers: make(map[peer.ID]*Publisher), Announced: make(map[peer.ID]bool)}
@@ -116,7 +121,7 @@ func (s *State) loadPublishers(r engine.Reader) error {
 			return nil
 		}),
 		engine.Each(r, func(id peer.ID, _ rows.Announced) error {
-			if len(s.Publisher(id).Info.Addrs) == 0 { // chains.MaxAnnounced bounds these
+			if len(s.Publisher(id).Info.Addrs) == 0 { // only unknown publishers are limited by chains.MaxAnnounced
 				s.Announced[id] = true
 			}
 			return nil
@@ -124,8 +129,8 @@ func (s *State) loadPublishers(r engine.Reader) error {
 		engine.ScanPrefix(r, []byte{rows.PrefixCursor}, func(_, _ []byte) error { s.Cursors++; return nil }))
 }
 
-// Publisher returns what the store knows of a publisher, not to be changed. The caller holds
-// Mu or View.
+// Publisher returns the state of a publisher, which is empty if the publisher is unknown. The caller must hold
+// Mu or View, and must not modify the result.
 func (s *State) Publisher(id peer.ID) *Publisher {
 	if p := s.Publishers[id]; p != nil {
 		return p
@@ -133,23 +138,24 @@ func (s *State) Publisher(id peer.ID) *Publisher {
 	return &Publisher{}
 }
 
-// Known is Publisher for a caller without locks.
+// Known is like Publisher, but acquires View itself.
 func (s *State) Known(id peer.ID) *Publisher {
 	s.View.RLock()
 	defer s.View.RUnlock()
 	return s.Publisher(id)
 }
 
-// Takes tells whether the store takes content of a publisher. It changes with the rows, which may not be
-// on disk yet: content that is taken after such a change is behind it in the log.
+// Takes reports whether the store accepts content from a publisher. The result reflects committed changes that
+// may not be durable yet. This is safe because content accepted after such a change follows it in the log.
 func (s *State) Takes(publisher peer.ID) bool {
 	s.View.RLock()
 	defer s.View.RUnlock()
 	return !s.Latched && s.Publisher(publisher).Assignment.Role != rows.RoleHolder
 }
 
-// Admit runs put if the store takes so many bytes of a publisher's content. The store does not freeze or
-// close the publisher meanwhile.
+// Admit calls put if the store accepts the given number of bytes of content from a publisher. Otherwise it
+// returns ErrFrozen or ErrNoSpace. The store cannot freeze or close the publisher for handoff while put is
+// running.
 func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
 	s.Latch.RLock()
 	defer s.Latch.RUnlock()

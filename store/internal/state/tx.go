@@ -12,18 +12,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Tx is a change of the rows and of the state in memory.
+// Tx is a transaction that updates both the rows and the in-memory state.
 type Tx struct {
 	engine.Tx
 	State   *State
 	changed map[peer.ID]*Publisher
 }
 
-// lockSpin is how long lock tries before it sleeps: about as long as the commit of an ad takes.
+// lockSpin is how long lock spins before it blocks. It is about the time needed to commit one ad.
 const lockSpin = 60 * time.Microsecond
 
-// Update runs fn and applies its changes as one batch, unless fn returns an error. Update
-// returns the commit's number. The result is visible at once and durable with the next sync.
+// Update runs fn as a transaction and returns the commit's sequence number. If fn returns an error, nothing is
+// changed. The result is visible immediately, and becomes durable with the next sync.
 func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
 	s.lock()
 	defer s.Mu.Unlock()
@@ -38,9 +38,9 @@ func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
 	return s.Commit(&t.Tx, err)
 }
 
-// lock takes Mu. A processor that slept takes longer to wake than a change takes, so one waiter
-// spins before it sleeps. That waiter does not yield: on a busy machine a goroutine that yields can
-// wait for many milliseconds.
+// lock acquires s.Mu. Waking a sleeping CPU takes longer than a typical transaction, so one waiter spins
+// briefly before it blocks. The spinning goroutine does not yield, because on a busy machine it might not be
+// scheduled again for many milliseconds.
 func (s *State) lock() {
 	if s.Mu.TryLock() {
 		return
@@ -57,8 +57,8 @@ func (s *State) lock() {
 	s.Mu.Lock()
 }
 
-// Read runs fn on the committed rows. fn only reads: Read drops its writes, and does not run
-// the functions given to After.
+// Read runs fn as a read-only transaction on the committed rows. It discards any writes, and does not run
+// functions registered with After.
 func (s *State) Read(fn func(*Tx) error) error {
 	s.lock()
 	defer s.Mu.Unlock()
@@ -66,7 +66,8 @@ func (s *State) Read(fn func(*Tx) error) error {
 	return errors.Join(fn(t), t.Batch.Close())
 }
 
-// finish writes the rows that change with many others.
+// finish writes the Progress and Runs rows of each changed publisher, which are buffered because a transaction
+// may update them many times. It also schedules the in-memory updates.
 func (t *Tx) finish() error {
 	for id, p := range t.changed {
 		before := t.State.Publisher(id)
@@ -91,13 +92,14 @@ func (t *Tx) finish() error {
 	return nil
 }
 
-// sameRuns relies on runs being replaced, never edited.
+// sameRuns reports whether a and b are the same slice. This suffices to detect changes, because Runs are
+// immutable.
 func sameRuns(a, b rows.Runs) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
-// Publisher returns what is known of a publisher as this change leaves it so far, not to be
-// changed.
+// Publisher returns the state of a publisher, including this transaction's changes. The caller must not modify
+// it.
 func (t *Tx) Publisher(id peer.ID) *Publisher {
 	if p := t.changed[id]; p != nil {
 		return p
@@ -105,8 +107,8 @@ func (t *Tx) Publisher(id peer.ID) *Publisher {
 	return t.State.Publisher(id)
 }
 
-// ChangePublisher is Publisher for the caller to change. Update writes the rows of Progress and Runs
-// when the change ends.
+// ChangePublisher returns a modifiable copy of a publisher's state. Changes to its Progress and Runs are
+// written when the transaction commits.
 func (t *Tx) ChangePublisher(id peer.ID) *Publisher {
 	p := t.change(id)
 	p.Known = true
@@ -125,13 +127,14 @@ func (t *Tx) change(id peer.ID) *Publisher {
 	return p
 }
 
-// Progress returns a publisher's progress as this change leaves it so far.
+// Progress returns a publisher's progress, including this transaction's changes.
 func (t *Tx) Progress(id peer.ID) rows.Progress { return t.Publisher(id).Progress }
 
-// ChangeProgress returns a publisher's progress for the caller to change.
+// ChangeProgress returns a publisher's progress for modification. It is written when the transaction commits.
 func (t *Tx) ChangeProgress(id peer.ID) *rows.Progress { return &t.ChangePublisher(id).Progress }
 
-// SetInfo writes the row with a publisher's addresses, last error and mark of the freeze.
+// SetInfo writes the row that holds a publisher's addresses, its last error, and its progress when the store
+// froze.
 func (t *Tx) SetInfo(pub peer.ID, info rows.Publisher) error {
 	p := t.ChangePublisher(pub)
 	if !info.Frozen.Ad.Equals(p.Info.Frozen.Ad) {
@@ -141,7 +144,7 @@ func (t *Tx) SetInfo(pub peer.ID, info rows.Publisher) error {
 	return t.Put(pub, &info)
 }
 
-// SetPublisherAddrs notes where a publisher was reached, if that is new.
+// SetPublisherAddrs stores the addresses at which a publisher was reached, if they have changed.
 func (t *Tx) SetPublisherAddrs(pub peer.ID, addrs []string) error {
 	info := t.Publisher(pub).Info
 	if slices.Equal(info.Addrs, addrs) {
@@ -151,10 +154,10 @@ func (t *Tx) SetPublisherAddrs(pub peer.ID, addrs []string) error {
 	return t.SetInfo(pub, info)
 }
 
-// Revisit returns the request to apply ads of a publisher again, the zero Revisit if there is none.
+// Revisit returns a publisher's reprocessing request, or the zero Revisit if there is none.
 func (t *Tx) Revisit(pub peer.ID) rows.Revisit { return t.Publisher(pub).Revisit }
 
-// SetRevisit writes a request; an empty one is deleted.
+// SetRevisit writes a publisher's reprocessing request, or deletes it if w is empty.
 func (t *Tx) SetRevisit(pub peer.ID, w rows.Revisit) error {
 	empty := rows.EmptyRevisit(w)
 	if empty {
@@ -176,18 +179,17 @@ func (t *Tx) Unassign(pub peer.ID) error {
 	return t.Delete(rows.PeerKey(rows.PrefixAssignment, pub))
 }
 
-// Takes tells whether the store takes content of a publisher.
+// Takes reports whether the store accepts content from a publisher.
 func (t *Tx) Takes(publisher peer.ID) bool {
 	return !t.State.Latched && t.Publisher(publisher).Assignment.Role != rows.RoleHolder
 }
 
-// Stand returns the newest ad of a publisher below which no ad is missing: its mark, or the
-// floor of the ads that were skipped and are still to be applied.
+// Stand returns the progress to report for a publisher; see rows.StandOf.
 func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Revisit(pub)) }
 
-// Passed returns how far a publisher's chain is done, this change included: positions up to there need
-// not be remembered. While ads are to be applied again, Passed is 0: each ad needs to know of all
-// removals above it.
+// Passed returns the position up to which rows may forget a publisher's removals and updates, because no older
+// ad will be applied. This is normally the progress mark, including this transaction's changes. It is 0 while
+// ads are being reprocessed, because each of those ads must see all removals above it.
 func (t *Tx) Passed(p peer.ID) rows.Position {
 	w := t.Publisher(p)
 	if w.Progress.Again > 0 || rows.BearsOnMark(w.Revisit) {
