@@ -7,7 +7,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// CheckUpdate refuses an update that does not fit into the rows of the registry.
+// CheckUpdate returns ErrInvalid if an update exceeds the limits of the registry's rows.
 func CheckUpdate(u ProviderUpdate) error {
 	if err := rows.CheckAddrs(u.Addrs); err != nil {
 		return err
@@ -34,7 +34,8 @@ func checkExtended(set rows.ExtendedSet) error {
 	return nil
 }
 
-// CheckProvider refuses an entry that does not fit into the rows of the registry.
+// CheckProvider returns ErrInvalid if a provider entry is malformed or exceeds the limits of the registry's
+// rows.
 func CheckProvider(p Provider) error {
 	if err := rows.CheckPeer("provider", p.ID); err != nil {
 		return err

@@ -6,28 +6,28 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Change is the effect of one ad on the rows.
+// Change applies the effect of one ad to the rows, within a transaction.
 type Change struct {
 	*state.Tx
 	Ad      Ad
-	pub     uint32 // number of the ad's publisher; 0: the ad is about no record
-	ID      uint64 // of rec; 0: there is none yet
+	pub     uint32 // peer number of the ad's publisher; 0 if the ad does not concern a record
+	ID      uint64 // ID of Rec; 0 if the record does not exist yet
 	Rec     rows.Record
-	Again   bool // at or below the mark: applied a second time
-	gone    bool // a removal of its record newer than the ad was applied
-	Counted bool // its postings are in the counts already
+	Again   bool // the ad is at or below the progress mark, so it is being reprocessed
+	gone    bool // a newer ad has already removed the record
+	Counted bool // the ad's postings are already included in the totals
 }
 
-// Written are the multihashes that an ad's writer has put.
+// Written describes the multihashes that an ad's writer has put.
 type Written struct {
-	ID    uint64        // record ID of the generation that it joined
+	ID    uint64        // record ID of the generation that received them
 	First rows.Position // the generation's first position
-	Count uint64        // distinct multihashes
+	Count uint64        // number of multihashes, deduplicated within each Put
 }
 
-// LoadRecord reads the record the ad is about.
+// LoadRecord reads the record that the ad refers to.
 func (c *Change) LoadRecord(w Written) (err error) {
-	if CheckRecord(c.Ad) != nil { // the writer has checked that the ad touches no record
+	if CheckRecord(c.Ad) != nil { // the writer has verified that such an ad affects no record
 		return nil
 	}
 	if c.pub, err = c.MakeNumber(c.Ad.Publisher); err != nil {
@@ -79,8 +79,8 @@ func (c *Change) effect(w Written, e Effect) error {
 	return nil
 }
 
-// keepGeneration checks that the generation of the ad's multihashes is still there, and counts
-// them.
+// keepGeneration adds the ad's multihashes to the posting counts. It returns ErrConflict if their generation
+// has been removed since they were put.
 func (c *Change) keepGeneration(w Written) error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, w.First)
 	if err != nil {
@@ -89,8 +89,8 @@ func (c *Change) keepGeneration(w Written) error {
 	if !ok || gen.ID != w.ID {
 		return engine.ErrConflict
 	}
-	// A generation made for this ad alone that counts nothing is new, also if
-	// the ad was applied before.
+	// Do not count a reprocessed ad twice. The exception is a generation that contains only this ad and has no
+	// postings counted: it was just created, so its postings are new.
 	if c.Counted && !(gen.First == gen.Last && gen.Postings == 0) {
 		return nil
 	}
@@ -103,8 +103,8 @@ func (c *Change) keepGeneration(w Written) error {
 	return setGeneration(c.Tx, c.ID, &c.Rec, gen)
 }
 
-// dropAttempt ends the generation that only this ad has put into, if an
-// earlier attempt at it left one behind.
+// dropAttempt removes the generation that an earlier attempt at this ad left behind, provided that no other ad
+// shares it.
 func (c *Change) dropAttempt() error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, c.Ad.Pos)
 	if err != nil || !ok || gen.Last != c.Ad.Pos {
@@ -140,7 +140,7 @@ func (c *Change) remove() error {
 	return c.removeExtended()
 }
 
-// setRecord writes the record's row, or deletes an empty one.
+// setRecord writes the record's row, or deletes the record if it is empty.
 func (c *Change) setRecord() (err error) {
 	c.Rec.Prune(c.Passed)
 	switch {
@@ -161,7 +161,8 @@ func (c *Change) setRecord() (err error) {
 	return writeRecord(c.Tx, c.ID, c.Rec)
 }
 
-// OnlyHeld is the part of an effect on records, providers and extended sets that the store has.
+// OnlyHeld restricts an effect to the records, providers and extended provider sets that already exist in the
+// store. It changes the verdict to SkippedFrozen if the ad's metadata or addresses have nothing to update.
 func (c *Change) OnlyHeld(e Effect) (Effect, error) {
 	known, err := c.Has(rows.PeerKey(rows.PrefixProvider, c.Ad.Provider))
 	if err != nil {

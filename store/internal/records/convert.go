@@ -17,7 +17,7 @@ import (
 const convertedPos = rows.Position(1)
 
 // RegisterRelayed returns the publisher to which the relayed records of a provider belong, and adds
-// the provider to the registry if necessary. A relay does not name publishers, so a provider counts as
+// the provider to the registry if necessary. A relay does not name publishers, so a provider is treated as
 // its own publisher unless the registry has another.
 func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err error) {
 	entry, _, err := engine.Get[rows.Provider](t.Batch, provider)

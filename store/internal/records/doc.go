@@ -1,7 +1,7 @@
-// Package records keeps the answers to lookups: records, which are (provider, context ID) with
-// metadata, the generations of postings that lead to them, and the registry of providers.
+// Package records maintains the data that lookups return: records, which are (provider, context ID) pairs with
+// metadata; the generations of postings that point to them; and the provider registry.
 //
-// Read record.go first: it has the rules by which the outcome is the same in whatever order
-// advertisements are applied. A removal changes a row or two however many multihashes it
-// removes (remove.go); a task gives the space back later (reclaim.go).
+// Start with record.go, which explains why the result does not depend on the order in which advertisements
+// (ads) are applied. A removal changes only one or two rows, regardless of the number of multihashes
+// (change.go, remove.go). A background task reclaims the space later (reclaim.go).
 package records

@@ -12,14 +12,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store has the methods of a store that are about records and providers.
+// Store provides the public methods that concern records and providers.
 type Store struct{ s *state.State }
 
-// On returns the methods for a state.
+// On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Find returns the records that a multihash belongs to, oldest first, at most the 16,384
-// oldest. The answer is that of one moment during the call. Find never writes.
+// Find returns the records that contain a multihash, oldest first. If there are more than 16,384, it returns
+// the oldest 16,384. The result reflects a single point in time during the call. Find never writes.
 func (c *Store) Find(mh multihash.Multihash) ([]Value, error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func find(s *state.State, mh multihash.Multihash) ([]Value, error) {
 	return answer(s, values), nil
 }
 
-// answer counts a lookup, and cuts what it found to the bound.
+// answer updates the hit and miss metrics, and truncates the results to the limit.
 func answer(s *state.State, values []Value) []Value {
 	if len(values) == 0 {
 		s.Metrics.Misses.Inc()
@@ -58,14 +58,14 @@ func answer(s *state.State, values []Value) []Value {
 	return values[:min(len(values), maxFound(s))]
 }
 
-// MaxBatch is how many multihashes FindBatch takes.
+// MaxBatch is the maximum number of multihashes in a call to FindBatch.
 const MaxBatch = 1000
 
-// UndecidedError says that some multihashes of a batch could not be looked up,
-// by their places in it. The answers of all others are right.
+// UndecidedError reports that the lookup failed for some multihashes of a batch. Keys holds their indexes in
+// the batch. The results for all other multihashes are valid.
 type UndecidedError struct {
 	Keys []int
-	Err  error // of one of them
+	Err  error // the error of one of the failed lookups
 }
 
 func (e *UndecidedError) Error() string {
@@ -75,9 +75,9 @@ func (e *UndecidedError) Error() string {
 // Unwrap returns Err.
 func (e *UndecidedError) Unwrap() error { return e.Err }
 
-// FindBatch is Find for up to MaxBatch multihashes: the i-th answer is that of mhs[i]. All are
-// of one moment. If some cannot be looked up, the error is an UndecidedError, and each answer is of a
-// moment of its own.
+// FindBatch is like Find for up to MaxBatch multihashes. The i-th result belongs to mhs[i], and all results
+// reflect the same point in time. If some lookups fail, FindBatch returns an UndecidedError, and the remaining
+// results may each reflect a different point in time.
 func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	if len(mhs) > MaxBatch {
 		return nil, fmt.Errorf("find %d multihashes, at most %d: %w", len(mhs), MaxBatch, rows.ErrInvalid)
@@ -113,29 +113,30 @@ func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	return answers, nil
 }
 
-// defaultMaxFound bounds the records that a lookup returns, of which it keeps the
-// oldest: millions of contexts name a common block, such as an empty directory.
+// defaultMaxFound is the maximum number of records that a lookup returns. A limit is necessary because a common
+// block, such as an empty directory, can appear in millions of contexts.
 const defaultMaxFound = 16384
 
 func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxFound) }
 
-// maxFindTries bounds how often a lookup begins again because IDs became dead
-// meanwhile, which happens at most once a sync. During the last try no ID can become dead, so
-// that the lookup succeeds however long it takes.
+// maxFindTries limits the attempts of a lookup. A lookup restarts if record IDs become dead while it runs,
+// which happens at most once per sync. The last attempt prevents IDs from becoming dead, so that even a slow
+// lookup succeeds.
 const maxFindTries = 4
 
-// atOneMoment runs find with a lookup of one moment, and tells it how many records to keep.
+// atOneMoment calls find, and retries until it has seen a consistent point-in-time view. It passes find the
+// maximum number of records to return, or 0 for no limit.
 //
-// The moment is that of a snapshot of the rows, taken before the index is read. Multihashes
-// put later do no harm: the snapshot does not know their IDs, or their ad is not
-// committed. But if an ID becomes dead after the snapshot, the index may have dropped
-// postings of a record that the snapshot still shows. Then all begins again.
+// The point in time is that of a snapshot of the rows, taken before the index is read. Postings added later are
+// harmless, because either the snapshot does not contain their record ID or their ad is uncommitted. But if an
+// ID becomes dead after the snapshot, the index may already have dropped postings of a record that the snapshot
+// still contains, so the lookup restarts.
 //
-// The first try takes a snapshot only for records that are not in memory. It counts if no row
-// has changed between its beginning and that snapshot, or its end.
+// The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid
+// if no row changed between its start and the snapshot, or its end if it needed no snapshot.
 //
-// The index counts IDs towards the limit whose removal is not durable yet. If that may
-// have kept records out, find returns more, and runs again without a limit.
+// The index applies the limit to IDs, including those whose removal is not durable yet. If such IDs may have
+// displaced live records, find sets more, and is called again without a limit.
 func atOneMoment(s *state.State, find func(l *lookup, limit int) (more bool, err error)) error {
 	limit := maxFound(s)
 	for try := 1; ; try++ {
@@ -162,13 +163,13 @@ func atOneMoment(s *state.State, find func(l *lookup, limit int) (more bool, err
 	}
 }
 
-// lookup reads the rows of one moment.
+// lookup is one attempt to read records as of a single point in time.
 type lookup struct {
 	s       *state.State
-	changes uint64              // DB.Changes before the moment
-	snap    *engine.Snapshot    // nil: all that was read is in memory
-	late    bool                // rows have changed before the snapshot
-	removed [2]*map[uint32]bool // provider numbers removed just before and after the moment
+	changes uint64              // value of DB.Changes at the start of the attempt
+	snap    *engine.Snapshot    // nil as long as all records came from the cache
+	late    bool                // rows changed between the start of the attempt and the snapshot
+	removed [2]*map[uint32]bool // removed provider numbers, loaded before and after the snapshot
 	ids     []uint64
 }
 
@@ -182,7 +183,7 @@ func newLookup(s *state.State) *lookup {
 	return l
 }
 
-// fix makes now the moment, before the index is read.
+// fix takes the snapshot now, unless there already is one.
 func (l *lookup) fix() {
 	if l.snap == nil {
 		l.snap = l.s.Rows.NewSnapshot()
@@ -190,7 +191,7 @@ func (l *lookup) fix() {
 	}
 }
 
-// rows returns the snapshot.
+// rows returns the snapshot, taking it on first use.
 func (l *lookup) rows() *engine.Snapshot {
 	if l.snap == nil {
 		l.fix()
@@ -199,7 +200,7 @@ func (l *lookup) rows() *engine.Snapshot {
 	return l.snap
 }
 
-// whole tells whether all that was read is of one moment.
+// whole reports whether everything that the lookup has read is from the same point in time.
 func (l *lookup) whole() bool { return !l.late && (l.snap != nil || l.s.Changes.Load() == l.changes) }
 
 func (l *lookup) close() error {
@@ -209,8 +210,8 @@ func (l *lookup) close() error {
 	return l.snap.Close()
 }
 
-// values appends what record IDs lead to, ascending: IDs of removed records
-// lead nowhere, several of one record give one value.
+// values resolves record IDs and appends the records to dst, in the order of ids. It skips the IDs of removed
+// records, and appends a record only once even if several IDs refer to it.
 func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
 	var seen map[uint64]bool
 	if len(ids) > 1 {
@@ -236,9 +237,9 @@ func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
 	return dst, nil
 }
 
-// held follows the ID of a posting to its record; nil if the record is removed or has no metadata.
+// held resolves a posting's ID to its record. It returns nil if the record has been removed or has no metadata.
 func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
-	// With a snapshot, memory is of the same moment only until a row changes.
+	// Once there is a snapshot, the cache is consistent with it only until the next commit.
 	if rec := l.s.Records.Get(id); rec != nil && (l.snap == nil || l.changes%2 == 0 && l.s.Changes.Load() == l.changes) {
 		if gone, err := l.gone(rec.Provider); gone || err != nil {
 			return nil, err
@@ -267,8 +268,8 @@ func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 	return rec, nil
 }
 
-// follow follows the ID of a posting to its record; ok is false if the posting's generation
-// was removed.
+// follow reads the record for a posting's ID, following a forward row if necessary. ok is false if the
+// posting's generation has been removed.
 func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
 	recID = id
 	row, ok, err := engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rec rows.Record, err error) {
@@ -282,7 +283,7 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 	case err != nil || !ok:
 		return 0, row, false, err
 	case recID == id:
-		// The row of a record whose own generation was removed may still be there.
+		// The record's row can outlive the generation that used the record's own ID.
 		return id, row, row.Own.ID == id, nil
 	}
 	row, ok, err = ReadRecord(r, recID)
@@ -292,19 +293,19 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 	return recID, row, ok, err
 }
 
-// gone tells whether a provider's number was removed at the moment of the
-// lookup. A number that was removed just before may be swept by now, and one removed
-// just after still counts. So the snapshot decides.
+// gone reports whether a provider number had been removed at the lookup's point in time. The in-memory sets
+// only identify candidates, because they are not updated atomically with the snapshot. For a candidate, the
+// snapshot decides.
 func (l *lookup) gone(provider uint32) (bool, error) {
 	if !(*l.removed[0])[provider] && !(*l.removed[1])[provider] {
 		return false, nil
 	}
-	// If the snapshot does not have the row, the provider was removed after the moment, or its
-	// sweep had ended: then no record of it is in the snapshot.
+	// If the snapshot has no such row, then either the provider was removed after the snapshot, or its records
+	// had all been deleted and the snapshot contains none of them.
 	return engine.Has(l.rows(), rows.NumberKey(rows.PrefixRemoved, provider))
 }
 
-// CheckMultihash refuses a multihash of impossible length.
+// CheckMultihash returns ErrInvalid if a multihash is too short or too long.
 func CheckMultihash(mh multihash.Multihash) error {
 	if len(mh) < 2 || len(mh) > rows.MaxMultihashBytes {
 		return fmt.Errorf("multihash of %d bytes: %w", len(mh), rows.ErrInvalid)

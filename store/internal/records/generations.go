@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// JoinGeneration returns the record ID and first position of the generation
-// an ad's postings go to; 0 if a removal newer than the ad was applied.
+// JoinGeneration finds or creates the generation that receives an ad's postings, and returns its record ID and
+// first position. The ID is 0 if a newer ad has already removed the record.
 func JoinGeneration(t *state.Tx, ad Ad) (id uint64, first rows.Position, err error) {
 	recID, rec, err := Record(t, ad.Provider, ad.ContextID)
 	if err != nil || ad.Pos <= rec.SeenList.Of(ad.Publisher).Removed {
@@ -22,8 +22,8 @@ func JoinGeneration(t *state.Tx, ad Ad) (id uint64, first rows.Position, err err
 	return gen.ID, gen.First, err
 }
 
-// joinGeneration is JoinGeneration for a record that was read. It writes what changes, and keeps recID
-// and rec as the rows are.
+// joinGeneration is like JoinGeneration for a record that the caller has already read. It writes the changed
+// rows, and updates recID and rec to match. made reports whether it created a generation.
 func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen rows.Generation, made bool, err error) {
 	pub, err := t.MakeNumber(ad.Publisher)
 	if err != nil {
@@ -52,8 +52,7 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 	return gen, true, setGeneration(t, *recID, rec, gen)
 }
 
-// GenerationAt returns the generation of a publisher and record with the
-// highest first position not above pos.
+// GenerationAt returns a publisher's latest generation in a record that starts at or below pos.
 func GenerationAt(t *state.Tx, recID uint64, rec rows.Record, pub uint32, pos rows.Position) (gen rows.Generation, ok bool, err error) {
 	if own := rec.Own; own.ID != 0 && own.Publisher == pub && own.First <= pos {
 		gen, ok = own, true
@@ -71,15 +70,13 @@ func GenerationAt(t *state.Tx, recID uint64, rec rows.Record, pub uint32, pos ro
 	return gen, ok && err == nil, err
 }
 
-// Generation returns the generation of a publisher and record that begins at
-// first.
+// Generation returns a publisher's generation in a record that starts exactly at the position first.
 func Generation(t *state.Tx, recID uint64, rec rows.Record, pub uint32, first rows.Position) (gen rows.Generation, ok bool, err error) {
 	gen, ok, err = GenerationAt(t, recID, rec, pub, first)
 	return gen, ok && gen.First == first, err
 }
 
-// setGeneration writes a generation that is there already: into its record, or
-// into its own row.
+// setGeneration writes a generation, either to the record's row or to the generation's separate row.
 func setGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generation) error {
 	if gen.ID == recID {
 		rec.Own = gen
@@ -88,8 +85,7 @@ func setGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 	return t.Set(rows.GenerationKey(recID, gen.Publisher, gen.First), rows.Encode(&gen))
 }
 
-// endGeneration removes a generation: its postings lead nowhere any more. The
-// caller writes the record.
+// endGeneration removes a generation, which invalidates all of its postings. The caller must write the record.
 func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generation) error {
 	t.Totals.Postings -= min(gen.Postings, t.Totals.Postings)
 	t.Totals.Dead += gen.Postings
@@ -111,7 +107,7 @@ func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 	return t.Delete(rows.GenerationKey(recID, gen.Publisher, gen.First))
 }
 
-// Generations calls fn for every generation of a record. fn may end it.
+// Generations calls fn for every generation of a record. fn may call endGeneration on its argument.
 func Generations(r engine.Reader, recID uint64, rec rows.Record, fn func(rows.Generation) error) error {
 	if rec.Own.ID != 0 {
 		if err := fn(rec.Own); err != nil {

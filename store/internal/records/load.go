@@ -13,11 +13,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Load makes a record of which the multihashes follow, as one old ad would, and returns the ID that
-// these carry. It finds what an earlier Load has made. ID 0: a newer ad has removed the record.
+// Load creates a record for a bulk load, and returns the ID to use for its postings. It is idempotent: if an
+// earlier call created the generation, Load returns the same ID and made is false. The ID is 0 if a newer ad
+// has removed the record, or if the backfill that the record belongs to is no longer requested.
 //
-// The ad's position is the top of the request to fill the publisher's chain, or else its mark. So
-// newer ads win, whichever comes first.
+// The record is treated as if a single old ad had written it. That ad's position is the top of the publisher's
+// backfill request if there is one, and otherwise its progress mark. Newer ads therefore take precedence,
+// whether they are applied before or after the load.
 func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	fill := t.Revisit(r.Publisher)
 	if r.Top.Defined() && !(fill.Fill && fill.Copied && fill.Top.Ad.Equals(r.Top)) {
@@ -55,10 +57,10 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	return gen.ID, made, writeRecord(t, recID, rec)
 }
 
-// CountLoaded notes how many postings carry an ID that Load has made, if the caller did not know.
+// CountLoaded sets the posting count for an ID returned by Load, if the count was unknown at that time.
 func CountLoaded(t *state.Tx, id, postings uint64) error {
 	recID, _, known, err := follow(t.Batch, id)
-	if err != nil || !known { // the generation is removed
+	if err != nil || !known { // the generation has been removed
 		return err
 	}
 	rec, known, err := recordOf(t, recID)
@@ -74,7 +76,7 @@ func CountLoaded(t *state.Tx, id, postings uint64) error {
 	})
 }
 
-// count writes how many postings a generation has, of which none were counted.
+// count sets the posting count of a generation whose count was zero, and adds it to the totals.
 func count(t *state.Tx, publisher peer.ID, recID uint64, rec *rows.Record, gen rows.Generation, postings uint64) error {
 	gen.Postings = postings
 	t.Totals.Postings += postings

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Provider applies the registry part of an ad.
+// Provider applies the ad's provider information to the registry.
 func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
 	if u.Time.IsZero() {
 		u.Time = now
@@ -50,8 +50,7 @@ func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
 	return c.extended(*u.Extended)
 }
 
-// extended replaces the extended set of the ad's context. A context removed
-// by a newer ad takes none.
+// extended replaces the extended providers of the ad's context, unless a newer ad has removed that context.
 func (c *Change) extended(set rows.ExtendedSet) error {
 	if c.gone && len(c.Ad.ContextID) > 0 {
 		return nil
@@ -67,8 +66,8 @@ func extendedRow(r engine.Reader, provider peer.ID, ctx []byte) (rows.Extended, 
 	return engine.GetRow(r, rows.ContextKey(rows.PrefixExtended, provider, ctx), rows.Decode[rows.Extended])
 }
 
-// removeExtended takes the extended set of a removed context away. The set of
-// the whole chain, which has the empty context ID, is not part of a context.
+// removeExtended deletes the extended providers of a removed context. It does not delete the chain-level set,
+// which is stored under the empty context ID.
 func (c *Change) removeExtended() error {
 	if len(c.Ad.ContextID) == 0 {
 		return nil
@@ -94,9 +93,9 @@ func (c *Change) setExtended(w rows.Extended, set rows.ExtendedSet) error {
 	return c.SetOrDelete(key, w.Held() || len(w.SeenList) > 0, rows.Encode(&w))
 }
 
-// RegisterProvider takes over what another indexer knows of a provider: addresses, last ad,
-// publisher and its addresses, unless this store knows a later ad; and the extended sets of
-// contexts that have none here. It does not take over FrozenAt and LastError.
+// RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last
+// ad, publisher and publisher addresses, unless this store knows a later ad. It also copies the extended
+// providers of contexts that have none in this store. It ignores FrozenAt and LastError.
 func (c *Store) RegisterProvider(p Provider) error {
 	if err := CheckProvider(p); err != nil {
 		return err
@@ -104,8 +103,8 @@ func (c *Store) RegisterProvider(p Provider) error {
 	return c.s.Change("register provider", p.ID, func(t *state.Tx) error { return TakeOverProvider(t, p, 0) })
 }
 
-// TakeOverProvider registers a provider as of a position of the publisher's chain. Older ads of
-// that chain then change nothing.
+// TakeOverProvider imports a provider's entry as of the position at in its publisher's chain. Older ads in that
+// chain cannot overwrite the entry afterward.
 func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 	if p.Publisher == "" {
 		at = 0
@@ -187,7 +186,7 @@ func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (b
 	return !own.LastAdTime.After(p.LastAdTime), nil
 }
 
-// Provider returns an entry of the registry; false if there is none.
+// Provider returns a provider's registry entry. ok is false if there is none.
 func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
 	err = c.s.Look("read provider", id, func(r engine.Reader) error {
 		w, known, err := engine.Get[rows.Provider](r, id)
@@ -200,24 +199,24 @@ func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
 	return p, ok && err == nil, err
 }
 
-// ProviderEntry returns the retrieval addresses of a provider and the publisher of its
-// last ad, "" if there was none; false if the provider is not in the registry. It reads
-// a few rows, where Provider may read a thousand.
+// ProviderEntry returns a provider's retrieval addresses and the publisher of its last ad, which is empty if it
+// has no ad. ok is false if the provider is not in the registry. ProviderEntry reads only a few rows, whereas
+// Provider may read a thousand.
 func (c *Store) ProviderEntry(id peer.ID) (addrs []string, publisher peer.ID, ok bool, err error) {
 	v, err := c.ProviderView(id)
 	return v.Addrs, v.Publisher, v.Known, err
 }
 
-// ProviderView are the facts on a provider that answers to lookups need.
+// ProviderView is the provider information that lookup responses need.
 type ProviderView struct {
-	Known      bool // it is in the registry
+	Known      bool // the provider is in the registry
 	Addrs      []string
-	Publisher  peer.ID // of its last ad, "" if there was none
+	Publisher  peer.ID // publisher of the provider's last ad; empty if there is none
 	Chain      *rows.ExtendedSet
-	Contextual bool // some context has extended providers of its own
+	Contextual bool // at least one context has its own extended providers
 }
 
-// ProviderView returns what answers to lookups say of a provider, besides its records.
+// ProviderView returns the information about a provider that lookup responses need in addition to its records.
 func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 	err = c.s.Look("read provider", id, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, id)
@@ -240,7 +239,7 @@ func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 	return v, err
 }
 
-// Providers returns the whole registry, in the order of provider IDs.
+// Providers returns all registry entries, ordered by provider ID.
 func (c *Store) Providers() (all []Provider, err error) {
 	err = c.s.Look("list providers", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(id peer.ID, w rows.Provider) error {
@@ -252,8 +251,8 @@ func (c *Store) Providers() (all []Provider, err error) {
 	return all, err
 }
 
-// ProvidersByPublisher returns the providers of the registry by the publisher of their
-// last ad.
+// ProvidersByPublisher returns the IDs of all providers in the registry, grouped by the publisher of their last
+// ad.
 func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	all := make(map[peer.ID][]peer.ID)
 	return all, c.s.Look("list providers by publisher", nil, func(r engine.Reader) error {
@@ -264,8 +263,8 @@ func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	})
 }
 
-// readProvider completes an entry with the provider's extended sets and its publisher's
-// addresses, last error and mark of the freeze.
+// readProvider builds a Provider from its row. It adds the extended providers, and the publisher's addresses,
+// last error and freeze point.
 func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) (Provider, error) {
 	p := Provider{ID: id, Addrs: w.Addrs, LastAd: w.LastAd, LastAdTime: w.LastAdTime, Publisher: w.Last.Publisher}
 	err := engine.ScanPrefix(r, rows.PeerKey(rows.PrefixExtended, id), func(k, v []byte) error {
@@ -286,7 +285,7 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		}
 		return err
 	})
-	var a rows.Assignment // FrozenAt is for other indexers, so it has to be on disk
+	var a rows.Assignment // read from the durable state, because other indexers rely on FrozenAt
 	err = errors.Join(err, s.Syncer.Read(func(r engine.Reader) (err error) {
 		a, _, err = engine.Get[rows.Assignment](r, p.Publisher)
 		return err
@@ -301,14 +300,14 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	case s.Frozen.Load():
 		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, s.FrozenTime
 	}
-	if a.Role != rows.RoleHolder { // else another indexer was asked to take the content
+	if a.Role != rows.RoleHolder { // for a holder, the new owner is responsible for the skipped content
 		p.LeftOut = known.LeftOut
 	}
 	return p, err
 }
 
-// Extended returns the extended sets that hold for a record: that of the whole chain and that
-// of its context; nil where there is none.
+// Extended returns the extended provider sets that apply to a record: the chain-level set and the set of its
+// context. Each is nil if it does not exist.
 func (c *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual *rows.ExtendedSet, err error) {
 	err = c.s.Look("read extended providers of", provider, func(r engine.Reader) (err error) {
 		if chain, err = readExtended(r, provider, nil); err == nil && len(contextID) > 0 {

@@ -13,33 +13,34 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A pass over the postings gives back the space of removed records. The pass drops the
-// postings that carry their IDs, and need not know which multihashes these were. A pass
-// begins by itself when a fifth of the postings is garbage, also while the store is
-// frozen, and on demand (Compact). A pass works through the index a part at a time, and
-// needs room for one part only, about 300 MB. After a crash the pass begins again.
+// A reclaim pass frees the space of removed records. It goes through the index and drops every posting with a
+// dead record ID, so it does not need to know which multihashes a record had. A pass starts automatically when
+// a fifth of all postings are garbage, even if the store is frozen, and on demand through Compact. It rewrites
+// the index in parts, and needs free space for only one part, about 300 MB. After a crash, the pass starts
+// over.
 //
-// A record that was removed ahead of its publisher's mark stays, without metadata, and remembers the
-// removal for older ads. It has a row among the removed ones too, so the first pass after the mark has
-// come by deletes it.
+//	removal ─► row under PrefixDead ─► sync ─► ID is dead for lookups and compactions
+//	                                              │ reclaim pass
+//	                                              ▼
+//	                                           row deleted, ID dropped from the dead set
 //
-//	removal ─► 'y' row, counted ─► durable ─► dead for lookups, compactions
-//	                                             │ pass over all postings
-//	                                             ▼
-//	                                          row and ID forgotten
+// If a removal is applied above its publisher's progress mark, the record remains as a tombstone so that older
+// ads cannot restore it. Tombstones are also listed under PrefixDead, and are deleted by the first pass after
+// the mark has moved past the removal.
 
 const (
-	// reclaimShare of dead postings starts a pass: at most so much space is
-	// garbage, for the price of writing an index 1/reclaimShare times for
-	// each time its content is exchanged.
+	// reclaimShare is the fraction of dead postings that triggers a pass. It trades space for write
+	// amplification: garbage is limited to this fraction, and the index is rewritten 1/reclaimShare times for
+	// each complete turnover of its content.
 	reclaimShare = 0.2
-	// minReclaim postings are about 10 MB: less is not worth a pass.
+	// minReclaim is the minimum number of dead postings that justifies a pass. They occupy about 10 MB.
 	minReclaim = 1 << 20
-	// tidyRows is how many rows one change tidies up.
+	// tidyRows is the maximum number of rows that one transaction cleans up.
 	tidyRows = 4096
 )
 
-// ReclaimRemoved sweeps the rows of removed providers, and reclaims if enough postings are dead.
+// ReclaimRemoved deletes the records of removed providers, and then runs a reclaim pass if enough postings are
+// dead.
 func ReclaimRemoved(ctx context.Context, s *state.State) error {
 	if err := sweepRemoved(ctx, s); err != nil {
 		return err
@@ -51,7 +52,7 @@ func ReclaimRemoved(ctx context.Context, s *state.State) error {
 	return reclaim(ctx, s)
 }
 
-// reclaim drops the postings of the records that are removed now.
+// reclaim runs one pass, which drops the postings of all records removed before the call.
 func reclaim(ctx context.Context, s *state.State) (err error) {
 	s.Reclaiming.Lock()
 	defer s.Reclaiming.Unlock()
@@ -61,7 +62,7 @@ func reclaim(ctx context.Context, s *state.State) (err error) {
 	}
 	snap := s.Rows.NewSnapshot()
 	defer func() { err = errors.Join(err, snap.Close()) }()
-	// Records that the snapshot shows as removed are dead only once that is durable.
+	// The IDs that the snapshot lists as removed become dead only when their removal is durable.
 	if err := s.Syncer.Sync(); err != nil {
 		return err
 	}
@@ -83,7 +84,7 @@ func reclaim(ctx context.Context, s *state.State) (err error) {
 	return nil
 }
 
-// changeEach calls fn for each row that r has under a prefix, for some of them in one change.
+// changeEach calls fn for each row of r under a prefix, in transactions of up to tidyRows rows.
 func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byte, fn func(t *state.Tx, k, v []byte) error) error {
 	var list [][2][]byte
 	change := func() error {
@@ -110,7 +111,8 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 	return change()
 }
 
-// forgetDead forgets a removed ID: no posting carries it any more.
+// forgetDead cleans up a row under PrefixDead after all postings with its ID have been dropped. It keeps the
+// row, with a count of zero, if the record is a tombstone that is still needed.
 func forgetDead(t *state.Tx, k, v []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixDead, k)
 	postings, countErr := rows.DecodeCount(v)
@@ -123,8 +125,8 @@ func forgetDead(t *state.Tx, k, v []byte) error {
 	return errors.Join(err, t.SetOrDelete(k, remembers, []byte{0}))
 }
 
-// adoptRemoval replaces a row of an earlier release. The row led from a position to a record, so that the
-// store remembered the removal at that position.
+// adoptRemoval migrates a row under the obsolete PrefixTombstone. It deletes the row and, if the record is
+// still a tombstone, lists the record under PrefixDead instead.
 func adoptRemoval(t *state.Tx, k, _ []byte) error {
 	provider, ctx, err := rows.ParseTombstoneKey(k)
 	if err != nil {
@@ -137,7 +139,7 @@ func adoptRemoval(t *state.Tx, k, _ []byte) error {
 	return errors.Join(err, t.Delete(k))
 }
 
-// noteRemoval lists a record that only remembers its removal among the removed IDs, for the next pass.
+// noteRemoval lists a tombstone record under PrefixDead, so that a later reclaim pass deletes it.
 func noteRemoval(t *state.Tx, id uint64) error {
 	key := rows.IDKey(rows.PrefixDead, id)
 	known, err := t.Has(key)
@@ -147,8 +149,8 @@ func noteRemoval(t *state.Tx, id uint64) error {
 	return t.Set(key, []byte{0})
 }
 
-// forgetRemoval deletes the record of a removed ID if it only remembers removals that the marks have
-// passed. true: the record stays, as a mark has not passed its removal.
+// forgetRemoval deletes a tombstone record if the progress marks have passed all of its removals. remembers is
+// true if the record is a tombstone that is still needed.
 func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok || !rec.OnlyRemembers() {
@@ -168,11 +170,12 @@ func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 	return false, errors.Join(err, dropRecord(t, id, rec))
 }
 
-// Compact gives back all space that can be had: it removes what is left of removed
-// providers and records, and rewrites both databases into one level, where a lookup
-// reads one place. That takes minutes for each hundred million postings, writes the
-// whole index once, and needs as much free space as the largest part it rewrites. ctx
-// can stop it at any time; what it did stays.
+// Compact frees as much disk space as possible. It deletes the remains of removed providers and records, and
+// compacts each database into a single level, so that a lookup reads from only one place.
+//
+// Compact rewrites the whole index, which takes minutes per hundred million postings. It needs as much free
+// space as the largest part that it rewrites at one time. It can be canceled through ctx at any time, and the
+// work done until then is kept.
 func (c *Store) Compact(ctx context.Context) error {
 	start := time.Now()
 	err := c.s.UntilFailure(ctx, "compact store", func(ctx context.Context) error { return compact(ctx, c.s) })

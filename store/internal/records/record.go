@@ -13,26 +13,28 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The rules by which the outcome is that of applying each publisher's ads from
-// oldest to newest, whatever the order of work:
+// A publisher's ads can be applied in any order, with the same result as applying them from oldest to newest.
+// The following rules ensure this:
 //
-//   - Metadata is a register: see rows.Register.
-//   - Postings belong to a generation of their publisher, an interval of
-//     positions no removal falls into. An ad joins the generation before it
-//     only when everything older is done. Otherwise a removal may still come
-//     to stand between, and the ad gets a generation of its own.
-//   - A removal at p ends its publisher's generations below p and remembers p
-//     until the mark has passed it: an older ad applied later has no effect.
-//   - Between publishers the order of application counts. A removal that is
-//     the newest ad of its publisher also removes what all other publishers
-//     have done so far, for good. An older one counts as applied just before
-//     the newest, and leaves the other publishers alone.
+//  1. Metadata is overwritten only by newer ads; see rows.Register.
+//  2. Each posting belongs to a generation, which is an interval of one publisher's positions that contains no
+//     removal. An ad extends the preceding generation only if all older ads are done. Otherwise a removal might
+//     still turn up between the two, so the ad starts a new generation.
+//  3. A removal at position p ends its publisher's generations below p. The record remembers p until the
+//     progress mark has passed it, so an older ad that is applied later has no effect.
+//  4. Between publishers, the order of application decides. If a removal is its publisher's newest ad for the
+//     record, it also permanently removes everything that other publishers have written so far. An older
+//     removal is treated as if it had been applied just before that newest ad, and does not affect other
+//     publishers.
 //
-//	 publisher's positions   2   4       6       9
-//	 applied in the order    1.  2.      4.      3.      6 is a removal
-//	 generations            [2───4]              [9]     2–4 ended by 6, 9 stays
+// In this example, the ad at position 6 is a removal that is applied last. It ends the first generation, but
+// not the second:
+//
+//	position               2   4       6       9
+//	order of application   1st 2nd     4th     3rd
+//	generations           [2───4]             [9]
 
-// recordID returns the ID of a record's row; 0 if there is none.
+// recordID returns the ID of the record for (provider, ctx), or 0 if there is none.
 func recordID(t *state.Tx, provider peer.ID, ctx []byte) (uint64, error) {
 	n, err := t.ProviderNumber(provider)
 	if err != nil || n == 0 {
@@ -42,8 +44,7 @@ func recordID(t *state.Tx, provider peer.ID, ctx []byte) (uint64, error) {
 	return id, err
 }
 
-// Record returns the record of (provider, context) and its ID; ID 0 and an
-// empty record if there is none.
+// Record returns the ID and the record for (provider, ctx). If there is none, it returns 0 and an empty record.
 func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, error) {
 	id, err := recordID(t, provider, ctx)
 	if err != nil || id == 0 {
@@ -56,7 +57,8 @@ func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, err
 	return id, rec, err
 }
 
-// recordOfWriter is Record without the search, if the ad's multihashes went to the record's own generation.
+// recordOfWriter returns the ad's record, like Record. If the ad's multihashes went to the record's own
+// generation, their ID is the record's ID, which saves reading the context row.
 func recordOfWriter(t *state.Tx, ad Ad, w Written) (uint64, rows.Record, error) {
 	if n, err := t.ProviderNumber(ad.Provider); err == nil && w.ID != 0 {
 		if rec, ok, err := recordOf(t, w.ID); err == nil && ok && rec.Own.ID == w.ID && rec.Provider == n {
@@ -66,7 +68,7 @@ func recordOfWriter(t *state.Tx, ad Ad, w Written) (uint64, rows.Record, error) 
 	return Record(t, ad.Provider, ad.ContextID)
 }
 
-// recordOf reads the row of a record ID.
+// recordOf reads a record by ID, and resolves its publisher's peer ID.
 func recordOf(t *state.Tx, id uint64) (rows.Record, bool, error) {
 	rec, ok, err := ReadRecord(t.Batch, id)
 	if ok && rec.Held() {
@@ -75,12 +77,12 @@ func recordOf(t *state.Tx, id uint64) (rows.Record, bool, error) {
 	return rec, ok, err
 }
 
-// ReadRecord reads the row of a record as it is, without the name of its publisher.
+// ReadRecord reads a record by ID. It does not resolve the publisher's peer ID.
 func ReadRecord(r engine.Reader, id uint64) (rows.Record, bool, error) {
 	return engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rows.Record, error) { return rows.DecodeRecord(id, b) })
 }
 
-// newRecord gives a new record its ID, and writes the row that leads from the context to it.
+// newRecord allocates an ID for a new record, and writes the row that maps (provider, ctx) to that ID.
 func newRecord(t *state.Tx, rec *rows.Record, provider peer.ID, ctx []byte) (id uint64, err error) {
 	if rec.Provider, err = makeProviderNumber(t, provider); err != nil {
 		return 0, err
@@ -112,8 +114,8 @@ func writeRecord(t *state.Tx, id uint64, rec rows.Record) (err error) {
 	return t.Set(rows.IDKey(rows.PrefixRecord, id), rows.Encode(&rec))
 }
 
-// setMetadata gives a record the metadata of an ad, and counts the records that have metadata. The zero Ad
-// takes the metadata away. The caller writes the record.
+// setMetadata copies an ad's metadata to a record, and updates the count of records that have metadata. Passing
+// the zero Ad clears the metadata. The caller must write the record.
 func setMetadata(t *state.Tx, rec *rows.Record, ad Ad) {
 	if rec.Held() {
 		t.Totals.Records -= min(1, t.Totals.Records)
@@ -123,7 +125,7 @@ func setMetadata(t *state.Tx, rec *rows.Record, ad Ad) {
 	}
 }
 
-// dropRecord deletes the rows of a record that says nothing any more.
+// dropRecord deletes an empty record and its context row.
 func dropRecord(t *state.Tx, id uint64, rec rows.Record) error {
 	if err := t.Delete(t.State.KeySecret.RecordIDKey(rec.Provider, rec.ContextID)); err != nil {
 		return err
@@ -131,18 +133,18 @@ func dropRecord(t *state.Tx, id uint64, rec rows.Record) error {
 	return t.Delete(rows.IDKey(rows.PrefixRecord, id))
 }
 
-// CheckRecord refuses an ad whose provider, context ID or metadata no record has.
+// CheckRecord returns ErrInvalid if an ad's provider ID, context ID or metadata has an invalid length.
 func CheckRecord(ad Ad) error {
 	return cmp.Or(rows.CheckPeer("provider", ad.Provider),
 		rows.CheckSize("context ID", len(ad.ContextID), 0, rows.MaxContextIDBytes),
 		rows.CheckSize("metadata", len(ad.Metadata), 0, rows.MaxMetadataBytes))
 }
 
-// RemovedAt tells whether the store remembers a removal of (provider, context) at or
-// above pos by this publisher: then an ad at pos has no effect on the record. The store
-// forgets a removal when the mark has passed it.
+// RemovedAt reports whether the store remembers that publisher removed (provider, contextID) at or above pos.
+// If so, an ad at pos has no effect on the record. The store may forget a removal once the progress mark has
+// passed it.
 //
-// Deprecated: use Plan, which tells all that is left to do of an ad.
+// Deprecated: use Plan, which returns all the work that remains for an ad.
 func (c *Store) RemovedAt(publisher, provider peer.ID, contextID []byte, pos rows.Position) (removed bool, err error) {
 	err = c.s.Look("look for a removal by", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) error {

@@ -11,21 +11,23 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// ErrOldSequence: the sequence number is not above the last one.
+// ErrOldSequence means that a sequence number is not greater than the previous one.
 var ErrOldSequence = errors.New("sequence less than or equal to last seen")
 
-// ErrTooMany: MaxRegistered is reached.
+// ErrTooMany means that the MaxRegistered limit has been reached.
 var ErrTooMany = errors.New("too many registered providers")
 
-// MaxRegistered bounds the providers that are in the registry because they
-// registered and for no other reason: keys cost nothing.
+// MaxRegistered is the maximum number of providers that are in the registry only because they called Register.
+// The limit is necessary because anyone can generate provider keys for free.
 const MaxRegistered = 10_000
 
-// Register sets the retrieval addresses of a provider, which asked for it in a signed
-// request with sequence number seq. It adds the provider if the registry has none. An
-// ad with addresses that comes later replaces them. When MaxRegistered is reached, the
-// store forgets providers that only registered, with a number below expired. It is on
-// disk when Register returns nil. ErrOldSequence, ErrTooMany.
+// Register sets a provider's retrieval addresses from a signed request with the sequence number seq, adding the
+// provider to the registry if necessary. A later ad with addresses replaces them. The change is durable when
+// Register returns nil.
+//
+// Register returns ErrOldSequence unless seq is greater than that of the provider's previous request. When
+// MaxRegistered is reached, it evicts providers that have only registered and whose sequence number is below
+// expired. It returns ErrTooMany if there are none to evict.
 func (c *Store) Register(provider peer.ID, addrs []string, seq, expired uint64) error {
 	if err := errors.Join(rows.CheckPeer("provider", provider), rows.CheckAddrs(addrs)); err != nil {
 		return err
@@ -55,7 +57,8 @@ func registerAddrs(t *state.Tx, p peer.ID, addrs []string, seq, expired uint64) 
 	return errors.Join(t.Put(p, &w), t.Put(p, &reg))
 }
 
-// roomForRegistered makes room for one more provider that only registered.
+// roomForRegistered ensures that one more provider fits within MaxRegistered, evicting expired ones if
+// necessary.
 func roomForRegistered(t *state.Tx, expired uint64) error {
 	n := 0
 	var old []peer.ID
@@ -82,8 +85,7 @@ func roomForRegistered(t *state.Tx, expired uint64) error {
 	return nil
 }
 
-// forgetRegistered removes a registration, and the provider if there was no ad
-// since.
+// forgetRegistered deletes a registration. It also deletes the provider's entry, unless an ad has updated it.
 func forgetRegistered(t *state.Tx, p peer.ID) error {
 	w, ok, err := engine.Get[rows.Provider](t.Batch, p)
 	if err == nil && ok && w.Last.Publisher == "" {

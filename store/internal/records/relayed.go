@@ -10,23 +10,24 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Relayed records are those of a storetheindex daemon, which keeps its index here. They come
-// from no ad, and their order is that of the calls. Relayed records have a peer ID of their own
-// (rows.Relayed), which is also their publisher, so they and the records of ads do not touch
-// each other. A relayed record has one generation, and its removal leaves nothing behind.
+// Relayed records belong to a storetheindex daemon that keeps its index in this store. They do not come from
+// ads, and changes to them take effect in the order of the calls. They use a pseudo peer ID (rows.Relayed) as
+// both provider and publisher, which isolates them from the records of ads. A relayed record has a single
+// generation, and its removal leaves no tombstone.
 
-// relayedPos is the position of everything relayed.
+// relayedPos is the position used for all relayed records.
 const relayedPos = rows.Position(1 << 32)
 
-// RelayedAd makes the ad that functions on records need for a relayed record.
+// RelayedAd returns a synthetic ad, which lets the functions for ordinary records operate on a relayed record.
 func RelayedAd(provider peer.ID, contextID, metadata []byte) Ad {
 	p := rows.Relayed(provider)
 	return Ad{AdRef: rows.AdRef{Pos: relayedPos}, Publisher: p, Provider: p, ContextID: contextID, Metadata: metadata}
 }
 
-// SetRelayed replaces the metadata of a relayed record, and adds count to its postings. id 0:
-// none were put, and then a record without postings is left alone. SetRelayed does nothing if
-// the record was removed since the multihashes were put: that removal came later.
+// SetRelayed replaces the metadata of a relayed record and adds count to its posting count. id is the record ID
+// under which the caller put multihashes. If id is 0, none were put, and only a record that already has
+// metadata is updated. SetRelayed does nothing if the record was removed after the multihashes were put,
+// because the removal is the later operation.
 func SetRelayed(t *state.Tx, ad Ad, id, count uint64) error {
 	now, rec, err := Record(t, ad.Provider, ad.ContextID)
 	if err != nil || now == 0 || id != now && (id != 0 || !rec.Held()) {
@@ -38,8 +39,8 @@ func SetRelayed(t *state.Tx, ad Ad, id, count uint64) error {
 	return writeRecord(t, now, rec)
 }
 
-// RemoveRelayed removes what Relay has stored under a context ID of a provider. It is durable
-// as Relay is.
+// RemoveRelayed removes the relayed record for (provider, contextID). As with Relay, the change is durable once
+// WaitDurable returns nil for the returned Seq.
 func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, error) {
 	ad := RelayedAd(provider, contextID, nil)
 	if err := CheckRecord(ad); err != nil {

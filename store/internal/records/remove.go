@@ -13,12 +13,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// RemoveProvider removes a provider as of now: its registry entry, its extended
-// providers and all its records, also relayed ones, in the same time however many there are. Their space
-// comes back in the background. Progress and verdicts stay, so what was applied does
-// not come back by itself; ads applied from now on, also again, begin anew. It is
-// durable when RemoveProvider returns nil. known: the store had something of the
-// provider.
+// RemoveProvider removes a provider's registry entry, extended providers and records, including relayed
+// records. It takes constant time, and the space is reclaimed in the background. The removal is durable when
+// RemoveProvider returns nil. known reports whether the store had any data for the provider.
+//
+// Progress marks and the outcomes of ads are kept, so the removed content is not ingested again automatically.
+// Ads that are applied or reprocessed later create new records.
 func (c *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
 	if err := rows.CheckPeer("provider", provider); err != nil {
 		return false, err
@@ -60,12 +60,11 @@ func removeProvider(t *state.Tx, p peer.ID) (known bool, err error) {
 	return true, errors.Join(t.Set(rows.PeerKey(rows.PrefixRenumbered, p), rows.Encode(&w)), t.Set(rows.NumberKey(rows.PrefixRemoved, n), nil))
 }
 
-// sweepRecords bounds the records one change sweeps, so that commits get
-// their turn.
+// sweepRecords is the maximum number of records that one transaction deletes, so that a sweep does not starve
+// other commits.
 const sweepRecords = 256
 
-// sweepRemoved deletes the rows of removed providers, and with that marks the
-// postings of their records as garbage.
+// sweepRemoved deletes the records of removed providers, which turns their postings into garbage.
 func sweepRemoved(ctx context.Context, s *state.State) error {
 	for n := range *s.Peers.Removed.Load() {
 		for done := false; !done; {
@@ -84,8 +83,7 @@ func sweepRemoved(ctx context.Context, s *state.State) error {
 	return nil
 }
 
-// sweepProvider deletes some records of a provider number and tells whether
-// these were the last.
+// sweepProvider deletes up to sweepRecords records with the provider number n, and reports whether none remain.
 func sweepProvider(t *state.Tx, n uint32) (done bool, err error) {
 	swept := 0
 	err = engine.ScanPrefix(t.Batch, rows.NumberKey(rows.PrefixContext, n), func(k, v []byte) error {

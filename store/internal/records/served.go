@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// ServedOnlyBy tells whether gone is true of every publisher that has something of
-// provider in the store: its registry entry and all its records. It reads the records
-// until it finds one of another publisher.
+// ServedOnlyBy reports whether gone returns true for every publisher that has contributed to a provider's
+// registry entry or records. It reads the provider's records until it finds a publisher for which gone is
+// false.
 func (c *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
 	err = c.s.Look("find the publishers of provider", provider, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, provider)
@@ -35,7 +35,7 @@ func recordsOnlyBy(ctx context.Context, s *state.State, r engine.Reader, provide
 		return true, err
 	}
 	only := true
-	known := make(map[uint32]bool) // publishers that are gone
+	known := make(map[uint32]bool) // publishers that have already been checked
 	judge := func(by uint32) error {
 		if by == 0 || known[by] || !only {
 			return nil
@@ -63,7 +63,7 @@ func recordsOnlyBy(ctx context.Context, s *state.State, r engine.Reader, provide
 	return only, err
 }
 
-// RetireProvider removes a provider if gone is true of all publishers its entry names.
+// RetireProvider removes a provider if gone returns true for every publisher in its registry entry.
 func RetireProvider(t *state.Tx, p peer.ID, gone func(peer.ID) bool) error {
 	w, ok, err := engine.Get[rows.Provider](t.Batch, p)
 	if err != nil || !ok || !onlyBy(w, gone) {
@@ -73,7 +73,7 @@ func RetireProvider(t *state.Tx, p peer.ID, gone func(peer.ID) bool) error {
 	return err
 }
 
-// onlyBy tells whether all publishers the entry names are gone.
+// onlyBy reports whether gone returns true for every publisher in a registry entry.
 func onlyBy(w rows.Provider, gone func(peer.ID) bool) bool {
 	for _, g := range []rows.Register{w.Last, w.AddrsFrom} {
 		if g.Publisher != "" && !gone(g.Publisher) {

@@ -7,40 +7,40 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Stats are sizes of the store.
+// Stats contains size statistics of the store.
 type Stats struct {
 	engine.Counts
-	// Multihashes is the number of distinct ones that lead to a record,
-	// estimated from a sample of the index with the relative standard error
-	// MultihashesError; 0 if nothing was sampled. What was put in the last
-	// moments and is only in memory counts as new.
+	// Multihashes is the number of distinct multihashes that belong to a record, estimated from a sample of the
+	// index. MultihashesError is the relative standard error, or 0 if nothing was sampled. Recent postings that
+	// have not been flushed are all assumed to be distinct.
 	Multihashes      uint64
 	MultihashesError float64
 
-	// Bytes on disk: all, and of each kind. Obsolete is the part of files that
-	// were replaced and will be removed in a moment.
+	// Bytes is the total size on disk, and the next three fields are its components. ObsoleteBytes is the
+	// portion used by files that have been replaced and are about to be deleted.
 	Bytes         int64
 	PostingsBytes int64
 	RowsBytes     int64
 	LogBytes      int64
 	ObsoleteBytes int64
-	// Parts of RowsBytes, estimated from blocks of tables; what is only in
-	// memory and in the log is left out.
+	// RecordsBytes and LedgerBytes are portions of RowsBytes, estimated from sstable blocks. They exclude data
+	// that has not been flushed.
 	RecordsBytes, LedgerBytes int64
 
-	// Sublevels of the index's level 0: what waits for compaction.
+	// Sublevels is the number of sublevels in level 0 of the index, which measures the compaction backlog.
 	Sublevels int
-	// RemovedProviders wait to be swept.
+	// RemovedProviders is the number of removed providers whose records have not been deleted yet.
 	RemovedProviders int
-	// LostShare is the part of all multihashes, 0 to 1, of which postings may
-	// have been lost to damage: see Repair.
+	// LostShare is the fraction of all multihashes, from 0 to 1, whose postings may have been lost to
+	// corruption; see Repair.
 	LostShare float64
 }
 
-// sampleBuckets buckets make estimates good to about 1 %, in some milliseconds.
+// sampleBuckets is the number of index buckets that Stats samples. It gives an error of about 1% and takes a
+// few milliseconds.
 const sampleBuckets = 256
 
-// Stats returns the sizes of the store. It reads some hundred blocks; Counts reads none.
+// Stats returns size statistics of the store. It reads a few hundred blocks, whereas Counts reads none.
 func (c *Store) Stats() (Stats, error) {
 	s := c.s
 	if err := s.Enter(); err != nil {

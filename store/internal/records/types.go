@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Ad are the fields of an advertisement that the store needs to apply it. Provider,
-// ContextID and Metadata may be anything for an ad committed with EffectNone
-// and no ProviderUpdate, so that an undecodable ad can be recorded as rejected.
+// Ad contains the fields of an advertisement that the store needs to apply it. Provider, ContextID and Metadata
+// need not be valid if the ad is committed with EffectNone and no ProviderUpdate. This allows an undecodable ad
+// to be recorded as rejected.
 type Ad struct {
 	rows.AdRef
 	Publisher, Provider peer.ID
@@ -23,11 +23,9 @@ type Ad struct {
 type EffectKind uint8
 
 const (
-	// EffectNone leaves the record alone: an address-only, superseded or
-	// rejected ad.
+	// EffectNone leaves the record unchanged. It is used for address-only, superseded and rejected ads.
 	EffectNone EffectKind = iota
-	// EffectContent adds what was Put, possibly nothing, and replaces the
-	// metadata.
+	// EffectContent adds the multihashes passed to Put, if any, and replaces the metadata.
 	EffectContent
 	// EffectMetadata replaces the metadata of all multihashes of the record.
 	EffectMetadata
@@ -36,42 +34,43 @@ const (
 	EffectRemove
 )
 
-// Effect is the change that one advertisement makes to the store. The caller decides it.
+// Effect is the change that an advertisement makes to the store. The caller determines it and passes it to
+// Commit.
 type Effect struct {
 	Kind    EffectKind
 	Verdict rows.Verdict // Applied, Superseded, Rejected or SkippedFrozen
-	Reason  string       // why it was rejected or skipped; kept up to 1 KiB
+	Reason  string       // why the ad was rejected or skipped; truncated to 1 KiB
 	// Provider changes the registry entry of the ad's provider; nil leaves it
 	// untouched.
 	Provider *ProviderUpdate
-	// HeldOnly, as on a frozen store, changes records, providers and extended sets that the
-	// store has, and makes none. If the ad's metadata or addresses were for others only, the
-	// ad is SkippedFrozen. That verdict implies HeldOnly.
+	// HeldOnly restricts the ad to updating the records, providers and extended provider sets that already
+	// exist, as on a frozen store. If the ad's metadata or addresses have nothing to update, its verdict
+	// becomes SkippedFrozen. The verdict SkippedFrozen implies HeldOnly.
 	HeldOnly bool
 }
 
-// ProviderUpdate is the registry part of an advertisement.
+// ProviderUpdate is the provider information in an advertisement, which updates the registry.
 type ProviderUpdate struct {
-	Addrs          []string          // retrieval multiaddrs; empty: unchanged
-	PublisherAddrs []string          // where the publisher was reached; empty: unchanged
-	Time           time.Time         // when the ad was taken in; zero: now
-	Extended       *rows.ExtendedSet // nil: unchanged
+	Addrs          []string          // retrieval multiaddrs; empty means unchanged
+	PublisherAddrs []string          // addresses at which the publisher was reached; empty means unchanged
+	Time           time.Time         // when the ad was ingested; zero means now
+	Extended       *rows.ExtendedSet // nil means unchanged
 }
 
-// ContextualSet is the extended set of one context ID.
+// ContextualSet is the set of extended providers of one context ID.
 type ContextualSet struct {
 	ContextID []byte
 	rows.ExtendedSet
 }
 
-// Value is one answer of Find: the record a multihash belongs to. Publisher
-// and Pos name the ad that wrote the metadata. The caller does not change ContextID and Metadata.
+// Value is one result of Find: a record that contains the multihash. Publisher and Pos identify the ad that
+// wrote the metadata. The caller must not modify ContextID or Metadata.
 type Value struct {
 	Provider            peer.ID
 	ContextID, Metadata []byte
 	Publisher           peer.ID
 	Pos                 rows.Position
-	// Relayed: no ad wrote it, but Relay. Publisher and Pos are zero then.
+	// Relayed is true if the record was written by Relay instead of an ad. Publisher and Pos are then zero.
 	Relayed bool
 }
 
@@ -81,18 +80,17 @@ type Provider struct {
 	Addrs      []string
 	LastAd     cid.Cid
 	LastAdTime time.Time
-	// Publisher published LastAd; PublisherAddrs, FrozenAt and the last error
-	// are that publisher's.
+	// Publisher is the publisher of LastAd. PublisherAddrs, FrozenAt, LeftOut and LastError refer to it.
 	Publisher      peer.ID
 	PublisherAddrs []string
-	Extended       *rows.ExtendedSet // of the whole chain; nil if none
+	Extended       *rows.ExtendedSet // chain-level set; nil if there is none
 	Contextual     []ContextualSet   // at most MaxListed
-	FrozenAt       cid.Cid           // publisher's durable contiguous mark at Freeze; undefined if not frozen or none
+	FrozenAt       cid.Cid           // publisher's durable progress at the freeze or handoff; undefined if none
 	FrozenAtTime   time.Time
-	LeftOut        uint64 // ads that it has passed without taking their content
+	LeftOut        uint64 // number of ads whose content was skipped because the store is frozen
 	LastError      string
 	LastErrorTime  time.Time
 }
 
-// MaxListed bounds the lists of a Progress: what is above is only counted.
+// MaxListed is the maximum length of each list in a Progress or a Provider. Further items are omitted.
 const MaxListed = 1000
