@@ -19,26 +19,27 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// AdWriter applies one advertisement. Package store says how it is used.
+// AdWriter applies one advertisement. Its usage is documented in package store.
 type AdWriter struct {
 	s    *state.State
-	life uint64 // of the store, when the ad was begun
+	life uint64 // value of DB.Lives when Begin was called
 	ad   records.Ad
 
-	leansOn  peer.ID         // the publisher whose chain has the ad's content, if Plan found one
-	prepared bool            // written is known
-	written  records.Written // id 0: nothing may be added any more
-	// resumable: a row says how far the ad is put. If that row is gone, multihashes may be lost.
+	leansOn  peer.ID         // another publisher whose chain already supplied the ad's content; set by Plan
+	prepared bool            // the ad's generation has been determined and stored in written
+	written  records.Written // written.ID is 0 if a newer ad has removed the record
+	// resumable is true if a cursor row exists for the ad. If that row later disappears, multihashes that were
+	// already put may have been lost.
 	resumable bool
 
 	ended   bool
 	verdict rows.Verdict // recorded by Commit
-	fresh   bool         // the record was not held before
+	fresh   bool         // the record had no metadata before the commit
 }
 
 var errEnded = errors.New("ad writer was committed or aborted")
 
-// Begin starts writing ad.
+// Begin returns a writer for an ad. It implements store.Store.Begin.
 func Begin(s *state.State, ad records.Ad) (*AdWriter, error) {
 	if err := s.EnterWrite(); err != nil {
 		return nil, err
@@ -55,9 +56,10 @@ func Begin(s *state.State, ad records.Ad) (*AdWriter, error) {
 	return &AdWriter{s: s, life: s.Lives, ad: ad}, nil
 }
 
-// Put adds multihashes to the ad's record, and keeps neither mhs nor what it holds.
-// Repetition is harmless. After ErrFrozen, ErrNoSpace and ErrInvalid, which says that a
-// multihash is too long, nothing was added. After ErrFailed the ad has to be begun again.
+// Put adds multihashes to the ad's record. It is idempotent, and does not retain mhs or its elements.
+//
+// If Put returns ErrFrozen, ErrNoSpace or ErrInvalid (for example, because a multihash is too long), nothing
+// was added. After ErrFailed, the caller must restart the ad with Begin.
 func (w *AdWriter) Put(mhs []multihash.Multihash) error {
 	if err := w.enter(); err != nil {
 		return err
@@ -91,7 +93,7 @@ func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	defer buf.release()
 	buf.hs = w.s.Index.HashAll(buf.hs[:0], mhs)
 	hs := buf.dedupe()
-	err = w.s.Admit(w.ad.Publisher, 0, func() error { // the store may have frozen during the hashing
+	err = w.s.Admit(w.ad.Publisher, 0, func() error { // check again, because the store may have frozen during hashing
 		err := w.s.LogPostings(w.written.ID, hs)
 		return cmp.Or(w.s.Disk.Err(), err)
 	})
@@ -103,8 +105,8 @@ func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	return nil
 }
 
-// prepare finds or makes the generation the ad belongs to, on the first Put.
-// Its row is written before any posting that carries its ID.
+// prepare finds or creates the ad's generation on the first non-empty Put. This ensures that the generation's
+// row is logged before any posting that uses its ID.
 func (w *AdWriter) prepare(mhs int) error {
 	if w.prepared || mhs == 0 {
 		return nil
@@ -123,20 +125,21 @@ func (w *AdWriter) prepare(mhs int) error {
 	return err
 }
 
-// Abort gives the ad up. Multihashes that were Put stay, and count when the ad is begun again.
-// Abort after Commit does nothing, so the caller can defer it.
+// Abort abandons the ad. Multihashes that were already put remain in the index, and take effect if the ad is
+// restarted and committed. Abort does nothing after Commit, so it can be deferred.
 func (w *AdWriter) Abort() {
 	w.ended = true
 }
 
-// Commit makes the ad's effect visible and records the ad as done, in one atomic batch.
-// The commit is durable when Durable has reached the returned number. After an error nothing
-// has changed, and the caller can begin the ad again. After ErrConflict the caller must do so,
-// as the ad's multihashes are lost. A second commit of an ad changes only its ledger entry.
-// Ads at or below the mark have to be applied oldest first.
+// Commit makes the ad's effect visible and records the ad as done, in one atomic batch. The commit is durable
+// once Durable reaches the returned Seq. Committing an ad a second time changes only its ledger entry. Ads at
+// or below the progress mark must be applied oldest first.
 //
-// Commit refuses content with ErrFrozen as Put does, even if all Puts came before the freeze.
-// Removals, metadata and addresses go on.
+// After an error, nothing has changed, and the caller can restart the ad with Begin. After ErrConflict it must
+// do so, because the multihashes that it put are lost.
+//
+// Like Put, Commit rejects content with ErrFrozen, even if all Puts preceded the freeze. It still accepts
+// removals and updates of metadata and addresses.
 func (w *AdWriter) Commit(e records.Effect) (engine.Seq, error) {
 	if err := w.enter(); err != nil {
 		return 0, err
@@ -155,11 +158,11 @@ func (w *AdWriter) Commit(e records.Effect) (engine.Seq, error) {
 	return seq, nil
 }
 
-// Verdict is the one that Commit recorded: that of its Effect, or SkippedFrozen.
+// Verdict returns the outcome that Commit recorded, which is either the verdict of the Effect or SkippedFrozen.
 func (w *AdWriter) Verdict() rows.Verdict { return w.verdict }
 
-// Fresh tells, of an ad that was committed, whether its record was not held
-// before.
+// Fresh reports whether the ad's record had no metadata before the ad was committed. It is valid only after
+// Commit.
 func (w *AdWriter) Fresh() bool { return w.fresh }
 
 func (w *AdWriter) check(e records.Effect) error {
@@ -187,8 +190,8 @@ func (w *AdWriter) check(e records.Effect) error {
 	return nil
 }
 
-// commitAd does everything of one Commit. Progress is worked out before the
-// rows are written, as they forget what the mark has passed.
+// commitAd is the transaction that Commit runs. It updates the progress mark before it writes the record and
+// provider rows, because those rows drop history that the mark has passed.
 func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	now := time.Now()
 	ad := w.ad
@@ -198,7 +201,7 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	if err := roles.CheckTakes(t, ad, e); err != nil {
 		return err
 	}
-	if e.Verdict == rows.SkippedFrozen { // content that is here stays
+	if e.Verdict == rows.SkippedFrozen { // skipping a reprocessed ad must not discard its existing content
 		if missed, err := chains.MissAgain(t, ad.Publisher, ad.AdRef, false); err != nil || missed {
 			return err
 		}
@@ -257,8 +260,8 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	return chains.SetLedger(t, ad.Publisher, ad.AdRef, e.Verdict, e.Reason)
 }
 
-// enter is EnterWrite for a writer that has not ended. If the store has recovered from a failure since Begin, enter
-// refuses the writer, as its multihashes may be lost.
+// enter calls EnterWrite, unless the writer has been committed or aborted. It returns ErrFailed if the store
+// has recovered from a disk failure since Begin, because the writer's multihashes may have been lost.
 func (w *AdWriter) enter() error {
 	if w.ended {
 		return errEnded

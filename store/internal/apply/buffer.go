@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// putBuffer is what a Put needs for a moment, used again by the next of any ad.
+// putBuffer is scratch space for one call to Put. Buffers are pooled and shared by all writers.
 type putBuffer struct {
 	hs    []postings.Hash
 	table []uint32
@@ -16,7 +16,8 @@ type putBuffer struct {
 
 var putBuffers = sync.Pool{New: func() any { return new(putBuffer) }}
 
-// putBufferKeeps bounds the buffers kept, in hashes: several chunks' worth.
+// putBufferKeeps is the maximum capacity of a pooled buffer, in hashes. It is enough for several chunks of
+// entries.
 const putBufferKeeps = 1 << 17
 
 func (b *putBuffer) release() {
@@ -25,9 +26,9 @@ func (b *putBuffer) release() {
 	}
 }
 
-// dedupe moves the distinct hashes of hs to its front, in their order, and
-// returns them, so that counts of postings are true. table is an
-// open-addressing table of indexes plus one.
+// dedupe removes duplicates from b.hs in place, preserving the order, and returns the result. This keeps the
+// posting counts accurate. b.table is an open-addressing hash table whose entries are indexes into b.hs plus
+// one, so that zero marks an empty slot.
 func (b *putBuffer) dedupe() []postings.Hash {
 	hs := b.hs
 	size := 1 << bits.Len(uint(max(2*len(hs), 16)-1))

@@ -13,13 +13,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// After a crash a large ad goes on where it was: PutTo writes a row that says how far the
-// entries are put. The log has rows and postings in the order in which they were made, so
-// a cursor is never there without the postings before it. Each ad in work has one row.
+// Cursors let a large ad resume after a crash. PutTo writes one row per uncommitted ad, which records how many
+// of its entries have been put. The log orders rows and postings together, so a cursor never survives a crash
+// without the postings that precede it.
 
-// PutTo is Put that also remembers cursor, of which only the caller knows the meaning. When
-// the ad is begun again after an error or a crash, Plan returns the cursor of the last
-// PutTo that survived, and only what comes after it has to be put.
+// PutTo is like Put, but also stores cursor, which is opaque to the store. If the ad is restarted after an
+// error or a crash, Plan returns the last cursor that survived, and the caller needs to put only the entries
+// after it.
 func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	if len(cursor) > rows.MaxCursorBytes {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
@@ -46,18 +46,18 @@ func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	return nil
 }
 
-// Resume returns the cursor that an earlier attempt at this ad has left, and counts what
-// was put before it as put by this writer. nil: there is none, or a removal has taken what
-// was put. It is called before the first Put.
+// Resume returns the cursor left by an earlier attempt at this ad, and credits that attempt's multihashes to
+// this writer. It returns nil if there is no cursor, or if a removal has deleted those multihashes. It must be
+// called before the first Put.
 //
-// Deprecated: use Plan, which returns the cursor with all that is left to do.
+// Deprecated: use Plan, which returns the cursor together with all the work that remains.
 func (w *AdWriter) Resume() (cursor []byte, err error) {
 	p, err := w.Plan(records.EffectContent, true)
 	return p.Cursor, err
 }
 
 func resume(t *state.Tx, w *AdWriter) ([]byte, error) {
-	if t.State.Cursors == 0 { // as with small ads
+	if t.State.Cursors == 0 { // fast path: small ads have no cursors
 		return nil, nil
 	}
 	row, ok, err := engine.GetRow(t.Batch, rows.PeerPosKey(rows.PrefixCursor, w.ad.Publisher, w.ad.Pos), rows.Decode[rows.Cursor])

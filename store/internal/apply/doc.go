@@ -1,4 +1,3 @@
-// Package apply applies one advertisement: Begin, any number of Puts, Commit. A Commit
-// changes records, progress and the ledger in one batch, which commitAd in ad.go lists step
-// by step.
+// Package apply applies one advertisement (ad) with Begin, any number of Puts, and Commit. Commit updates the
+// records, the publisher's progress and the ledger in one atomic batch; commitAd in ad.go shows the steps.
 package apply

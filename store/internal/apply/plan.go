@@ -12,25 +12,26 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Plan is the work that is left of an ad. A plan holds until a role, the latch or a removal
-// changes. Then Put or Commit fails with ErrFrozen, ErrTaken or ErrConflict, and the caller has
-// to begin the ad again.
+// Plan describes the work that remains to apply an ad. A change of role, a freeze or unfreeze, or a removal can
+// invalidate a plan. Put or Commit then returns ErrFrozen, ErrTaken or ErrConflict, and the caller must restart
+// the ad with Begin.
 type Plan struct {
-	// Effect is the one to commit. The caller adds the ad's ProviderUpdate. If the Kind is
-	// EffectContent, the caller has to put the ad's multihashes first.
+	// Effect is the effect to commit, to which the caller adds the ad's ProviderUpdate. If its Kind is
+	// EffectContent, the caller must first put the ad's multihashes.
 	Effect records.Effect
-	// Cursor is that of the last PutTo of an earlier attempt, whose multihashes are here;
-	// nil: all have to be put.
+	// Cursor is the cursor of the last PutTo in an earlier attempt, whose multihashes are already stored. If it
+	// is nil, all multihashes must be put.
 	Cursor []byte
-	// Passed is true if nothing is left to do: the store does not wait for the ad any more.
+	// Passed is true if there is nothing to do, because the ad is at or below the progress mark or the
+	// publisher's progress has been reset.
 	Passed bool
-	// KnownFrom is the publisher in whose chain the store has applied this very ad; empty:
-	// none.
+	// KnownFrom is another publisher in whose chain the store has already applied the same ad. It is empty if
+	// there is none.
 	KnownFrom peer.ID
 }
 
-// Plan tells what is left to do of an ad whose effect would be kind. again is true for an ad
-// of AgainBacklog. The caller calls Plan before the first Put.
+// Plan returns the work that remains for an ad whose effect would normally be kind. again must be true for an
+// ad returned by AgainBacklog. Plan must be called before the first Put.
 func (w *AdWriter) Plan(kind records.EffectKind, again bool) (p Plan, err error) {
 	if w.prepared {
 		return p, errEnded

@@ -13,8 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Relay puts multihashes into a relayed record and replaces its metadata. Package store
-// says what that means.
+// Relay adds multihashes to a relayed record and replaces its metadata. It implements store.Store.Relay.
 func Relay(s *state.State, provider peer.ID, contextID, metadata []byte, mhs []multihash.Multihash) (seq engine.Seq, err error) {
 	if err := s.EnterWrite(); err != nil {
 		return 0, err
@@ -50,19 +49,19 @@ func (w *AdWriter) relay(mhs []multihash.Multihash) (engine.Seq, error) {
 		}
 	}
 	return w.s.Update(func(t *state.Tx) error {
-		if len(mhs) > 0 && !t.Takes(w.ad.Publisher) { // the store was frozen since
+		if len(mhs) > 0 && !t.Takes(w.ad.Publisher) { // the store has frozen since the multihashes were put
 			return engine.ErrFrozen
 		}
 		return records.SetRelayed(t, w.ad, w.written.ID, uint64(added*float64(w.written.Count)))
 	})
 }
 
-// relaySamples is how many multihashes of a request are looked up before they are counted.
+// relaySamples is the number of multihashes per request that newShare looks up.
 const relaySamples = 4
 
-// newShare estimates which part of some multihashes a record does not have yet. A request that is
-// repeated, after a lost answer or because the client applies its ads again, is repeated
-// as a whole: so a few multihashes tell.
+// newShare estimates the fraction of mhs that the record does not contain yet, so that repeated requests do not
+// inflate the posting count. A small sample suffices, because a client repeats whole requests, either after a
+// lost response or when it reprocesses its ads.
 func newShare(s *state.State, id uint64, mhs []multihash.Multihash) float64 {
 	n, missing := min(len(mhs), relaySamples), 0
 	for i := range n {
