@@ -11,21 +11,21 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Bounds of the announced heads that are kept. Any program may send announces.
+// Limits on stored announces. They are necessary because anyone can send an announce.
 const (
-	// MaxAnnounced is the number of unknown publishers of which one is kept. Publishers
-	// with a chain, or with an address that served one, do not count, so announcements
-	// of made-up publishers do not keep them out.
+	// MaxAnnounced is the maximum number of unknown publishers whose announced head is stored. The limit does
+	// not apply to a publisher that has a known chain, or an address that has served one, so announces for fake
+	// publishers cannot crowd out real ones.
 	MaxAnnounced = 10_000
-	// MaxAnnouncedAddrs and MaxAnnouncedAddrBytes bound the addresses of one,
-	// and each of them.
+	// MaxAnnouncedAddrs and MaxAnnouncedAddrBytes limit the number of addresses stored with an announced head,
+	// and the length of each address.
 	MaxAnnouncedAddrs     = 16
 	MaxAnnouncedAddrBytes = 1 << 10
 )
 
-// SetAnnounced keeps an announced head in place of the last one of its publisher. It survives
-// power loss when Durable has reached the returned number. ErrFull: the store keeps heads of
-// MaxAnnounced unknown publishers, and knows nothing else of this one either.
+// SetAnnounced stores an announced head, replacing the publisher's previous one. The change is durable once
+// Durable reaches the returned Seq. SetAnnounced returns ErrFull if the publisher is unknown and heads are
+// already stored for MaxAnnounced unknown publishers.
 func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 	err := cmp.Or(rows.CheckPeer("publisher", a.Publisher), rows.CheckCID("head", a.Head), rows.CheckAddrsWithin(a.Addrs, MaxAnnouncedAddrs, MaxAnnouncedAddrBytes))
 	if err != nil {
@@ -46,13 +46,13 @@ func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 	})
 }
 
-// isUnknown tells whether an announcement is all that is known of a publisher.
+// isUnknown reports whether the store has neither a chain nor an address for a publisher.
 func isUnknown(t *state.Tx, pub peer.ID) bool {
 	p := t.Publisher(pub)
 	return !p.Progress.Chain() && len(p.Info.Addrs) == 0
 }
 
-// Announced returns the announced heads, in the order of publishers.
+// Announced returns all stored announced heads, ordered by publisher.
 func (c *Store) Announced() (all []rows.Announced, err error) {
 	err = c.s.Look("list announced heads", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(pub peer.ID, a rows.Announced) error {
@@ -64,8 +64,8 @@ func (c *Store) Announced() (all []rows.Announced, err error) {
 	return all, err
 }
 
-// DropAnnounced forgets the announced head of a publisher if it is head, or whatever it is if
-// head is undefined.
+// DropAnnounced deletes a publisher's announced head if it equals head. If head is undefined, it deletes the
+// announced head unconditionally.
 func (c *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 	return c.s.Change("forget head announced for", publisher, func(t *state.Tx) error {
 		a, ok, err := engine.Get[rows.Announced](t.Batch, publisher)

@@ -12,23 +12,24 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A publisher that restores a backup goes on from an older ad, and one that lost its chain
-// begins another. The ads of the new branch have positions above all that is known, so they
-// are newer than those of the old one. All that is before a branch is at or below the mark:
+// A chain can fork. A publisher that restores a backup continues from an older ad, and one that has lost its
+// chain starts a new one. The ads of the new branch get positions above all known ones, so they take precedence
+// over the ads of the old branch. A branch is recognized only if its fork point is at or below the progress
+// mark:
 //
 //	pos  1  2  3  4  5  6  7
 //	     ✓──✓──✓──✓──·        old branch
 //	        └─────────────✓──✓ new branch: its first ad follows 2, not the mark at 4
 //
-// The mark goes on with the new branch and passes over what is left of the old one. Pending
-// ads are applied in spite of that, as if AddAgain had noted them. Walks are waited for until
-// they have failed twice: a publisher that has left a branch may not have its ads any more.
+// The mark moves to the new branch and skips the rest of the old one. Pending ads of the old branch are still
+// applied, by moving them to the reprocessing queue. The mark waits for an unfinished walk along the old branch
+// only until that walk has failed twice, because the publisher may no longer have those ads.
 
-// afterGap tells whether an operator gave up what is before an ad. Such an ad names itself as
-// the one before. The mark passes it when all that is known below it is done.
+// afterGap reports whether an operator has given up on the ad's predecessors. Such an ad is stored with itself
+// as its predecessor. The progress mark passes it when all known ads below it are done.
 func afterGap(ad rows.AdRef) bool { return ad.Prev.Equals(ad.Ad) }
 
-// startsBranch tells whether an ad above the mark is the first of a branch.
+// startsBranch reports whether an ad above the progress mark is the first ad of a new branch.
 func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	mark := t.Progress(pub).Mark
 	if begins := !ad.Prev.Defined() || afterGap(ad); begins || !mark.Ad.Defined() {
@@ -38,8 +39,8 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return known && before.Pos <= mark.Pos, err
 }
 
-// leaveBehind prepares the mark to pass over all that is between it and an ad. false: the mark
-// has to wait.
+// leaveBehind prepares for the progress mark to jump to ad, by moving the pending ads in between to the
+// reprocessing queue. It returns false if the mark cannot jump yet.
 func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	w := t.Progress(pub)
 	from := func(prefix byte) []byte { return rows.PeerPosKey(prefix, pub, w.Mark.Pos+1) }

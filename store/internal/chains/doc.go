@@ -1,9 +1,10 @@
-// Package chains keeps how far each publisher's chain is applied.
+// Package chains tracks how much of each publisher's chain of advertisements (ads) is applied.
 //
-//   - The mark is the newest advertisement with nothing undone at or below it (mark.go).
-//   - Above the mark there are advertisements that are done, ones that are pending
-//     (pending.go), and walks that have not come to a known advertisement (scans.go).
-//   - Advertisements that have a verdict can be applied again (pending.go, revisit.go).
-//   - The ledger has the verdict of each advertisement, for people: progress does not depend
-//     on it (ledger.go).
+//   - The progress mark is the checkpoint in a chain: the newest ad such that it and all older ads are done
+//     (mark.go).
+//   - Above the mark, the store tracks completed ads, pending ads (pending.go), and chain walks that have not
+//     reached a known ad yet (scans.go).
+//   - Ads that already have an outcome can be reprocessed (pending.go, revisit.go).
+//   - The ledger records the outcome of each ad, mainly for operators. The progress mark is stored separately
+//     from it (ledger.go).
 package chains

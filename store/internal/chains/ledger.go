@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The ledger has one row for each ad, under a hash of the ad's CID. People read the ledger;
-// progress does not depend on it. The store keeps all entries, as one takes about 35 bytes on
-// disk.
+// The ledger has one row per ad, keyed by a hash of the ad's CID. It mainly serves to report outcomes to
+// operators; the progress mark is stored separately. Entries are kept indefinitely, because each uses only
+// about 35 bytes on disk.
 
 // SetLedger writes the ledger entry of an ad in the chain of pub.
 func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason string) error {
@@ -27,8 +27,8 @@ func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason s
 	return t.Set(t.State.KeySecret.LedgerKey(ad.Ad), rows.Encode(&w))
 }
 
-// Ledger returns the ledger entry of an ad, and the publisher in whose chain the ad got it. false: there is
-// none, or the store has forgotten that publisher's progress since.
+// Ledger returns the ledger entry of an ad, and the publisher whose chain it was recorded for. ok is false if
+// there is no entry, or if that publisher's progress has been reset since.
 func Ledger(t *state.Tx, ad cid.Cid) (w rows.Ledger, by peer.ID, ok bool, err error) {
 	return LedgerAt(t, t.State.KeySecret.LedgerKey(ad))
 }
@@ -36,8 +36,9 @@ func Ledger(t *state.Tx, ad cid.Cid) (w rows.Ledger, by peer.ID, ok bool, err er
 // NoteImported records that the content of the advertisement with this ledger key was imported.
 //
 // storetheindex does not store which chain an advertisement belongs to, so the entry belongs to
-// rows.Imported. Only AdState returns such an entry. Changes ignore it, and replace it when the
-// advertisement is found in a chain. The entry of an imported mark keeps its publisher and position.
+// rows.Imported. Only AdState returns such an entry. Transactions ignore it, and replace it when the
+// advertisement is found in a chain. If the advertisement is an imported progress mark, its existing entry
+// keeps its publisher and position.
 func NoteImported(t *state.Tx, key []byte) error {
 	entry, _, known, err := LedgerAt(t, key)
 	if err != nil || known && entry.Verdict != rows.MarkedDone {
@@ -55,7 +56,7 @@ func NoteImported(t *state.Tx, key []byte) error {
 	return t.Set(key, rows.Encode(&entry))
 }
 
-// LedgerAt is Ledger for the key of an entry.
+// LedgerAt is like Ledger, but takes the key of the entry.
 func LedgerAt(t *state.Tx, key []byte) (w rows.Ledger, by peer.ID, ok bool, err error) {
 	if w, ok, err = engine.GetRow(t.Batch, key, rows.Decode[rows.Ledger]); err != nil || !ok {
 		return rows.Ledger{}, "", false, err
@@ -66,8 +67,8 @@ func LedgerAt(t *state.Tx, key []byte) (w rows.Ledger, by peer.ID, ok bool, err 
 	return w, by, true, nil
 }
 
-// ledgerIfUnknown writes an entry unless the ad has one with a verdict other than
-// Pending, as it may from the chain of another publisher.
+// ledgerIfUnknown writes a ledger entry unless the ad already has a final outcome, which may come from another
+// publisher's chain.
 func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) error {
 	w, _, ok, err := Ledger(t, ad.Ad)
 	if err != nil || ok && (w.Verdict != rows.Pending || v == rows.Pending) {
@@ -76,12 +77,14 @@ func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) er
 	return SetLedger(t, pub, ad, v, "")
 }
 
-// AdState returns the state of an ad; false if the store does not know it. An ad in the
-// chains of several publishers has the state of its last commit. But as long as one of them
-// has applied or superseded it, and has it in what is done of its chain, the state is that
-// publisher's.
+// AdState returns the processing status of an ad. ok is false if the store does not know the ad.
+//
+// If the ad is in the chains of several publishers, the status is normally that of the latest commit. However,
+// an Applied or Superseded status is kept for as long as the ad remains done in the chain of the publisher that
+// produced it.
 func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
-	err = c.s.Look("read state of ad", ad, func(r engine.Reader) (err error) { // an ad just applied has no pending row any more
+	// Read from one snapshot, because a concurrent commit changes the ledger entry and deletes the pending row.
+	err = c.s.Look("read state of ad", ad, func(r engine.Reader) (err error) {
 		if st, ok, err = readAdState(c.s, r, ad); err != nil || !ok {
 			return err
 		}
@@ -94,8 +97,8 @@ func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	return st, ok && err == nil, err
 }
 
-// readAdState reads an ad's row. An ad that was pending when SetMark jumped
-// over it, or DropAgain forgot it, still says so in its row.
+// readAdState reads an ad's status from r. The ledger entry is not updated when SetMark skips a pending ad or
+// DropAgain dequeues it, so readAdState detects these cases and reports MarkedDone.
 func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, error) {
 	if rows.CheckCID("ad", ad) != nil {
 		return AdState{}, false, nil
@@ -136,11 +139,10 @@ func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, er
 	return st, true, nil
 }
 
-// Stands tells whether the store has the content of an ad because it applied this very ad,
-// and names the publisher in whose chain it did. For an ad without multihashes the answer
-// may be false.
+// Stands reports whether the store has applied this exact ad and still has its content. If so, it also returns
+// the publisher in whose chain the ad was applied. It may return false for an ad without multihashes.
 //
-// Deprecated: use Plan, which tells all that is left to do of an ad.
+// Deprecated: use Plan, which returns all the work that remains for an ad.
 func (c *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.ID, ok bool, err error) {
 	err = c.s.Look("look for content of ad", ad, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) (err error) {
@@ -151,8 +153,9 @@ func (c *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.
 	return by, ok, err
 }
 
-// AppliedBy tells in whose chain the store has applied this very ad, if its content is still there:
-// the ledger says Applied, the record is held, and the generation at the ad's position is there.
+// AppliedBy returns the publisher in whose chain the store applied this exact ad, if the content is still
+// present. That requires an Applied ledger entry, a record with metadata, and a generation that covers the ad's
+// position.
 func AppliedBy(t *state.Tx, ad cid.Cid, provider peer.ID, ctx []byte) (by peer.ID, ok bool, err error) {
 	w, by, _, err := Ledger(t, ad)
 	if err != nil || w.Verdict != rows.Applied {
@@ -169,10 +172,9 @@ func AppliedBy(t *state.Tx, ad cid.Cid, provider peer.ID, ctx []byte) (by peer.I
 	return by, true, nil
 }
 
-// AppliedByOther tells whether an ad's ledger entry w, which is of the chain of by, is that of another
-// publisher than pub, and the ad is Applied or Superseded there and counts as done. Such an entry
-// stays, whatever becomes of the ad in the chain of pub: it says where the ad's content
-// came from.
+// AppliedByOther reports whether an ad is already done, as Applied or Superseded, in the chain of a publisher
+// other than pub. w is the ad's ledger entry, and by is that entry's publisher. Such an entry must not be
+// overwritten by the ad's outcome in the chain of pub, because it records where the content came from.
 func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, w rows.Ledger, by peer.ID) (bool, error) {
 	if by == pub || (w.Verdict != rows.Applied && w.Verdict != rows.Superseded) {
 		return false, nil
@@ -183,7 +185,8 @@ func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, w rows.Ledger, by peer
 	return isAbove(t, by, rows.AdRef{Ad: ad, Pos: w.Pos})
 }
 
-// ledgerPending makes the entry of an ad that is to be applied again pending.
+// ledgerPending sets the outcome of an ad that is queued for reprocessing to Pending, unless the ad is Applied
+// or its entry must be kept for another publisher.
 func ledgerPending(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	w, by, _, err := Ledger(t, ad.Ad)
 	if err != nil || w.Verdict == rows.Applied {
@@ -195,23 +198,23 @@ func ledgerPending(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	return SetLedger(t, pub, ad, rows.Pending, "")
 }
 
-// LedgerEntry returns the ledger entry of an ad, and whether it is of the chain of pub
-// as the store knows the chain now.
+// LedgerEntry returns the ledger entry of an ad, and reports whether the entry is valid and belongs to the
+// chain of pub.
 func LedgerEntry(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Ledger, bool, error) {
 	w, by, ok, err := Ledger(t, ad)
 	return w, ok && by == pub, err
 }
 
-// AdState is the ledger entry of one advertisement, with the ad's trouble.
+// AdState is the processing status of one advertisement: its ledger entry and its retry state.
 type AdState struct {
 	Publisher peer.ID
 	Pos       rows.Position
 	Verdict   rows.Verdict
 	Reason    string
-	Time      time.Time    // of the last change; zero for MarkedDone by a mark set above it
-	Trouble   rows.Trouble // why an ad that waits could not be applied
-	Durable   bool         // this state survives power loss
+	Time      time.Time    // time of the last change; zero if the ad is MarkedDone because the mark skipped it
+	Trouble   rows.Trouble // retry state, if the ad is waiting to be applied
+	Durable   bool         // this status would survive a power loss
 }
 
-// Indexed tells whether the ad's content is served from this store.
+// Indexed reports whether the ad was applied to this store.
 func (a AdState) Indexed() bool { return a.Verdict == rows.Applied }

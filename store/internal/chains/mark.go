@@ -13,27 +13,29 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The contiguous mark of a publisher is its newest ad with nothing undone at
-// or below it. Above the mark, each ad that is done, each known ad that is not,
-// and each walk that has not ended has a row. The store deletes a row when the
-// mark passes it.
+// A publisher's progress mark is the newest ad such that it and all older ads are done. Ads can finish in any
+// order, so above the mark there is one row for each completed ad, each pending ad and each unfinished chain
+// walk. These rows are deleted when the mark passes them.
 //
 //	 pos  1  2  3  4  5  6  7  8
 //	      ✓  ✓  ✓  ·  ✓  ✓  ·  ✓      ✓ done   · pending
 //	            ▲     └──┴─────┴── above rows: 5 6 8
 //	           mark      pending rows: 4 7
 //
-// Invariants: every above, pending and scan row has pos > mark.pos; above,
-// pending and scans in the progress row are the numbers of those rows.
+// Invariants:
 //
-// All other changes wait while one moves the mark, and ten million ads may be done
-// above one that was not. So one change moves the mark over at most moveRows rows, and
-// a task moves the mark on (mover.go), also after a restart. On the way each mark is right.
+//  1. Every row under PrefixAbove, PrefixPending or PrefixScan has a position above the mark.
+//  2. The counters in rows.Progress equal the numbers of these rows.
+//
+// Completing one ad may allow the mark to pass millions of completed ads, and a long transaction would block
+// all others. One transaction therefore advances the mark by at most moveRows rows, and a background task
+// continues the move, also after a restart (mover.go). Every intermediate mark is valid.
 
-// moveRows is how many rows one change moves a mark over.
+// moveRows is the maximum number of rows that a progress mark passes in one transaction.
 const moveRows = 4096
 
-// isNext decides whether ad is next after the mark: it follows the mark, or starts a branch.
+// isNext reports whether the progress mark can advance to ad, because ad directly follows the mark or starts a
+// new branch. It may move pending ads in between to the reprocessing queue; see leaveBehind.
 func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	w := t.Progress(pub)
 	switch {
@@ -50,8 +52,8 @@ func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	return leaveBehind(t, pub, ad)
 }
 
-// Done records that an ad of pub is done, and moves the mark as far as possible.
-// Done returns whether the ad was done before.
+// Done records that an ad of pub is done, and advances the progress mark as far as possible. It reports whether
+// the ad was already done.
 func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, err error) {
 	if ad.Pos <= t.Progress(pub).Mark.Pos {
 		return true, nil
@@ -73,8 +75,8 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 	return before, errors.Join(err, set(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad}))
 }
 
-// moveMark sets the mark to ad, moves it on over the ads that follow and are done, and
-// drops the rows that the mark has passed. The task finishes long moves.
+// moveMark sets the progress mark to ad, advances it over the completed ads that follow, and deletes the rows
+// that it has passed. It leaves the rest of a long move to the background task.
 func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	w, moved := t.ChangeProgress(pub), 0
 	from := w.Mark.Pos
@@ -104,12 +106,13 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	return err
 }
 
-// fewRows are deleted one by one, more of them as a range.
+// fewRows is the maximum number of rows that are deleted individually. More rows are deleted with a range
+// deletion.
 const fewRows = 256
 
-// dropRows deletes the rows of a publisher above a position, up to the first that passed says false
-// of. It starts at the old mark, not at the first key: before that there are only deleted rows, which
-// are slow to pass.
+// dropRows deletes a publisher's rows under a prefix that are above the position from, and stops at the first
+// row for which passed returns false. from is the previous progress mark. Starting the scan there avoids
+// iterating over the Pebble tombstones below it, which is slow.
 func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed func(k, v []byte) (bool, error)) error {
 	w, n := t.ChangeProgress(pub), uint64(0)
 	if *w.Count(prefix) == 0 {
@@ -138,10 +141,10 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed 
 	return t.Batch.DeleteRange(start, rows.KeyEnd(rows.PeerPosKey(prefix, pub, w.Mark.Pos)), nil)
 }
 
-// SetMark declares mark, and every older ad of the publisher, as done, whatever was
-// applied. It drops pending ads and walks at or below the mark, and moves the mark on over
-// ads above that follow and are done. What AddAgain has noted stays. An undefined mark.Ad
-// takes the mark away. SetMark may also move the mark back.
+// SetMark declares that the ad mark and all older ads of a publisher are done, whether or not they were
+// applied. It drops the pending ads and chain walks at or below mark, and then advances the mark over any
+// completed ads that follow. Ads queued by AddAgain remain queued. SetMark can also move the mark backward, and
+// clears it if mark.Ad is undefined.
 func (c *Store) SetMark(publisher peer.ID, mark rows.AdRef) error {
 	if err := CheckMark(publisher, mark); err != nil {
 		return err
@@ -149,7 +152,7 @@ func (c *Store) SetMark(publisher peer.ID, mark rows.AdRef) error {
 	return c.s.Change("set mark of", publisher, func(t *state.Tx) error { return PlaceMark(t, publisher, mark) })
 }
 
-// CheckMark refuses a mark that SetMark cannot set.
+// CheckMark returns ErrInvalid if the arguments are not valid for SetMark.
 func CheckMark(publisher peer.ID, mark rows.AdRef) error {
 	if err := rows.CheckPeer("publisher", publisher); err != nil {
 		return err
@@ -163,7 +166,7 @@ func CheckMark(publisher peer.ID, mark rows.AdRef) error {
 	return rows.CheckRef(mark)
 }
 
-// PlaceMark sets the mark to an ad, and drops what the mark has passed.
+// PlaceMark is like SetMark, but runs within a transaction and does not validate its arguments.
 func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 	markJumps(t, pub, mark)
 	w := t.ChangeProgress(pub)
@@ -172,7 +175,7 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 		return nil
 	}
 	if mark.Pos > w.Mark.Pos {
-		w.Height++ // ads in between are not counted, as their number is not known
+		w.Height++ // the skipped ads are not counted, because their number is unknown
 	}
 	if err := moveMark(t, pub, mark, time.Now()); err != nil {
 		return err

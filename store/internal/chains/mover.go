@@ -15,16 +15,17 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A task finishes moves of marks that are too long for one change, or waited for a walk.
-// State.Moving has their publishers.
+// A background task advances progress marks when a move is too long for one transaction, or was blocked by a
+// chain walk. State.Moving lists the publishers that need it.
 
-// finishLater has the task move a publisher's mark on. The caller holds State.Mu.
+// finishLater asks the background task to advance a publisher's progress mark. The caller must hold s.Mu.
 func finishLater(s *state.State, pub peer.ID) {
 	s.Moving[pub] = true
 	s.Moves.Soon()
 }
 
-// ResumeMoves finds the moves that a crash has interrupted.
+// ResumeMoves finds progress marks whose move was interrupted by a crash, and schedules them for the background
+// task.
 func ResumeMoves(s *state.State) error {
 	s.Moving = make(map[peer.ID]bool)
 	return s.Read(func(t *state.Tx) (errs error) {
@@ -38,7 +39,7 @@ func ResumeMoves(s *state.State) error {
 	})
 }
 
-// MoveMarks finishes the moves of marks.
+// MoveMarks is the background task that advances the progress marks of the publishers in s.Moving.
 func MoveMarks(ctx context.Context, s *state.State) error {
 	var errs []error
 	s.Mu.Lock()
@@ -61,12 +62,12 @@ func MoveMarks(ctx context.Context, s *state.State) error {
 		}
 	}
 	if len(marks) > 0 {
-		s.SyncSoon() // finished work probably waits for the new mark to be durable
+		s.SyncSoon() // a caller is probably waiting for the new mark to become durable
 	}
 	return errors.Join(errs...)
 }
 
-// advanceOnce moves a mark on over at most moveRows rows.
+// advanceOnce advances a progress mark by at most moveRows rows.
 func advanceOnce(t *state.Tx, pub peer.ID) error {
 	next, ok, err := nextAbove(t, pub)
 	if err != nil || !ok {
@@ -75,12 +76,13 @@ func advanceOnce(t *state.Tx, pub peer.ID) error {
 	if err := errors.Join(markPasses(t, pub, next), moveMark(t, pub, next, time.Now())); err != nil {
 		return err
 	}
-	t.After(func() { finishLater(t.State, pub) }) // there may be more
+	t.After(func() { finishLater(t.State, pub) }) // the mark may be able to advance further
 	return nil
 }
 
-// nextAbove returns an ad done above the mark to which the mark can move now: the lowest one, or
-// the first of a branch that had to wait. For that it looks at the newest moveRows ads.
+// nextAbove returns a completed ad to which the progress mark can advance now. This is either the lowest
+// completed ad above the mark, or the first ad of a new branch that was blocked earlier. Only the newest
+// moveRows completed ads are searched for the start of a branch.
 func nextAbove(t *state.Tx, pub peer.ID) (next rows.AdRef, ok bool, err error) {
 	w := t.Progress(pub)
 	if w.Above == 0 {

@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AddPending remembers ads that are known and not applied yet. It passes over ads at or
-// below the mark and ads that are done. Repeating it changes nothing. Commit and SetMark
-// remove them.
+// AddPending records ads that are known but not applied yet. It ignores ads that are already done or are at or
+// below the progress mark, and is idempotent. An ad stops being pending when it is committed or SetMark skips
+// it.
 func (c *Store) AddPending(publisher peer.ID, ads []rows.AdRef) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
@@ -36,9 +36,9 @@ func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 		}
 		known, err := waiting(t, rows.PrefixPending, pub, ad.Pos)
 		if err == nil && known.AdRef == ad {
-			continue // with the trouble it has met
+			continue // already pending; keep its retry state
 		}
-		// An ad waits only once.
+		// An ad is never in both queues, so remove it from the reprocessing queue.
 		if err = errors.Join(err, DropAgainAt(t, pub, ad.Pos), set(t, rows.PrefixPending, pub, ad.Pos, known.Ad.Defined(), &rows.PendingAd{AdRef: ad})); err != nil {
 			return err
 		}
@@ -49,12 +49,12 @@ func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return nil
 }
 
-// AddAgain notes ads that are to be applied although they have a verdict, at any position.
-// It passes over ads that are pending. Repeating it changes nothing. Commit of an ad at the
-// position removes the note; a mark does not.
+// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads
+// that are pending, and is idempotent. An ad leaves the queue when an ad at its position is committed, but not
+// when the progress mark passes it.
 //
-// With setPending the ads' verdict becomes Pending, unless it is Applied, which stays true,
-// or is another publisher's.
+// If setPending is true, the outcome of each ad is reset to Pending, unless it is Applied (the content is still
+// present) or was recorded for another publisher.
 func (c *Store) AddAgain(publisher peer.ID, ads []rows.AdRef, setPending bool) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
@@ -88,21 +88,21 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 	return nil
 }
 
-// Backlog returns up to limit pending ads of a publisher with a position above after and
-// above the mark, ascending.
+// Backlog returns up to limit pending ads of a publisher, in ascending order. It returns only ads above both
+// the position after and the progress mark.
 func (c *Store) Backlog(publisher peer.ID, after rows.Position, limit int) ([]rows.PendingAd, error) {
 	return c.backlog(rows.PrefixPending, publisher, after, limit)
 }
 
-// AgainBacklog returns up to limit ads of a publisher that AddAgain has noted, with a
-// position above after, ascending.
+// AgainBacklog returns up to limit ads that AddAgain has queued for a publisher, in ascending order. It returns
+// only ads above the position after.
 func (c *Store) AgainBacklog(publisher peer.ID, after rows.Position, limit int) ([]rows.PendingAd, error) {
 	return c.backlog(rows.PrefixAgain, publisher, after, limit)
 }
 
 func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
 	err = c.s.Look("list ads to be applied of", publisher, func(r engine.Reader) error {
-		w, _, err := engine.Get[rows.Progress](r, publisher) // the one in memory may be older than the rows
+		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if prefix == rows.PrefixPending {
 			after = max(after, w.Mark.Pos)
 		}
@@ -114,7 +114,8 @@ func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, lim
 	return ads, err
 }
 
-// list returns up to limit ads under a prefix with a position above after, ascending.
+// list returns up to limit of a publisher's ads under a prefix that are above the position after, in ascending
+// order.
 func list(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
 	if limit <= 0 || after >= rows.MaxPosition {
 		return nil, nil
@@ -122,8 +123,8 @@ func list(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit 
 	return collect(engine.Scan, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), limit, rows.DecodeAd)
 }
 
-// collect returns what decode makes of the rows from start to end, at most limit of them (0: all), in the
-// order in which scan goes: engine.Scan or engine.ScanBack.
+// collect decodes and returns the rows in [start, end). It returns at most limit rows, or all if limit is 0.
+// scan determines the order, and is engine.Scan or engine.ScanBack.
 func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v []byte) error) error,
 	r engine.Reader, start, end []byte, limit int, decode func(k, v []byte) (T, error)) (all []T, err error) {
 	err = scan(r, start, end, func(k, v []byte) error {
@@ -136,7 +137,7 @@ func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v [
 	return all, err
 }
 
-// ListRefs is list without the trouble of ads.
+// ListRefs is like list, but omits the retry state of the ads.
 func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (refs []rows.AdRef, err error) {
 	ads, err := list(r, prefix, pub, after, limit)
 	for _, ad := range ads {
@@ -145,8 +146,8 @@ func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, li
 	return refs, err
 }
 
-// SetTrouble notes why an ad that is pending, or to be applied again, could not be
-// applied. The zero Trouble takes the note away. Of any other ad it notes nothing.
+// SetTrouble stores the retry state of an ad that is pending or queued for reprocessing. The zero Trouble
+// clears it. SetTrouble does nothing for any other ad.
 func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Trouble) error {
 	if err := rows.CheckRef(ad); err != nil {
 		return err
@@ -172,10 +173,10 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 	})
 }
 
-// DropAgain forgets all that AddAgain has noted of a publisher. Ads whose verdict became
-// Pending with it are MarkedDone then.
+// DropAgain empties a publisher's reprocessing queue. Ads whose outcome AddAgain reset to Pending are then
+// reported as MarkedDone.
 //
-// Deprecated: use GiveUpAgain, which ends it for one ad.
+// Deprecated: use GiveUpAgain, which removes a single ad from the queue.
 func (c *Store) DropAgain(publisher peer.ID) error {
 	return c.s.Change("forget ads to be applied again of", publisher, func(t *state.Tx) error {
 		w := t.ChangeProgress(publisher)
@@ -184,7 +185,8 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 	})
 }
 
-// DropAgainAt removes the note that the ad at a position is to be applied again.
+// DropAgainAt removes the ad at pos from the reprocessing queue. If the queue is then empty, it tries to
+// complete the publisher's reprocessing request.
 func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 	if was, err := drop(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
 		return err
@@ -192,10 +194,10 @@ func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 	return settleRevisit(t, pub)
 }
 
-// A publisher's progress counts its rows at positions, so that nothing looks for a row where there
-// is none.
+// The helpers below access the rows that are keyed by publisher and position. They maintain the row counters in
+// rows.Progress, and skip the database read when a counter is zero.
 
-// has tells whether a publisher has a row under a prefix.
+// has reports whether a publisher has a row at pos under a prefix.
 func has(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (bool, error) {
 	if w := t.Publisher(pub); *w.Progress.Count(prefix) == 0 {
 		return false, nil
@@ -203,7 +205,8 @@ func has(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (bool, error)
 	return t.Has(rows.PeerPosKey(prefix, pub, pos))
 }
 
-// waiting returns the above, pending or again row at a position; without an ad if there is none.
+// waiting returns the row at pos under PrefixAbove, PrefixPending or PrefixAgain. If there is none, the
+// result's Ad is undefined.
 func waiting(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (ad rows.PendingAd, err error) {
 	if w := t.Publisher(pub); *w.Progress.Count(prefix) == 0 {
 		return ad, nil
@@ -213,7 +216,7 @@ func waiting(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (ad rows.
 	return ad, err
 }
 
-// set writes a row, and counts it unless it is known.
+// set writes a row. It increments the row counter unless known indicates that the row already exists.
 func set(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position, known bool, w rows.Row) error {
 	if !known {
 		*t.ChangeProgress(pub).Count(prefix)++
@@ -221,7 +224,7 @@ func set(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position, known bool, w
 	return t.Set(rows.PeerPosKey(prefix, pub, pos), rows.Encode(w))
 }
 
-// drop deletes a row, and returns whether there was one.
+// drop deletes a row, and reports whether it existed.
 func drop(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (was bool, err error) {
 	if was, err = has(t, prefix, pub, pos); err != nil || !was {
 		return false, err
@@ -229,19 +232,19 @@ func drop(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (was bool, e
 	return true, unset(t, prefix, pub, pos)
 }
 
-// unset deletes a row that is there.
+// unset deletes a row that is known to exist.
 func unset(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) error {
 	t.ChangeProgress(pub).Sub(prefix, 1)
 	return t.Delete(rows.PeerPosKey(prefix, pub, pos))
 }
 
-// isAbove tells whether an ad is done above the mark.
+// isAbove reports whether an ad is recorded as completed above the progress mark.
 func isAbove(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	above, err := waiting(t, rows.PrefixAbove, pub, ad.Pos)
 	return above.Ad.Defined() && above.Ad.Equals(ad.Ad), err
 }
 
-// CheckEpoch refuses an ad that was begun before its publisher was forgotten.
+// CheckEpoch returns ErrInvalid if an ad's position was assigned before its publisher's progress was reset.
 func CheckEpoch(t *state.Tx, ad records.Ad) error {
 	if ad.Pos <= t.Progress(ad.Publisher).Epoch {
 		return fmt.Errorf("publisher was released or begun anew meanwhile: %w", rows.ErrInvalid)
@@ -249,7 +252,7 @@ func CheckEpoch(t *state.Tx, ad records.Ad) error {
 	return nil
 }
 
-// SetCursor notes how far an ad is put, and returns whether that was noted before.
+// SetCursor stores the resume point of the ad at pos, and reports whether the ad already had one.
 func SetCursor(t *state.Tx, pub peer.ID, pos rows.Position, row rows.Cursor) (known bool, err error) {
 	key := rows.PeerPosKey(rows.PrefixCursor, pub, pos)
 	if known, err = t.Has(key); !known {
@@ -258,9 +261,9 @@ func SetCursor(t *state.Tx, pub peer.ID, pos rows.Position, row rows.Cursor) (kn
 	return known, errors.Join(err, t.Set(key, rows.Encode(&row)))
 }
 
-// DropCursor forgets how far an ad was put, and returns whether that was known.
+// DropCursor deletes the resume point of the ad at pos, and reports whether it existed.
 func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err error) {
-	if t.State.Cursors == 0 { // as with small ads
+	if t.State.Cursors == 0 { // fast path: small ads have no cursors
 		return false, nil
 	}
 	key := rows.PeerPosKey(rows.PrefixCursor, pub, pos)
@@ -271,7 +274,7 @@ func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err er
 	return true, t.Delete(key)
 }
 
-// DropCursors forgets how far the ads of a publisher up to a position were put.
+// DropCursors deletes the resume points of a publisher's ads at or below the position to.
 func DropCursors(t *state.Tx, pub peer.ID, to rows.Position) error {
 	return engine.Scan(t.Batch, rows.PeerKey(rows.PrefixCursor, pub), rows.KeyEnd(rows.PeerPosKey(rows.PrefixCursor, pub, to)), func(k, _ []byte) error {
 		t.After(func() { t.State.Cursors-- })

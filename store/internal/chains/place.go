@@ -10,21 +10,22 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Each indexer numbers positions by itself; places are the same on all. The place of a
-// position becomes known when the mark passes it: the store counts from the chain's
-// first ad, or from a mark whose place another indexer has told. Positions come in runs
-// with one step between them, so a chain takes one run, and one more for each walk of
-// several ads:
+// Positions are local to an indexer, whereas places (chain ID and height) are the same on all indexers. The
+// store learns an ad's place when the progress mark passes the ad. It counts heights from the first ad of the
+// chain, or from a mark whose place another indexer supplied.
+//
+// The mapping is stored as runs of evenly spaced positions. A chain needs one run, plus one for each walk that
+// covered several ads:
 //
 //	pos     2^32-2  2^32-1  2^32 │ 2·2^32  3·2^32 │ 4·2^32-1  4·2^32
 //	height  1       2       3    │ 4       5      │ 6         7
 //	run     from 2^32-2, step 1  │ step 2^32      │ step 1
 //
-// Of more than maxRuns the oldest are forgotten.
+// If there are more than rows.maxRuns runs, the oldest are dropped.
 
-// markPasses notes that the mark goes on to an ad: the next of its chain, or the first of a
-// branch. The ads that the branch leaves out have no places any more, as others may have the same
-// heights.
+// markPasses updates a publisher's height and runs when its progress mark advances to an ad. The ad either
+// follows the mark or starts a new branch. The ads of an abandoned branch lose their places, because the new
+// branch reuses their heights.
 func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if passed := t.State.Config.Passed; passed != nil {
 		t.After(func() { passed(pub, to) })
@@ -33,7 +34,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	from := p.Progress.Mark
 	p.Progress.Height++
 	pos, last, err := from.Pos, from.Pos, error(nil)
-	if to.Pos > from.Pos+1 && p.Progress.Again+p.Progress.Scans > 0 { // else no ad was done before an older one of its branch
+	// Ads of an old branch can be completed out of order only if there are queued ads or unfinished walks.
+	if to.Pos > from.Pos+1 && p.Progress.Again+p.Progress.Scans > 0 {
 		last, err = lastBetween(t, pub, to)
 	}
 	switch {
@@ -59,7 +61,7 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if place.Height > 0 {
 		p.Progress.Height = place.Height
 	}
-	if a := t.Publisher(pub).Assignment; last <= a.Tail { // only the indexer that had the publisher before has that content
+	if a := t.Publisher(pub).Assignment; last <= a.Tail { // only the previous owner has the abandoned content
 		p.Runs = p.Runs.Before(pos+1, last)
 	} else if !afterGap(to) {
 		name, after := rows.ChainID{}, to.Prev
@@ -75,8 +77,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	return nil
 }
 
-// lastBetween returns to.Pos-1 if an ad between the mark and to is done, or noted to be
-// applied again. Otherwise it returns the mark's position.
+// lastBetween returns to.Pos-1 if any ad between the progress mark and to is completed or queued for
+// reprocessing. Otherwise it returns the position of the mark.
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {
@@ -88,7 +90,8 @@ func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, e
 	return last, err
 }
 
-// markJumps notes that the mark is set to an ad whose place is not known, or is removed.
+// markJumps updates a publisher's runs when its progress mark is cleared, or is set to an ad whose place is
+// unknown.
 func markJumps(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	p := t.ChangePublisher(pub)
 	from := p.Progress.Mark
@@ -99,18 +102,18 @@ func markJumps(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	}
 }
 
-// SetPlace notes the place of the mark, which another indexer has said.
+// SetPlace records the place of the progress mark at pos, as supplied by another indexer.
 func SetPlace(t *state.Tx, pub peer.ID, pos rows.Position, place rows.Place) {
 	if place.Height == 0 || place.Height > uint64(rows.MaxPosition)/2 {
-		return // no chain is that long
+		return // unknown or implausible height
 	}
 	p := t.ChangePublisher(pub)
 	p.Runs = p.Runs.Before(pos, pos).With(pos, rows.Run{Pos: pos, Place: place})
 }
 
-// PlaceOf returns the place of a position of a publisher, such as that of a Value. It is
-// zero above the mark, and where the place is not known: before the last 1,024 walks of
-// several ads, and after an ad that SetMark has set.
+// PlaceOf returns the chain and height for a position of a publisher, such as Value.Pos. It returns the zero
+// Place if the position is above the progress mark or its place is unknown. Places are unknown after a mark set
+// by SetMark, and for ads older than the last 1,024 walks that covered several ads.
 func (c *Store) PlaceOf(publisher peer.ID, pos rows.Position) rows.Place {
 	p := c.s.Known(publisher)
 	if pos > p.Progress.Mark.Pos {

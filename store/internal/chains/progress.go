@@ -13,33 +13,31 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store has the methods of a store that are about publishers and their chains.
+// Store provides the public methods that concern publishers and their chains.
 type Store struct{ s *state.State }
 
-// On returns the methods for a state.
+// On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Progress tells how far a publisher's chain is applied.
-//
-//	every ad at or below Mark is done; Mark.Pos < Applied[i].Pos, Holes[i].Pos
+// Progress describes how much of a publisher's chain is applied. Every ad at or below Mark is done, and all ads
+// in Applied and Holes are above Mark.
 type Progress struct {
-	Mark     rows.AdRef // newest ad of the contiguous prefix; Mark.Ad undefined: none
+	Mark     rows.AdRef // newest ad of the completed prefix; Mark.Ad is undefined if there is none
 	MarkTime time.Time
-	// Applied are ads above the mark that are done, ascending, at most
-	// MaxListed of AppliedCount.
+	// Applied lists up to MaxListed completed ads above the mark, in ascending order. AppliedCount is their
+	// total number.
 	Applied      []rows.AdRef
 	AppliedCount int
-	// Holes are ads above the mark known but not done, ascending, at most
-	// MaxListed of Pending.
+	// Holes lists up to MaxListed pending ads above the mark, in ascending order. Pending is their total
+	// number.
 	Holes   []rows.AdRef
 	Pending int
-	// Scans are the walks that have not come to a known ad, newest first, at
-	// most MaxListed.
+	// Scans lists up to MaxListed unfinished chain walks, newest first.
 	Scans []rows.Scan
 }
 
-// Progress returns what is applied of a publisher's chain: what Find can see. It is zero
-// for an unknown publisher, and if the rows cannot be read, which is logged.
+// Progress returns a publisher's committed progress, which matches what Find sees. It returns the zero Progress
+// for an unknown publisher. If the rows cannot be read, it logs the error and also returns the zero Progress.
 func (c *Store) Progress(publisher peer.ID) Progress {
 	return c.progress(publisher, func(fn func(engine.Reader) error) error {
 		snap := c.s.Rows.NewSnapshot()
@@ -47,8 +45,8 @@ func (c *Store) Progress(publisher peer.ID) Progress {
 	})
 }
 
-// DurableProgress is Progress as it would be after a power loss now. Report this one to
-// other parts of the pool.
+// DurableProgress is like Progress, but returns the state that would survive a power loss. Use it to report
+// progress to other components of the pool.
 func (c *Store) DurableProgress(publisher peer.ID) Progress {
 	return c.progress(publisher, func(fn func(engine.Reader) error) error { return c.s.Syncer.Read(fn) })
 }
@@ -92,7 +90,7 @@ func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
 	return p, err
 }
 
-// Publishers returns all publishers that the store knows, in no order.
+// Publishers returns all publishers that the store knows, in unspecified order.
 func (c *Store) Publishers() (ids []peer.ID) {
 	c.s.View.RLock()
 	defer c.s.View.RUnlock()
@@ -104,11 +102,11 @@ func (c *Store) Publishers() (ids []peer.ID) {
 	return ids
 }
 
-// Newest returns the ad with the highest position known of a publisher: the mark, an ad
-// done above it, or a pending one. false: there is none.
+// Newest returns a publisher's known ad with the highest position. This is the progress mark, a completed ad
+// above it, or a pending ad. ok is false if no ad is known.
 func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error) {
 	err = c.s.Look("find newest ad of", publisher, func(r engine.Reader) error {
-		if w := &c.s.Known(publisher).Progress; w.Above == 0 && w.Pending == 0 { // as with most publishers
+		if w := &c.s.Known(publisher).Progress; w.Above == 0 && w.Pending == 0 { // fast path for most publishers
 			newest = w.Mark
 			return nil
 		}
@@ -125,10 +123,9 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 	return newest, newest.Ad.Defined(), err
 }
 
-// LastPending returns the pending ad of a publisher with the highest position; false if
-// none is pending.
+// LastPending returns a publisher's pending ad with the highest position. ok is false if no ad is pending.
 //
-// Deprecated: use Newest, or Backlog for all that are pending.
+// Deprecated: use Newest, or Backlog to list all pending ads.
 func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
 	err = c.s.Look("find last pending ad of", publisher, func(r engine.Reader) (err error) {
 		ref, err = last(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos)
@@ -137,8 +134,8 @@ func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err err
 	return ref, ref.Ad.Defined(), err
 }
 
-// last returns the newest of a publisher's ads under a prefix, if there is one above a position.
-// It does not look further down: below the mark there are only deleted rows, which are slow to pass.
+// last returns a publisher's newest ad under a prefix, if there is one above the position after. The lower
+// bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
 func last(r engine.Reader, prefix byte, pub peer.ID, after rows.Position) (ad rows.AdRef, err error) {
 	ads, err := collect(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), 1, rows.DecodeAd)
 	if err == nil && len(ads) > 0 {
@@ -147,10 +144,11 @@ func last(r engine.Reader, prefix byte, pub peer.ID, after rows.Position) (ad ro
 	return ad, err
 }
 
-// Top returns the highest position that a publisher uses, or used before.
+// Top returns the highest position in use for a publisher, including positions from before a reset of its
+// progress.
 func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 	err = c.s.Look("find highest position of", publisher, func(r engine.Reader) error {
-		w, _, err := engine.Get[rows.Progress](r, publisher) // the one in memory may be older than the rows
+		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if err == nil {
 			top, err = TopWithin(r, publisher, w)
 		}
@@ -159,7 +157,7 @@ func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 	return top, err
 }
 
-// TopWithin is Top for the progress that rows have.
+// TopWithin is like Top, but reads from r. w must be the publisher's progress in r.
 func TopWithin(r engine.Reader, pub peer.ID, w rows.Progress) (rows.Position, error) {
 	top := max(w.Mark.Pos, w.Epoch)
 	for _, prefix := range rows.Counted {

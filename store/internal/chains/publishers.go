@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PublisherStates returns the states that were stored, by publisher.
+// PublisherStates returns the stored polling state of each publisher.
 func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	states := make(map[peer.ID]rows.PublisherState)
 	return states, c.s.Look("list publisher states", nil, func(r engine.Reader) error {
@@ -18,9 +18,8 @@ func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	})
 }
 
-// UpdatePublisherState calls change with the state of a publisher, zero if none was stored,
-// and stores and returns the result. Changes of one publisher come one after the other. It is
-// durable with the next sync.
+// UpdatePublisherState calls change with a publisher's polling state, which is zero if none is stored. It
+// stores and returns the result. Updates are serialized, and become durable with the next sync.
 func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.PublisherState)) (st rows.PublisherState, err error) {
 	err = c.s.Change("update state of", publisher, func(t *state.Tx) error {
 		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
@@ -35,14 +34,14 @@ func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.Publis
 	return st, err
 }
 
-// PublisherError returns the last error met with a publisher, see SetError.
+// PublisherError returns the last error that SetError stored for a publisher.
 func (c *Store) PublisherError(publisher peer.ID) (text string, at time.Time) {
 	info := c.s.Known(publisher).Info
 	return info.LastError, info.LastErrorTime
 }
 
-// SetError notes the last error met with a publisher, which all its providers show. The empty
-// string takes it away.
+// SetError stores a publisher's last error, which is reported with each of its providers. An empty text clears
+// it.
 func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	if text == "" {
 		at = time.Time{}
@@ -52,13 +51,13 @@ func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	})
 }
 
-// PublisherAddrs returns where a publisher was last reached; nil if unknown. The caller
-// must not change the slice.
+// PublisherAddrs returns the addresses at which a publisher was last reached, or nil if they are unknown. The
+// caller must not modify the slice.
 func (c *Store) PublisherAddrs(publisher peer.ID) []string {
 	return c.s.Known(publisher).Info.Addrs
 }
 
-// SetPublisherAddrs notes where a publisher is reached.
+// SetPublisherAddrs stores the addresses at which a publisher can be reached.
 func (c *Store) SetPublisherAddrs(publisher peer.ID, addrs []string) error {
 	if err := rows.CheckAddrs(addrs); err != nil {
 		return err

@@ -12,15 +12,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A request (Revisit) stays until the last ad noted for it is applied again. Until then a
-// publisher of which ads were skipped stands at the request's floor, so that a mark that
-// other parts see never covers an ad that is not here.
+// A reprocessing request (rows.Revisit) remains stored until the last ad queued for it has been applied. If the
+// request covers skipped ads, the store reports the request's Floor as the publisher's progress until then.
+// Other components therefore never see progress that includes an ad whose content is missing.
 //
-//	request ──► a walk notes ads (AddAgain) ──► RevisitWalked ──► none left: settleRevisit
-//	   ▲                                                                   │
-//	   └────────── MissAgain: ads could not be applied again ──────────────┘
+//	request ──► a walk queues ads (AddAgain) ──► RevisitWalked ──► queue is empty: settleRevisit
+//	   ▲                                                                    │
+//	   └────────── MissAgain: some ads could not be reprocessed ────────────┘
 
-// merge adds a newer request.
+// merge merges a newer request into w. The merged request gets a new number and needs a new chain walk.
 func merge(w *rows.Revisit, newer rows.Revisit) {
 	switch {
 	case !newer.All:
@@ -34,7 +34,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 	if newer.All {
 		w.Missed, w.Lost = false, false
 	}
-	w.Ads = slices.Clip(w.Ads) // the old request still uses the array
+	w.Ads = slices.Clip(w.Ads) // the previous request still shares the backing array
 	for _, ad := range newer.Ads {
 		if !slices.Contains(w.Ads, ad) {
 			w.Ads = append(w.Ads, ad)
@@ -47,7 +47,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 		w.Fill, w.Copied, w.Top = true, newer.Copied, newer.Top
 	}
 	if newer.Follow {
-		if !w.Follow { // else the older request is not followed to its end yet
+		if !w.Follow { // an unfinished earlier request keeps its older Until
 			w.Until = newer.Until
 		}
 		w.Follow, w.Since = true, newer.Since
@@ -56,9 +56,8 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 	w.Number++
 }
 
-// AddRevisit adds to the request to apply a publisher's ads again. It is durable with the
-// next sync.
-// ErrFull: more than MaxRevisitAds ads are named.
+// AddRevisit merges request into a publisher's reprocessing request. The change becomes durable with the next
+// sync. AddRevisit returns ErrFull if the merged request lists more than MaxRevisitAds ads.
 func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 	if err := rows.CheckRevisit(request); err != nil {
 		return err
@@ -66,9 +65,9 @@ func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 	return c.s.Change("note what is to be looked at again of", publisher, func(t *state.Tx) error { return NoteRevisit(t, publisher, request) })
 }
 
-// NoteRevisit is AddRevisit within a change.
+// NoteRevisit is like AddRevisit, but runs within a transaction.
 func NoteRevisit(t *state.Tx, publisher peer.ID, request rows.Revisit) error {
-	if request.All { // what was put of an ad that is under way may be lost, too
+	if request.All { // the postings of partially written ads may also be lost, so do not resume them
 		if err := DropCursors(t, publisher, rows.MaxPosition); err != nil {
 			return err
 		}
@@ -81,8 +80,8 @@ func NoteRevisit(t *state.Tx, publisher peer.ID, request rows.Revisit) error {
 	return t.SetRevisit(publisher, w)
 }
 
-// Revisit returns the request to apply a publisher's ads again, if there is one. The caller must not
-// change its list of ads.
+// Revisit returns a publisher's reprocessing request. ok is false if there is none. The caller must not modify
+// request.Ads.
 func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return request, false, err
@@ -92,7 +91,7 @@ func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err e
 	return request, !rows.EmptyRevisit(request), nil
 }
 
-// Revisits lists the publishers of which something is requested.
+// Revisits returns the publishers that have an unfinished reprocessing request, in ascending order.
 func (c *Store) Revisits() (ids []peer.ID, err error) {
 	err = c.each(func(id peer.ID, p *state.Publisher) {
 		if !rows.EmptyRevisit(p.Revisit) && !onlyLost(p) {
@@ -103,15 +102,15 @@ func (c *Store) Revisits() (ids []peer.ID, err error) {
 	return ids, err
 }
 
-// Reapplying counts the publishers whose ads are all to be applied again (Revisit.All), until
-// the last of these is applied.
+// Reapplying returns the number of publishers that have ads queued for reprocessing, or an unfinished request
+// to reprocess all ads (Revisit.All).
 func (c *Store) Reapplying() (int, error) {
 	left, err := c.ReapplyingOf()
 	return len(left), err
 }
 
-// ReapplyingOf returns the publishers that Reapplying counts. The value is true if nothing goes
-// on, as the publisher does not serve all its ads any more: postings of these stay lost.
+// ReapplyingOf returns the publishers that Reapplying counts. The map value is true if reprocessing is stuck
+// because the publisher no longer serves some ads. The postings of those ads remain lost.
 func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	left := make(map[peer.ID]bool)
 	return left, c.each(func(id peer.ID, p *state.Publisher) {
@@ -121,7 +120,7 @@ func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	})
 }
 
-// each runs fn for all publishers, while none changes.
+// each calls fn for every publisher while holding View, so that no publisher changes during the iteration.
 func (c *Store) each(fn func(peer.ID, *state.Publisher)) error {
 	if err := c.s.Enter(); err != nil {
 		return err
@@ -135,19 +134,20 @@ func (c *Store) each(fn func(peer.ID, *state.Publisher)) error {
 	return nil
 }
 
-// onlyLost tells whether a request is done but for ads that their publisher does not serve.
+// onlyLost reports whether a request is complete except for ads that the publisher no longer serves.
 func onlyLost(p *state.Publisher) bool {
 	return p.Revisit.Lost && p.Revisit.Walked && p.Progress.Again == 0
 }
 
-// RevisitWalked notes that the walk for the request of this number is over, and that
-// AddAgain has noted all ads that are requested. The request stays until these ads are applied.
+// RevisitWalked records that the chain walk for the request with the given number has finished, and that
+// AddAgain has queued all requested ads. The request remains until those ads are applied.
 func (c *Store) RevisitWalked(publisher peer.ID, number uint64) error {
 	return c.endRevisit(publisher, number, func(w *rows.Revisit) { w.Ads, w.Walked = nil, true })
 }
 
-// RevisitGivenUp ends the request of this number as far as possible: the publisher stands at
-// its mark again, and its ranges stay. Ads that are followed and noted are still applied.
+// RevisitGivenUp abandons the chain walk for the request with the given number. The store reports the
+// publisher's progress mark again instead of the request's Floor, and leaves its ranges unchanged. Ads that are
+// already queued, including those for Revisit.Follow, are still applied.
 func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return c.endRevisit(publisher, number, func(w *rows.Revisit) {
 		w.Skipped, w.Floor = false, rows.Stand{}
@@ -159,9 +159,9 @@ func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	})
 }
 
-// DropRevisit ends the request of this number; a newer one stays.
+// DropRevisit deletes the request with the given number. It does not affect a newer request.
 //
-// Deprecated: use RevisitGivenUp, after which ads that are noted are still applied.
+// Deprecated: use RevisitGivenUp, after which queued ads are still applied.
 func (c *Store) DropRevisit(publisher peer.ID, number uint64) error {
 	return c.endRevisit(publisher, number, func(w *rows.Revisit) { *w = rows.Revisit{} })
 }
@@ -180,9 +180,12 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 	})
 }
 
-// settleRevisit ends a request whose ads are all applied again. If it was a backfill,
-// the ranges now begin at the first ad. A freeze or a closing has the walk for skipped ads
-// begin anew, so none of these is settled meanwhile.
+// settleRevisit completes a request after its reprocessing queue has become empty. After a backfill, it extends
+// the ranges to the start of the chain. It keeps the parts of the request that are unfinished: a backfill by
+// copying, and ads that were missed or lost.
+//
+// It does nothing until the request's chain walk has finished. Freezing the store or closing the publisher
+// resets the walk, so a request for skipped ads cannot complete while content is not accepted.
 func settleRevisit(t *state.Tx, pub peer.ID) error {
 	w := t.Revisit(pub)
 	if !w.Walked {
@@ -205,15 +208,16 @@ func settleRevisit(t *state.Tx, pub peer.ID) error {
 	return t.SetRevisit(pub, left)
 }
 
-// filled records that the chain was fetched down to its first advertisement. If the top of the backfill was
-// not applied on the way, the publisher may have left its branch. Then neither the ranges nor the ledger may
-// name the top, or other components would believe that this store has the content of the previous owner.
+// filled records that a backfill has reached the first ad of the chain. top is the newest ad that the backfill
+// requested. If top was not applied, the publisher may have abandoned its branch. In that case top is removed
+// from the ranges and the ledger, so that other components do not assume that this store has the previous
+// owner's content.
 func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 	entry, known, err := LedgerEntry(t, a.Publisher, top)
 	if err != nil {
 		return err
 	}
-	// The top has no entry if a part of the backfill was copied, and the top is where that part began.
+	// top has no ledger entry if part of the backfill was copied, and top is the ad just before that part.
 	notApplied := !known || entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen
 	if notApplied && !top.Equals(t.Progress(a.Publisher).Mark.Ad) {
 		a.Ranges = slices.Clone(a.Run())
@@ -225,9 +229,11 @@ func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
 }
 
-// MissAgain gives up applying an ad again if the store has its content. The content stays
-// as it is, and the request stays for postings that may be lost. lost: the publisher does not
-// serve the ad's entries any more. MissAgain returns false, and changes nothing, for any other ad.
+// MissAgain removes an ad from the reprocessing queue without reprocessing it, provided that the ad was applied
+// before. The existing content is kept. The request records the miss, because some of the ad's postings may
+// still be lost. lost indicates that the publisher no longer serves the ad's entries.
+//
+// If the ad is not queued or was never applied, MissAgain changes nothing and returns false.
 func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error) {
 	noted, err := has(t, rows.PrefixAgain, pub, ad.Pos)
 	if err != nil || !noted {
@@ -238,7 +244,7 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 		return false, err
 	}
 	w := t.Revisit(pub)
-	if !w.All { // it was noted by a release that ended the request before
+	if !w.All { // an earlier release may have deleted the request before its queue was empty
 		w.All, w.Walked = true, w.Walked || rows.EmptyRevisit(w)
 	}
 	w.Missed, w.Lost = w.Missed || !lost, w.Lost || lost
@@ -251,9 +257,9 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 	return true, DropAgainAt(t, pub, ad.Pos)
 }
 
-// GiveUpAgain takes an ad out of AgainBacklog, because the publisher does
-// not serve its entries any more. It returns false, and changes nothing, if the store does not have the
-// ad's content. Content that the store has stays.
+// GiveUpAgain removes an ad from AgainBacklog because the publisher no longer serves its entries. The ad's
+// existing content is kept. If the store does not have that content, GiveUpAgain changes nothing and returns
+// false.
 func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err error) {
 	err = c.s.Change("give up applying an ad again of", publisher, func(t *state.Tx) error {
 		kept, err = MissAgain(t, publisher, ad, true)
@@ -262,17 +268,16 @@ func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err er
 	return kept, err
 }
 
-// LeansOn notes that an ad of publisher was not stored because the store has its content
-// from the chain of another publisher. If RetirePublisher or Release removes that one, the
-// publisher's ads are applied again (Revisit).
+// LeansOn records that an ad of publisher was not stored, because the store already has its content from the
+// chain of other. If RetirePublisher or Release later removes other, the ads of publisher are reprocessed.
 //
-// Deprecated: use Plan, whose writer notes it with the Commit.
+// Deprecated: use Plan, after which Commit records the dependency.
 func (c *Store) LeansOn(publisher, other peer.ID) error {
 	return c.s.Change("note what leans on another publisher of", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })
 }
 
-// NoteLeaning notes that an ad of publisher was not stored because the store has its content from the
-// chain of another publisher.
+// NoteLeaning records that publisher depends on other: an ad of publisher was not stored, because the store
+// already has its content from the chain of other.
 func NoteLeaning(t *state.Tx, publisher, other peer.ID) error {
 	key := rows.AppendPart(rows.PeerKey(rows.PrefixLeans, other), publisher)
 	known, err := t.Has(key)
@@ -282,7 +287,7 @@ func NoteLeaning(t *state.Tx, publisher, other peer.ID) error {
 	return t.Set(key, nil)
 }
 
-// RevisitLeaning has the ads of publishers that lean on a removed one applied again.
+// RevisitLeaning requests reprocessing of all publishers that depend on the content of a removed publisher.
 func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 	return engine.ScanPrefix(t.Batch, rows.PeerKey(rows.PrefixLeans, retired), func(k, _ []byte) error {
 		_, p, err := rows.ParseLeansKey(k)

@@ -11,10 +11,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AddScanned remembers ads that a walk has passed, newest first (see AddPending), and where
-// the walk goes on. from is where it was to go on, 0 if it begins. next is where it goes on
-// now, nil if it has come to its end. A walk that would go on at or below the mark has come
-// to its end too.
+// AddScanned records the progress of a chain walk. It adds the visited ads, which must be ordered newest first,
+// as AddPending does, and stores the walk's new resume point.
+//
+// from is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil
+// if the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
 func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Position, next *rows.Scan) error {
 	if err := checkScanned(ads, next); err != nil {
 		return err
@@ -51,7 +52,7 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 	return nil
 }
 
-// moveScan replaces the scan row at from.
+// moveScan replaces the resume point at from with next.
 func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) error {
 	if _, err := drop(t, rows.PrefixScan, pub, from); err != nil {
 		return err
@@ -69,16 +70,15 @@ func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) err
 	return set(t, rows.PrefixScan, pub, next.Pos, known, next)
 }
 
-// noLongerWaits has the task look for a branch to which the mark can move: a walk before the branch
-// has ended, or an ad or a walk before the branch fails.
+// noLongerWaits asks the background task to check whether the progress mark can now move to a new branch. It is
+// called when a chain walk ends, or when an ad or walk fails, because either may have been blocking the move.
 func noLongerWaits(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
 		t.After(func() { finishLater(t.State, pub) })
 	}
 }
 
-// Scans returns the walks of a publisher that have not come to their end, newest first, at
-// most MaxListed.
+// Scans returns up to MaxListed unfinished chain walks of a publisher, newest first.
 func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
 	err = c.s.Look("list scans of", publisher, func(r engine.Reader) (err error) {
 		scans, err = ListScans(r, publisher)
@@ -87,7 +87,7 @@ func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
 	return scans, err
 }
 
-// ListScans returns the walks of a publisher, newest first, at most MaxListed.
+// ListScans is like Scans, but reads from r.
 func ListScans(r engine.Reader, pub peer.ID) ([]rows.Scan, error) {
 	prefix := rows.PeerKey(rows.PrefixScan, pub)
 	return collect(engine.ScanBack, r, prefix, rows.KeyEnd(prefix), records.MaxListed, decodeScan)
@@ -103,8 +103,8 @@ func decodeScan(k, v []byte) (rows.Scan, error) {
 	return w, err
 }
 
-// SetScanTrouble notes why the walk that goes on at a position could not go on. The zero
-// Trouble takes the note away. If there is no such walk it notes nothing.
+// SetScanTrouble stores the retry state of the chain walk that resumes at pos. The zero Trouble clears it.
+// SetScanTrouble does nothing if there is no such walk.
 func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble rows.Trouble) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error {
 		w, ok, err := engine.GetRow(t.Batch, rows.PeerPosKey(rows.PrefixScan, publisher, pos), rows.Decode[rows.Scan])
@@ -117,8 +117,8 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 	})
 }
 
-// DropScan forgets the walk that goes on at a position, if there is one. The ads that it has
-// passed stay pending.
+// DropScan deletes the chain walk that resumes at pos, if there is one. The ads that it has already visited
+// remain pending.
 func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return moveScan(t, publisher, pos, nil) })
 }
