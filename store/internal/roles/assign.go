@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Assign makes the store own a publisher, as Open does, or, if Continued is given, as
-// TakeOver does without a mark. It is on disk when Assign returns nil.
+// Assign makes the store the owner of a publisher. It acts like Open if a.Continued is empty, and otherwise
+// like TakeOver without a mark. The change is durable when Assign returns nil.
 func (c *Store) Assign(a Assignment) error {
 	if a.Continued == "" {
 		return c.Open([]peer.ID{a.Publisher}, a.Time)[0]
@@ -23,8 +23,8 @@ func (c *Store) Assign(a Assignment) error {
 	return c.TakeOver([]Takeover{{Publisher: a.Publisher, From: a.Continued, Time: a.Time}})[0]
 }
 
-// AssignWithMark is Assign with where to go on, which may be nil, and what is known of the
-// publisher's providers.
+// AssignWithMark is like Assign, but also takes the ad after which to continue, which may be nil, and the
+// registry entries of the publisher's providers.
 //
 // Deprecated: use TakeOver.
 func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.Provider) error {
@@ -38,10 +38,11 @@ func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.P
 	return c.TakeOver([]Takeover{o})[0]
 }
 
-// Open makes the store the owner of publishers: of those it holds, of those it owned before,
-// and of new ones. Ads that the store skipped since it closed a publisher are applied after
-// all (Revisit). Errors are by publisher: ErrFrozen. All publishers whose error is nil are on
-// disk. Open can be repeated.
+// Open makes the store the owner of the given publishers, which may be new, currently held or previously owned.
+// It requests reprocessing of any ads that the store skipped after it closed a publisher. Open is idempotent.
+//
+// Open returns one error per publisher, such as ErrFrozen. The change is durable for each publisher whose error
+// is nil.
 func (c *Store) Open(publishers []peer.ID, at time.Time) []error {
 	return c.own("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
 }
@@ -63,8 +64,8 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 	return t.Assign(a)
 }
 
-// own makes one change for each publisher that the store is to own, all of them durable at the
-// end. change returns ErrStop if there is nothing to change.
+// own runs one transaction per publisher, syncs once at the end, and returns one error per publisher. change
+// returns ErrStop if a publisher needs no change.
 func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, n int) error) []error {
 	errs := make([]error, len(publishers))
 	err := c.s.Administer(what, func() error {
@@ -91,9 +92,9 @@ func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, 
 	return errs
 }
 
-// Unassign ends the store's role as owner or holder of a publisher. The change is on disk when
-// Unassign returns nil. The publisher's content stays, and counts if the publisher is assigned
-// again. It is no error if the publisher was not assigned.
+// Unassign ends the store's role as owner or holder of a publisher, and does nothing if it is neither. The
+// publisher's content is kept, and is reused if the publisher is assigned again. The change is durable when
+// Unassign returns nil.
 func (c *Store) Unassign(publisher peer.ID) error {
 	return c.s.AdministerPeer("unassign", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment
@@ -105,11 +106,11 @@ func (c *Store) Unassign(publisher peer.ID) error {
 	})
 }
 
-// Backfill asks for the ads that are older than the last range of a publisher and not
-// here, down to the first. When all of them are done, the publisher's only range begins
-// there. It is no error if there is nothing older, or if that was asked for already. It
-// is durable when Backfill returns nil. ErrNotFound: the store does not own the
-// publisher. ErrFrozen.
+// Backfill requests the missing ads of a publisher that are older than its newest contiguous ranges. When all
+// of them are done, the ranges extend to the start of the chain. Backfill does nothing if they already do, or
+// if a backfill is in progress. The request is durable when Backfill returns nil.
+//
+// Backfill returns ErrNotFound if the store does not own the publisher, and ErrFrozen if the store is frozen.
 func (c *Store) Backfill(publisher peer.ID) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment
@@ -133,7 +134,8 @@ func (c *Store) Backfill(publisher peer.ID) error {
 	})
 }
 
-// revisitSkipped asks for the ads that were skipped above at, if anything is known there.
+// revisitSkipped requests reprocessing of the ads that were skipped above at, if any ad above at has been
+// processed.
 func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil

@@ -12,24 +12,25 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Closed is where a publisher was closed.
+// Closed is the point in its chain at which a publisher was closed for handoff.
 type Closed struct {
 	Publisher  peer.ID
-	rows.Stand           // Ad undefined: nothing is held
-	Applied    []cid.Cid // empty: the next owner takes everything above
-	Err        error     // ErrNotFound: neither owned nor held
+	rows.Stand           // Ad is undefined if the store has no ad of the publisher
+	Applied    []cid.Cid // always empty: the next owner ingests everything above Stand
+	Err        error     // ErrNotFound if the store neither owns nor holds the publisher
 }
 
-// CloseRoles makes the store the holder of publishers that it owns: from then on no Put for
-// their ads succeeds, not of writers already begun either. When it returns nil, that is on
-// disk, with the end of the last range and the mark at which each publisher stood (the one of
-// the freeze if the store is frozen), and so is everything up to the mark. Of publishers that
-// the store holds already it returns the same again.
+// CloseRoles closes publishers for handoff, changing the store's role from owner to holder. Afterward no Put
+// succeeds for their ads, even on existing writers. For a publisher that is already closed, it returns the same
+// result as before.
+//
+// Each publisher's last range ends at its reported progress or, if the store is frozen, at its progress at the
+// time of the freeze. When CloseRoles returns nil, the new role and all content up to that point are durable.
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {
-		// As setLatch does, wait for Puts under way. So if an ad is skipped because its publisher is
-		// closed, the ad is above the mark, and later in the log.
+		// Wait for running Puts, as setLatch does. An ad that is skipped because its publisher is closed is
+		// then always above the reported progress, and follows this change in the log.
 		c.s.Latch.Lock()
 		defer c.s.Latch.Unlock()
 		_, err := c.s.Update(func(t *state.Tx) error {
@@ -58,13 +59,14 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment, err error) {
 	pub := a.Publisher
 	a.Role, a.Time, a.Stop = rows.RoleHolder, at, t.Stand(pub)
-	if t.State.Frozen.Load() { // the freeze has noted what was above
+	if t.State.Frozen.Load() { // the freeze has already set a.Above
 		a.Stop = t.Publisher(pub).Info.Frozen
 	} else if a.Above, err = doneAbove(t, pub); err != nil {
 		return a, err
 	}
 	a = a.Ended(a.Stop)
-	// The new stand replaces the request for skipped and older ads; ads that are followed stay.
+	// The reported progress is now final, so cancel the requests for skipped ads and for a backfill. A Follow
+	// request is kept.
 	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
 		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
 		w.Number++
@@ -75,9 +77,9 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	return a, t.Assign(a)
 }
 
-// noteAbove notes, when the store freezes, whether it has content of an owned publisher above the
-// mark: the mark goes on over skipped ads and would hide that content. When the freeze ends, noteAbove
-// forgets that.
+// noteAbove updates Assignment.Above for an owned publisher when the store freezes or unfreezes. On a freeze,
+// it records whether the store has content above the reported progress. This cannot be determined later,
+// because the progress mark continues to advance over skipped ads. On an unfreeze, it clears the field.
 func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	if a.Role != rows.RoleOwner {
 		return nil
@@ -93,7 +95,8 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove names one ad above a publisher's stand whose content this store may have; nil: there is none.
+// doneAbove returns one ad above a publisher's reported progress whose content this store may have, or nil if
+// there is none.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	mark := t.Progress(pub).Mark
 	if t.Stand(pub).Pos < mark.Pos {

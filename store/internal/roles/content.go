@@ -10,45 +10,47 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// HeldElsewhere is false: the store leaves out no content because another indexer has it.
+// HeldElsewhere always returns false, because the store never omits content that another indexer has.
 //
-// Deprecated: use Plan, which tells what the store takes of an ad.
+// Deprecated: use Plan, which reports whether the store accepts an ad's content.
 func (c *Store) HeldElsewhere(peer.ID, cid.Cid) (bool, error) { return false, nil }
 
-// Takes tells whether the store takes content of a publisher: it is not frozen, and not only
-// the publisher's holder.
+// Takes reports whether the store accepts content from a publisher. It does unless it is frozen or is only a
+// holder of the publisher.
 func (c *Store) Takes(publisher peer.ID) bool { return c.s.Takes(publisher) }
 
-// TakesAd tells whether the store takes content of an ad: it takes content of the publisher,
-// and the ad is not one that is only followed (Revisit). again: AddAgain has noted the ad.
+// TakesAd reports whether the store accepts the content of an ad. It does if it accepts content from the
+// publisher, unless the ad is applied only for its removals and updates (see Revisit.Follow). again indicates
+// that AddAgain has queued the ad.
 //
-// Deprecated: use Plan, which tells all that is left to do of an ad.
+// Deprecated: use Plan, which returns all the work that remains for an ad.
 func (c *Store) TakesAd(publisher peer.ID, pos rows.Position, again bool) bool {
 	return c.s.Takes(publisher) && (!again || !rows.Follows(c.s.Known(publisher).Revisit, pos))
 }
 
-// TakesWithin is TakesAd within a change.
+// TakesWithin is like TakesAd, but runs within a transaction.
 func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
 	return t.Takes(publisher) && (!again || !rows.Follows(t.Revisit(publisher), pos))
 }
 
-// Passed tells whether the store does not wait for an ad any more, as a mark was set
-// above it or the publisher's progress was forgotten. Ads that AddAgain has noted are
-// waited for all the same.
+// Passed reports whether the ad at pos no longer needs to be applied, because it is at or below the progress
+// mark or the publisher's progress has been reset. Ads queued by AddAgain must be applied regardless.
 //
-// Deprecated: use Plan, which tells all that is left to do of an ad.
+// Deprecated: use Plan, which returns all the work that remains for an ad.
 func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 	return c.s.Known(publisher).Progress.Passed(pos)
 }
 
-// CheckTakes refuses to commit an ad that disagrees with the rows on whether content is
-// taken:
+// CheckTakes verifies at commit time that an ad's effect agrees with whether the store currently accepts
+// content. It returns:
 //
-//   - ErrFrozen: content, although the publisher is closed or the store frozen. The next owner
-//     goes on from the mark that this store has reported, and would not know of later content.
-//   - ErrTaken: a skipped ad, although content is taken again. The store looked for skipped ads
-//     when that began, and does not look later. Not so if the indexer from which the publisher was
-//     taken over has the ad: one below the mark that AddAgain has not noted, or one that is followed.
+//   - ErrFrozen if the ad adds content, but the store is frozen or the publisher is closed. The next owner
+//     continues from the progress that this store has reported, and would not know about the later content.
+//   - ErrTaken if the ad's content was skipped, but the store accepts content again. The store searches for
+//     skipped ads only when it resumes accepting content, so it would miss this one.
+//
+// ErrTaken does not apply to ads whose content the previous owner has: those at or below the progress mark that
+// are not queued for reprocessing, and those covered by Revisit.Follow.
 func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
 	skips, takes := e.HeldOnly || e.Verdict == rows.SkippedFrozen, t.Takes(ad.Publisher)
 	if e.Kind == records.EffectContent && !takes {

@@ -11,15 +11,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The frozen latch is one row. While the row exists, the store takes no content. The batch that
-// writes the latch also writes each publisher's mark of that moment (rows.Publisher), so a
-// crash leaves both or neither.
+// The store is frozen, and accepts no content, while the rows.Latch row exists. The transaction that writes
+// this row also records each publisher's current progress in rows.Publisher, so a crash preserves both or
+// neither.
 
-// Frozen tells whether the store is frozen, with the latch on disk.
+// Frozen reports whether the store is frozen. It returns true only after the freeze is durable.
 func (c *Store) Frozen() bool { return c.s.Frozen.Load() }
 
-// FrozenSince is when the store was frozen, and the reason that FreezeFor was given;
-// zero if it is not frozen.
+// FrozenSince returns the time of the freeze and the reason passed to FreezeFor. It returns zero values if the
+// store is not frozen.
 func (c *Store) FrozenSince() (at time.Time, why string) {
 	c.s.View.RLock()
 	defer c.s.View.RUnlock()
@@ -29,22 +29,23 @@ func (c *Store) FrozenSince() (at time.Time, why string) {
 	return c.s.FrozenTime, c.s.FrozenWhy
 }
 
-// Freeze is FreezeFor without a reason.
+// Freeze is like FreezeFor with an empty reason.
 func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 
-// FreezeFor freezes the store, and keeps up to 1 KiB of the reason. From then on no Put
-// succeeds, not of writers already begun either. When it returns nil, that is on disk;
-// FrozenAt of every provider is its publisher's mark, and everything up to the mark is
-// on disk too. Freezing a frozen store changes nothing. After an error the store is not
-// frozen, and FreezeFor can be tried again.
+// FreezeFor freezes the store and records the reason, truncated to 1 KiB. Afterward no Put succeeds, even on
+// existing writers. Freezing a frozen store changes nothing.
+//
+// When FreezeFor returns nil, the freeze is durable. Each provider's FrozenAt is then the reported progress of
+// its publisher, and all content up to that point is durable too. After an error, the store is not frozen, and
+// the call can be retried.
 func (c *Store) FreezeFor(at time.Time, why string) error {
 	s, reason := c.s, rows.Why{Text: rows.CutReason(why)}
 	return c.setLatch("freeze", true, func(t *state.Tx) error {
 		t.After(func() { s.FrozenTime, s.FrozenWhy = at, reason.Text })
 		for id, p := range s.Publishers {
 			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true))
-			// All walks for requests begin anew once content is taken again. Until then ads that are
-			// applied again are skipped.
+			// Ads that are reprocessed during the freeze are skipped, so the request's chain walk must restart
+			// when the store accepts content again.
 			if w := p.Revisit; rows.BearsOnMark(w) {
 				w.Walked = false
 				w.Number++
@@ -59,9 +60,8 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	})
 }
 
-// Unfreeze ends the freeze, and has the ads that were skipped meanwhile applied after
-// all (Revisit), except those of publishers that were closed. That is on disk when it
-// returns nil.
+// Unfreeze ends the freeze, and requests reprocessing of the ads that were skipped during it, except for
+// publishers that have been closed for handoff. The change is durable when Unfreeze returns nil.
 func (c *Store) Unfreeze() error {
 	s := c.s
 	return c.setLatch("unfreeze", false, func(t *state.Tx) error {
@@ -79,8 +79,9 @@ func (c *Store) Unfreeze() error {
 	})
 }
 
-// setLatch waits for Puts under way. Later Puts see the latch, and not before its row is
-// written. So an ad that is skipped because of the latch is above FrozenAt, and later in the log.
+// setLatch durably freezes or unfreezes the store, running change in the same transaction. It waits for running
+// Puts, and later Puts see the new state only after its row has been logged. An ad that is skipped because of
+// the freeze is therefore always above FrozenAt, and follows the freeze in the log.
 func (c *Store) setLatch(what string, frozen bool, change func(*state.Tx) error) error {
 	s := c.s
 	return s.Administer(what, func() error {

@@ -11,10 +11,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// FetchLacking brings a store of commit 50c7eec up to date, which may lack content within its
-// ranges (rows.Lack). The store requests these ads like ones that it skipped: until they are here, the
-// publisher stands where its last range begins, so no frontend takes an empty answer for "not
-// found". The façade calls FetchLacking after it has opened the store.
+// FetchLacking migrates a data directory whose assignments list content that is missing from their ranges (see
+// rows.Lack). store.Open calls it after opening the store.
+//
+// The missing ads are requested in the same way as skipped ads. Until they are applied, the store reports the
+// start of its newest contiguous ranges as the publisher's progress, so that no frontend mistakes an empty
+// result for a definite "not found".
 func FetchLacking(s *state.State) error {
 	return s.Administer("fetch what another indexer has", func() error {
 		_, err := s.Update(func(t *state.Tx) error {
@@ -26,7 +28,7 @@ func FetchLacking(s *state.State) error {
 					}
 				}
 			}
-			return errors.Join(result, t.DeletePrefix([]byte{rows.PrefixElsewhere})) // named the same ads once more
+			return errors.Join(result, t.DeletePrefix([]byte{rows.PrefixElsewhere})) // these rows duplicate Lacks
 		})
 		return err
 	})
@@ -41,7 +43,7 @@ func fetchLacking(t *state.Tx, a rows.Assignment) error {
 	if run := a.Run(); len(run) > 0 && run[0].From.Defined() && a.Tail > 0 {
 		floor = rows.Stand{Ad: run[0].From, Pos: a.Tail, Height: t.Publisher(a.Publisher).Runs.At(a.Tail).Height}
 	}
-	if a.Lacks = nil; a.Role != rows.RoleOwner { // this store takes no content, so other indexers have to
+	if a.Lacks = nil; a.Role != rows.RoleOwner { // only an owner can fetch the content, so leave the ranges to others
 		a.Ranges, a.Tail, a.Stop, floor = nil, 0, floor, rows.Stand{}
 	}
 	return errors.Join(t.Assign(a), chains.NoteRevisit(t, a.Publisher, rows.Revisit{Skipped: true, Floor: floor, Ads: ads}))

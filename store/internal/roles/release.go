@@ -13,10 +13,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Release ends the store's role as owner or holder of a publisher, and removes the given
-// providers as RetirePublisher does. It forgets the publisher's progress, so its chain
-// is fetched anew if it is assigned again. That is durable when Release returns nil.
-// known: the store knew the publisher.
+// Release ends the store's role as owner or holder of a publisher, and removes the given providers as
+// RetirePublisher does. It resets the publisher's progress, so the chain is fetched from scratch if the
+// publisher is assigned again. The change is durable when Release returns nil. known reports whether the store
+// knew the publisher.
 func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
 	err = c.s.AdministerPeer("release", publisher, func(t *state.Tx) error {
 		if known = t.Publisher(publisher).Assignment.Role != 0 || t.Progress(publisher).Chain(); !known {
@@ -31,8 +31,8 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 	return known && err == nil, err
 }
 
-// retire removes each provider if gone is true of all its publishers.
-// It has the ads of publishers that lean on the retired publisher applied again.
+// retire removes each of the providers for which gone returns true for all of its publishers. It also requests
+// reprocessing of the publishers that depend on the retired publisher's content.
 func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) error {
 	for _, p := range providers {
 		if err := records.RetireProvider(t, p, gone); err != nil {
@@ -43,14 +43,14 @@ func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.
 	return chains.RevisitLeaning(t, publisher)
 }
 
-// RetirePublisher removes a silent publisher. decide gets its state and says whether it is
-// still to be removed; done is its answer. One change, durable when RetirePublisher returns
-// nil, does all of this:
+// RetirePublisher removes an unresponsive publisher. It first calls decide with the publisher's current state
+// to confirm the removal, and done reports whether the removal took place. In one transaction, which is durable
+// when RetirePublisher returns nil, it:
 //
-//   - It removes each of the given providers as RemoveProvider does, if gone is true of
-//     all publishers of that provider.
-//   - It forgets the publisher's addresses, and sets PhaseRemoved.
-//   - It has the ads of publishers that lean on this one applied again (LeansOn).
+//   - removes each of the given providers as RemoveProvider does, if gone returns true for all of that
+//     provider's publishers;
+//   - clears the publisher's addresses and sets its phase to PhaseRemoved;
+//   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
 func (c *Store) RetirePublisher(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(rows.PublisherState) bool) (st rows.PublisherState, done bool, err error) {
 	err = c.s.AdministerPeer("retire publisher", publisher, func(t *state.Tx) (err error) {
 		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
@@ -64,7 +64,7 @@ func (c *Store) RetirePublisher(publisher peer.ID, providers []peer.ID, gone fun
 		st.Removals++
 		st.Addrs, st.LastAd = info.Addrs, t.Progress(publisher).Mark.Ad
 		info.Addrs = nil
-		if w := t.Revisit(publisher); w.Fill && w.Copied { // no copy may bring the publisher's content back
+		if w := t.Revisit(publisher); w.Fill && w.Copied { // cancel the copy, which would restore the content
 			w.Fill, w.Copied, w.Top = false, w.Follow, rows.AdRef{}
 			w.Number++
 			if err := t.SetRevisit(publisher, w); err != nil {
@@ -76,8 +76,8 @@ func (c *Store) RetirePublisher(publisher peer.ID, providers []peer.ID, gone fun
 	return st, done && err == nil, err
 }
 
-// beginAnew forgets the progress of a publisher. Positions from now on are higher than all so
-// far, so the ledger entries of its ads do not count any more.
+// beginAnew resets a publisher's progress. It raises the epoch above all positions used so far, which
+// invalidates the ledger entries of the publisher's ads.
 func beginAnew(t *state.Tx, pub peer.ID) error {
 	top, err := chains.TopWithin(t.Batch, pub, t.Progress(pub))
 	if err != nil {
@@ -91,11 +91,11 @@ func beginAnew(t *state.Tx, pub peer.ID) error {
 	p := t.ChangePublisher(pub)
 	w := &p.Progress
 	p.Runs = p.Runs.Ended(w.Mark.Pos)
-	// A walk under way gives its ads places within a stride above.
+	// A running chain walk may assign positions up to one stride above top, so the epoch must cover those too.
 	*w = rows.Progress{Epoch: top + anewStride, Multihashes: w.Multihashes}
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
 }
 
-// anewStride is the room for older ads between an epoch and the mark above it, as package
-// ingest leaves between two walks.
+// anewStride is the number of positions reserved for older ads between an epoch and the next progress mark. It
+// equals the gap that package ingest leaves between two chain walks.
 const anewStride = rows.Position(1) << 32

@@ -14,37 +14,38 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store has the methods of a store that are about which publishers it owns or holds, and whether it
-// takes content.
+// Store provides the public methods that concern which publishers the store owns or holds, and whether it
+// accepts content.
 type Store struct{ s *state.State }
 
-// On returns the methods for a state.
+// On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Assignment is a publisher this indexer owns or holds. Continued names the
-// indexer it was taken over from last, "" if none. Ranges that begin where the
-// one before ends are one run: the ads in between are those at which it was
-// closed, from which another indexer may have gone on.
+// Assignment describes the store's role for a publisher that it owns or holds. Continued is the indexer from
+// which the publisher was last taken over, or empty if there is none.
+//
+// Adjacent ranges form one contiguous part of the chain. They are listed separately because the publisher was
+// closed at their boundary, and another indexer may have continued from there.
 type Assignment struct {
 	Publisher peer.ID
 	Continued peer.ID
-	Time      time.Time // of the role
+	Time      time.Time // when the role last changed
 	Role      rows.Role
-	Ranges    []rows.Range // the oldest first; not to be changed
+	Ranges    []rows.Range // oldest first; must not be modified
 
 	also []cid.Cid
 }
 
-// Lacks is nil: the store leaves out no content because another indexer has it.
+// Lacks always returns nil, because the store never omits content that another indexer has.
 //
 // Deprecated: use Ranges.
 func (a Assignment) Lacks() []rows.Lack { return nil }
 
-// Also names ads after the last range if the store has their content, from before the publisher
-// was closed. Also need not name all of them. The caller must not change the slice.
+// Also returns ads beyond the last range whose content the store ingested before the publisher was closed. The
+// list may be incomplete. The caller must not modify the slice.
 func (a Assignment) Also() []cid.Cid { return a.also }
 
-// assignmentOf makes the Assignment of a row.
+// assignmentOf converts an assignment row to the public type.
 func assignmentOf(w rows.Assignment) Assignment {
 	a := Assignment{Publisher: w.Publisher, Continued: w.Continued, Time: w.Time, Role: w.Role, Ranges: w.Ranges}
 	if w.Role == rows.RoleHolder {
@@ -53,7 +54,7 @@ func assignmentOf(w rows.Assignment) Assignment {
 	return a
 }
 
-// Assignments returns the publishers that this store owns or holds, in no order.
+// Assignments returns the assignments of all publishers that the store owns or holds, in unspecified order.
 func (c *Store) Assignments() []Assignment {
 	s := c.s
 	s.View.RLock()
@@ -69,23 +70,21 @@ func (c *Store) Assignments() []Assignment {
 
 func isHere(a rows.Assignment) bool { return a.Role == rows.RoleOwner || a.Role == rows.RoleHolder }
 
-// Assignment returns the assignment of a publisher; false if the store neither owns nor holds
-// it.
+// Assignment returns a publisher's assignment, and reports whether the store owns or holds the publisher.
 func (c *Store) Assignment(publisher peer.ID) (Assignment, bool) {
 	a := c.s.Known(publisher).Assignment
 	return assignmentOf(a), isHere(a)
 }
 
-// PutCount is how many multihashes were put of a publisher since the store was
-// made. Steady: the store owns the publisher, takes its content, and has nearly no backlog. So
-// the multihashes put now are those that the publisher publishes now.
+// PutCount is the cumulative number of multihashes ingested from a publisher. Steady is true if the store owns
+// the publisher, accepts its content and has almost no backlog. The growth of Multihashes then reflects the
+// rate at which the publisher publishes.
 type PutCount struct {
 	Multihashes uint64
 	Steady      bool
 }
 
-// steadyPending is how many ads may wait of a publisher that is followed as it
-// publishes.
+// steadyPending is the maximum number of pending ads for which a publisher is still considered steady.
 const steadyPending = 64
 
 // PutCounts returns the counts of the publishers that the store owns or holds.
@@ -104,39 +103,38 @@ func (c *Store) PutCounts() map[peer.ID]PutCount {
 	return counts
 }
 
-// RoleState is an assignment and how far the publisher is, as after a power
-// loss.
+// RoleState is an assignment together with the publisher's durable progress.
 type RoleState struct {
 	Assignment
 	rows.Stand
-	Pending int // ads known and not done
-	Gaps    int // walks that broke off
-	Walks   int // walks that have not come to their end, those included
+	Pending int // number of ads that are known but not done
+	Gaps    int // number of chain walks that are blocked by a failure
+	Walks   int // number of unfinished chain walks, including Gaps
 	Filling bool
-	// Behind says that ads above Stand are still to be found that were skipped.
+	// Behind is true if ads above Stand were skipped and still have to be reprocessed.
 	Behind bool
-	// Of a frozen store Stand is the owner's stand at the freeze, as the mark goes on over
-	// skipped ads. Top is the height of the newest ad that was applied above Stand, or more,
-	// and 0 if there was none. Unsure: Top is not known yet.
+	// For an owner on a frozen store, Stand is the progress at the time of the freeze, because the progress
+	// mark continues to advance over skipped ads. Top is then an upper bound on the height of any ad applied
+	// above Stand, or 0 if there is none. Unsure is true if Top is not final yet.
 	Top    uint64
 	Unsure bool
-	// LeftOut is how many ads a frozen owner has passed without taking their content. Passed is
-	// the newest of them, or one above.
+	// LeftOut is the number of ads whose content a frozen owner has skipped. Passed is the newest of these ads,
+	// or a later ad.
 	LeftOut uint64
 	Passed  rows.Stand
-	// OffChain: the store has content of ads that the publisher's chain no longer has.
-	// OffChainParts names that content: a store has all content of a part that it names. An
-	// empty name stands for content that is not known.
+	// OffChain is true if the store has content from ads that are no longer in the publisher's chain.
+	// OffChainParts lists names for that content. A store that lists a name has all the content of that part.
+	// An empty name represents content that cannot be identified.
 	OffChain      bool
 	OffChainParts []string
-	Multihashes   uint64 // put by committed ads
+	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
 }
 
-// RoleStates returns the state of all publishers that the store owns or holds, and a version
-// that changes with roles and ranges only. If the version is still unless, it returns no
-// states.
+// RoleStates returns the state of all publishers that the store owns or holds, and a version string that
+// changes only when roles or ranges change. If the version equals the argument unless, it returns only the
+// version.
 func (c *Store) RoleStates(unless string) (version string, all []RoleState, err error) {
 	err = c.s.Look("read roles", nil, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
@@ -157,7 +155,7 @@ func (c *Store) RoleStates(unless string) (version string, all []RoleState, err 
 	return version, all, err
 }
 
-// RoleState returns the state of one publisher; false if the store neither owns nor holds it.
+// RoleState returns the state of one publisher. ok is false if the store neither owns nor holds it.
 func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) {
 	err = c.s.Look("read role of", publisher, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
@@ -171,7 +169,7 @@ func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 	return st, ok && err == nil, err
 }
 
-// readRoles reads the assignments of now, and makes a version of their rows.
+// readRoles returns the assignments of all owned and held publishers, and a hash of their rows as a version.
 func readRoles(r engine.Reader) (version string, as []rows.Assignment, err error) {
 	sum := sha256.New()
 	err = engine.Each(r, func(id peer.ID, a rows.Assignment) error {

@@ -13,18 +13,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Takeover is a publisher that another indexer has closed.
+// Takeover describes a publisher that another indexer is handing off.
 type Takeover struct {
 	Publisher, From peer.ID
 	Time            time.Time
-	// Mark is where to go on; undefined: the whole chain is new. Its position is
-	// that of a publisher of which nothing is known here.
+	// Mark is the ad after which this store continues. If it is undefined, the store ingests the whole chain.
+	// The caller sets its position as if the store knew nothing about the publisher, and the store adjusts it.
 	Mark      rows.AdRef
 	Height    uint64
-	Place     rows.Place // of Mark, if that is known
-	Applied   []cid.Cid  // ignored: the store takes everything above Mark
+	Place     rows.Place // place of Mark, if known
+	Applied   []cid.Cid  // ignored: the store ingests everything above Mark
 	Providers []records.Provider
-	Addrs     []string // where the publisher is reached, if that is not known here
+	Addrs     []string // publisher's addresses; used only if the store has none
 }
 
 func (o Takeover) check() error {
@@ -42,15 +42,16 @@ func (o Takeover) check() error {
 	return rows.CheckAddrs(o.Addrs)
 }
 
-// TakeOver makes the store the owner of publishers from their marks on. After a crash, role,
-// range, mark, height and providers are there together or not at all.
-// Errors are by publisher: ErrFrozen, ErrInvalid. All publishers whose error is nil are on
-// disk. TakeOver changes nothing of a publisher that the store owns and has an ad of, so it can be repeated.
+// TakeOver makes the store the owner of publishers, starting after each publisher's Mark. The role, range,
+// progress mark, height and providers of a publisher are written atomically. TakeOver skips publishers that the
+// store already owns and knows an ad of, so it is idempotent.
 //
-// If this store knows the chain above the mark, ads that it skipped there are applied after
-// all. If it knows the chain but not the mark, it begins anew at the mark. Ads below the mark
-// that are not done here are followed (Revisit): the store applies what they do to records it
-// holds, and takes no content of them.
+// The store may know a chain from an earlier assignment. If it has skipped ads above Mark, it reprocesses them.
+// If it knows the chain but not Mark, it resets its progress and starts at Mark. Ads below Mark that it has not
+// processed are applied only for their removals and updates of existing records (see Revisit.Follow).
+//
+// TakeOver returns one error per publisher, such as ErrFrozen or ErrInvalid. The change is durable for each
+// publisher whose error is nil.
 func (c *Store) TakeOver(batch []Takeover) []error {
 	publishers := make([]peer.ID, len(batch))
 	for n, o := range batch {
@@ -69,9 +70,9 @@ func takeOver(t *state.Tx, o Takeover) error {
 		if t.Progress(pub).Chain() || !o.Mark.Ad.Defined() {
 			return engine.ErrStop
 		}
-		a.Ranges, a.Tail = nil, 0 // the store has nothing of the publisher yet
+		a.Ranges, a.Tail = nil, 0 // the store has no ads of the publisher yet
 	}
-	a = a.Ended(t.Stand(pub)) // the store had left the publisher: the old range ends at its stand
+	a = a.Ended(t.Stand(pub)) // an unassigned publisher still has an open range; end it at the reported progress
 	at, err := continueAt(t, o)
 	if err != nil {
 		return err
@@ -91,8 +92,8 @@ func takeOver(t *state.Tx, o Takeover) error {
 	return t.Assign(a)
 }
 
-// continueAt sets the mark of a publisher that is taken over, and returns where its new
-// range begins.
+// continueAt sets the progress mark of a publisher that is being taken over, and returns the start of its new
+// range.
 func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	pub, at := o.Publisher, rows.Stand{Ad: o.Mark.Ad, Pos: o.Mark.Pos, Height: o.Height}
 	knows, until := t.Progress(pub).Chain(), t.Progress(pub).Mark.Ad
@@ -131,7 +132,7 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	return at, chains.NoteRevisit(t, pub, rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
 }
 
-// continueAtKnown goes on at an ad of the chain that this store knows.
+// continueAtKnown is the case of continueAt in which the store already knows the handoff ad, at position pos.
 func continueAtKnown(t *state.Tx, o Takeover, at rows.Stand, pos rows.Position) (rows.Stand, error) {
 	pub := o.Publisher
 	at.Pos = pos
