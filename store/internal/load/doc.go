@@ -1,5 +1,5 @@
-// Package load implements what [bulk.Store] promises: records and their postings come into a store in bulk
-// (load.go, fill.go), and another store gets them (give.go, part.go).
+// Package load implements [bulk.Store]. It imports records and postings in bulk (load.go, fill.go), and exports
+// them to another store (give.go, part.go).
 package load
 
 import (
@@ -10,5 +10,5 @@ import (
 // Store implements bulk.Store.
 type Store struct{ s *state.State }
 
-// On returns the methods for a state.
+// On returns the bulk interface of a store.
 func On(s *state.State) bulk.Store { return Store{s} }

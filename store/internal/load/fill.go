@@ -11,17 +11,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A store can fill the beginning of a publisher's chain with what another store has (FillByCopy). The
-// source must have all of a part that ends with the top of the request, and says how far back that
-// part goes. Then the request goes on with what is older:
+// A store can backfill the older part of a publisher's chain by copying it from another store (FillByCopy). The
+// source must have a complete part of the chain that ends at the top of the backfill request, and reports where
+// that part starts. Unless it starts at the first ad, the request continues with the older ads:
 //
-//	here                          ├──────► growing        top: the ad at which the range begins
-//	source         ├─────────────────────┤                part: from its beginning up to the top
-//	here, later    ├──────────────┼──────► growing        unless that is the first ad, the next top
+//	target, before                 ├──────► growing    the top is the ad after which the range starts
+//	source          ├─────────────────────┤            everything up to the top is copied
+//	target, after   ├──────────────┼──────► growing    the start of the copied part is the next top
 //
-// The source has applied the removals by ads up to its own mark. This store remembers the removals above
-// the top since the request was made. If the source's mark was older than this store's by then, the
-// ads in between are followed (Revisit).
+// The copy must not restore removed content. The source has applied the removals up to its own progress mark,
+// and the target remembers all removals that it applies after the request was made. If the source's mark was
+// behind the target's at that time, the target reapplies the removals and updates in between (see
+// Revisit.Follow).
 
 // FillLeft implements bulk.Store.
 func (c Store) FillLeft(publisher peer.ID) error {
@@ -57,9 +58,9 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 		w.Fill, w.Top = false, rows.AdRef{}
 		if w.Number++; !a.Whole() {
 			epoch, at := t.Progress(publisher).Epoch, t.Revisit(publisher).Top.Pos
-			a.Tail = epoch + (at-epoch)/4*3 // there is room for the ads of the part
+			a.Tail = epoch + (at-epoch)/4*3 // reserve positions for the ads of the copied part
 			if p.From.Defined() && !a.Run()[0].From.Equals(p.From) {
-				a.Tail = 0 // it goes on with an older range
+				a.Tail = 0 // the copied part connects to an older range
 				tail, err := positionOf(t, a, p.From)
 				if err != nil {
 					return err

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// readRows bounds the rows that one call of RecordsOf or LedgerOf reads.
+// readRows is the maximum number of rows that one call to RecordsOf or LedgerOf reads.
 const readRows = 1 << 16
 
 // RecordsOf implements bulk.Store.

@@ -21,22 +21,23 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// loader implements bulk.Loader. Postings go past the log into the index's memory, and from there to disk with all others. A cursor is
-// written when its Put is on disk, so a crash costs what was put since.
+// loader implements bulk.Loader. Postings bypass the write-ahead log: they go directly to the index's memtable,
+// and reach the disk with its next flush. A cursor is stored only after the postings of its Put are durable, so
+// after a crash the load resumes from the last stored cursor.
 type loader struct {
 	s      *state.State
 	name   string
-	life   uint64 // of the store, when Loader was called
-	peers  uint32 // the first number that no peer had when the load was begun; 0: not known
-	cursor []byte // the cursor in the rows
-	next   place  // the cursor to write next
+	life   uint64 // value of DB.Lives when Loader was called
+	peers  uint32 // first unallocated peer number when the load started; 0 if unknown
+	cursor []byte // the cursor that is currently stored
+	next   place  // the cursor to store next
 	newest place
 }
 
-// place is a cursor that may be written when Index.Loaded has reached the number.
+// place is a cursor that may be stored once Index.Loaded has reached number.
 type place struct {
 	number uint64
-	cursor []byte // nil: none
+	cursor []byte // nil if there is none
 }
 
 // Loader implements bulk.Store.
@@ -61,13 +62,13 @@ func (c Store) Loader(name string) (bulk.Loader, error) {
 	return l, nil
 }
 
-// key is the key of a row of the load. Row 0 has the caller's cursor. Each other row has a range of
-// record IDs, from id on, whose postings are still to be counted.
+// key returns the key of one of the load's rows. Row 0 holds the caller's cursor. Every other row describes a
+// range of record IDs, starting at id, whose postings have not been counted yet.
 func (l *loader) key(id uint64) []byte {
 	return rows.PeerPosKey(rows.PrefixCursor, rows.Load(l.name), rows.Position(id))
 }
 
-// loadAd stands in rows for the ad that a load does not have.
+// loadAd is a placeholder CID for the load's cursor rows, whose encoding requires an ad.
 var loadAd = cid.NewCidV1(cid.Raw, multihash.Multihash{multihash.IDENTITY, 0})
 
 func (l *loader) set(t *state.Tx, id uint64, row rows.Cursor) error {
@@ -76,7 +77,7 @@ func (l *loader) set(t *state.Tx, id uint64, row rows.Cursor) error {
 	return err
 }
 
-// setCursor writes the row that has the caller's cursor.
+// setCursor writes the row that holds the caller's cursor.
 func (l *loader) setCursor(t *state.Tx, cursor []byte) error {
 	return l.set(t, 0, rows.Cursor{ID: 1, Puts: uint64(l.peers), Cursor: cursor})
 }
@@ -86,7 +87,8 @@ func (l *loader) drop(t *state.Tx, id uint64) error {
 	return err
 }
 
-// do runs fn unless the store has recovered from a failure since Loader: what was put may be lost.
+// do runs fn as a write operation. It returns ErrFailed if the store has recovered from a disk failure since
+// the loader was created, because loaded postings may have been lost.
 func (l *loader) do(what string, fn func() error) error {
 	return l.s.Write(what+" load "+l.name, nil, func() error {
 		if l.life != l.s.Lives {
@@ -105,12 +107,12 @@ func (l *loader) Cursor() []byte { return l.cursor }
 // Hash implements bulk.Loader.
 func (l *loader) Hash(mh multihash.Multihash) postings.Hash { return l.s.Index.HashOf(mh) }
 
-// addRecords is how many records one change makes, and putPostings how many postings are put before
-// others have their turn.
+// addRecords is the number of records created per transaction. putPostings is the number of postings added
+// before other writers get a turn.
 const (
 	addRecords  = 1024
 	putPostings = 1 << 16
-	recordBytes = 100 // on average
+	recordBytes = 100 // average size of a record, for the free space check
 )
 
 // Add implements bulk.Loader.
@@ -135,7 +137,7 @@ func (l *loader) Add(rs []bulk.LoadRecord) (ids []uint64, err error) {
 }
 
 func (l *loader) add(t *state.Tx, rs []bulk.LoadRecord) (ids []uint64, err error) {
-	var first, last uint64 // made, to be counted
+	var first, last uint64 // range of new IDs whose postings must be counted later
 	for _, r := range rs {
 		removed, err := l.removed(t, r.Provider)
 		id, made := uint64(0), false
@@ -167,7 +169,8 @@ func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 	return removed, err
 }
 
-// removed tells whether an operator has removed a provider since the load began: the provider has a new number then.
+// removed reports whether a provider has been removed since the load started. Removal gives a provider a new
+// number, so it suffices to check whether its number was allocated after the start.
 func (l *loader) removed(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)
@@ -206,8 +209,8 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 	})
 }
 
-// write writes the next cursor, of which the postings are on disk. The caller holds Tidying, so no
-// checkpoint has the cursor but not the postings.
+// write stores the next cursor, whose postings must already be durable. The caller must hold Tidying, so that
+// Checkpoint cannot copy the cursor without its postings.
 func (l *loader) write() error {
 	if l.next.cursor == nil {
 		return nil
@@ -248,8 +251,8 @@ func (l *loader) End() error {
 	})
 }
 
-// count counts the postings of records of which the caller did not know how many there are. It reads the
-// index once, and takes four bytes for each record.
+// count counts the postings of the records that were added without a multihash count. It scans the whole index
+// once, and uses four bytes of memory per record.
 func (l *loader) count() error {
 	var parts []rows.Cursor
 	err := engine.Scan(l.s.Rows, l.key(1), rows.KeyEnd(rows.PeerKey(rows.PrefixCursor, rows.Load(l.name))), func(_, v []byte) error {

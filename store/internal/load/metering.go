@@ -15,16 +15,19 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Of so many postings Metering reads the hashes, and keeps those that are in several records.
+// Limits on the sample that Metering takes: the number of postings that it reads, and the number of postings
+// that it keeps because their hash is in several records.
 const (
 	meteredPostings = 1 << 26
 	meteredShared   = 1 << 19
 )
 
-// metered is what is counted of one provider.
+// metered holds the counters for one provider.
 type metered struct {
-	slots, largest, again uint64        // postings: all, of the largest context, and those whose hash was counted before
-	last                  postings.Hash // the hash that was counted last
+	// slots is the total number of postings, and largest is the number in the largest generation. again is the
+	// number of sampled postings whose hash was already counted for this provider.
+	slots, largest, again uint64
+	last                  postings.Hash
 }
 
 // Metering implements bulk.Store.
@@ -72,7 +75,7 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 		}
 		for number, m := range all {
 			p, nameErr := c.s.Peers.Name(r, number)
-			if relayed, ok := rows.CutRelayed(p); ok { // relayed records count for their provider
+			if relayed, ok := rows.CutRelayed(p); ok { // attribute relayed records to their real provider
 				p = relayed
 			}
 			n := counts[p]
@@ -86,11 +89,12 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 	return counts, uint64(float64(multihashes) / part), err
 }
 
-// shared returns the postings of hashes that have several, and the number of all hashes, from a part of the
-// index. Keyed hashes are even at random, so each part is like all of it.
+// shared samples a prefix of the index. It returns the postings whose hash occurs more than once, the number of
+// distinct hashes in the sample, and the fraction of the index that was sampled. Keyed hashes are uniformly
+// distributed, so any prefix is a representative sample.
 func (c Store) shared(ctx context.Context) (found []postings.Posting, hashes uint64, part float64, err error) {
 	var ps []postings.Posting
-	next, lost := postings.Hash{}, 0.0 // part of the index that cannot be read
+	next, lost := postings.Hash{}, 0.0 // lost is the fraction of the index that is unreadable
 	for read := 0; read < meteredPostings && len(found) < meteredShared; read += len(ps) {
 		ps, next, err = c.PostingsFrom(ctx, ps[:0], next, 1<<16, func(uint64) bool { return true })
 		if errors.Is(err, engine.ErrLost) {

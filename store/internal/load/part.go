@@ -52,7 +52,7 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 		return p, false, err
 	}
 	end, last := rows.MaxPosition, rows.MaxPosition
-	if inLedger { // ads that were copied have the position before the one of their content
+	if inLedger { // copied ads are recorded one position below their content
 		end, last = entry.Pos+1, entry.Pos
 	}
 	if !known.Runs.LeftAmong(0, last) {
@@ -83,7 +83,7 @@ func namesOf[To, From ~[16]byte](from []From) (names []To) {
 	return names
 }
 
-// inRun tells whether the ad at a position is in the last run of ranges.
+// inRun reports whether the ad at pos is within the assignment's newest contiguous ranges.
 func inRun(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	stand := t.Stand(a.Publisher)
 	switch {
@@ -100,7 +100,8 @@ func inRun(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	return tail > 0 && pos > tail, err
 }
 
-// positionOf returns the position of an ad after which a range begins; 0: it is not known.
+// positionOf returns the position of from, the ad after which a range starts. It returns 0 if the position is
+// unknown.
 func positionOf(t *state.Tx, a rows.Assignment, from cid.Cid) (rows.Position, error) {
 	if a.Tail > 0 && from.Equals(a.Run()[0].From) {
 		return a.Tail, nil
