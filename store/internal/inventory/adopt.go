@@ -67,7 +67,7 @@ func (c Store) publishers(match func(*state.Publisher) bool) (ids []peer.ID) {
 	return ids
 }
 
-// isAdoptable reports whether the store knows a publisher that it has neither a role for nor released.
+// isAdoptable reports whether the store knows a publisher, has no role for it, and has not released it.
 func isAdoptable(p *state.Publisher) bool {
 	if p.Assignment.Role != 0 || isReleased(p) {
 		return false
@@ -75,7 +75,7 @@ func isAdoptable(p *state.Publisher) bool {
 	return p.Progress.Chain() || p.Progress.Multihashes > 0 || len(p.Info.Addrs) > 0
 }
 
-// isReleased reports whether a publisher was released and has not been followed since.
+// isReleased reports whether a publisher was released and none of its chain has been recorded since.
 func isReleased(p *state.Publisher) bool {
 	return p.Assignment.Role == 0 && p.Progress.Epoch > 0 && !p.Progress.Chain()
 }
@@ -111,10 +111,10 @@ func own(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	return t.Assign(assignment)
 }
 
-// markOffChain records everything that the store has of a publisher as one off-chain part.
+// markOffChain records all of a publisher's content in this store as one off-chain part.
 //
-// Handoffs and copies identify content by the advertisement at which it ends. If nothing of the chain
-// is known, markOffChain sets a placeholder mark. When the publisher serves its chain, the store treats
+// Handoffs and copies identify content by the advertisement at which it ends. If nothing is known about the
+// chain, markOffChain sets a placeholder progress mark. When the publisher serves its chain, the store treats
 // that as a new branch and keeps the older content.
 func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	if progress := t.Progress(id); !progress.Chain() {

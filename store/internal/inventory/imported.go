@@ -15,8 +15,8 @@ func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, 
 	return p.Progress.Mark.Ad, p.Progress.Height, hasEstimatedHeight(p)
 }
 
-// hasEstimatedHeight reports whether a publisher's mark was set, or has advanced from one that was set,
-// so that the store does not know its place in the chain.
+// hasEstimatedHeight reports whether the height of a publisher's progress mark is only an estimate. That is the
+// case if the mark was set explicitly without a known height, or has advanced from such a mark.
 func hasEstimatedHeight(p *state.Publisher) bool {
 	return p.Progress.Mark.Ad.Defined() && p.Runs.At(p.Progress.Mark.Pos).Height == 0
 }

@@ -20,16 +20,16 @@ func hasRole(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner || p.Assignment.Role == rows.RoleHolder
 }
 
-// mayBeUnassigned reports whether a publisher has no role and may have records. A sweep resets the
-// count of multihashes when it finds that none are left, so the count tells which sweeps are still
-// necessary, also after a restart.
+// mayBeUnassigned reports whether a publisher has no role but may still have records. A sweep resets a
+// publisher's multihash count when no records remain, so a nonzero count means that a sweep is still needed,
+// even after a restart.
 func mayBeUnassigned(p *state.Publisher) bool { return !hasRole(p) && p.Progress.Multihashes > 0 }
 
 // sweep is one pass over all records.
 type sweep struct {
 	s *state.State
-	// suspects are the publishers without a role, as they were when the pass began. A publisher is
-	// deleted from the map when the pass finds a record that must stay.
+	// suspects holds the publishers that had no role when the pass started, with their state at that time. A
+	// publisher is deleted from the map when the pass finds one of its records that must be kept.
 	suspects map[peer.ID]*state.Publisher
 }
 
@@ -57,8 +57,8 @@ func (c Store) SweepReleased(ctx context.Context) error {
 	return pass.finish()
 }
 
-// find reads records from an ID on, and returns those that a released publisher has written to. next is
-// the ID at which to continue, or 0 after the last record.
+// find scans records starting at the ID from, and returns those that a released publisher has written to. next
+// is the ID at which to continue, or 0 after the last record.
 func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
 	err = w.s.Look("find records of released publishers", nil, func(r engine.Reader) error {
 		removed := *w.s.Peers.Removed.Load()
@@ -93,8 +93,8 @@ func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
 	return slices.Compact(released), next, err
 }
 
-// drop deletes from some records what released publishers have written. It checks each publisher again
-// within the transaction, because the publisher may have been assigned since the pass began.
+// drop deletes the content of released publishers from the given records. It checks each publisher again within
+// the transaction, because the publisher may have been assigned since the pass started.
 func (w sweep) drop(ids []uint64) error {
 	change := func(t *state.Tx) error {
 		released := func(publisher peer.ID) bool { return isReleased(t.Publisher(publisher)) }
@@ -112,7 +112,7 @@ func (w sweep) drop(ids []uint64) error {
 	})
 }
 
-// finish resets the counts of the publishers that have no records any more.
+// finish resets the multihash counts of the publishers that no longer have any records.
 func (w sweep) finish() error {
 	for id, before := range w.suspects {
 		err := w.s.Change("finish the sweep of", id, func(t *state.Tx) error {

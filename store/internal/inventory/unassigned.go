@@ -13,15 +13,16 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// maxExamined is the number of providers of which Unassigned reads a record. The assigner waits for the
-// result whenever it reads the roles, so the time must not grow with the number of providers.
+// maxExamined is the maximum number of providers for which Unassigned reads a record. The assigner waits for
+// the result whenever it reads the roles, so the time must not grow with the number of providers.
 const maxExamined = 20_000
 
 // Unassigned implements bulk.Inventory.
 //
-// It combines two independent sources. The counts of multihashes name every publisher that may have
-// records, apart from released ones, whose content other indexers have. The records themselves do not
-// depend on any bookkeeping, and one record of each provider proves that a store without roles is not empty.
+// It combines two independent sources. The multihash counts identify every publisher that may have records;
+// released publishers are excluded because other indexers have their content. As a safeguard that does not
+// depend on those counts, Unassigned also reads one record of each provider, which is enough to detect a store
+// that has content but no roles.
 func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bulk.Unassigned, err error) {
 	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
 	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) })
