@@ -10,21 +10,20 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// Damage is a part of the data directory that differs from what the store wrote.
+// Damage describes a corrupt part of the data directory.
 type Damage struct {
-	Part string // "rows", "postings" or "log"; of CheckDir also "format" and "lost"
-	What string // the row, bucket or frame, for people
-	Err  error  // wraps ErrCorrupt, or is that of the disk
+	Part string // "rows", "postings" or "log"; CheckDir also reports "format" and "lost"
+	What string // human-readable description of the row, bucket or frame
+	Err  error  // wraps ErrCorrupt, or is an error from the disk
 
-	table string // of postings: the file
-	fatal bool   // the store does not open
+	table string // name of the damaged file, if Part is "postings"
+	fatal bool   // the damage prevents the store from opening
 }
 
 func (d Damage) String() string { return fmt.Sprintf("%s: %s: %v", d.Part, d.What, d.Err) }
 
-// Check reads all there is on disk, every row, bucket and frame of the log,
-// with their checksums, compares what must agree, and calls fn for what is
-// damaged.
+// Check reads every row, index bucket and log frame on disk, verifies their checksums and consistency, and
+// calls fn for each problem.
 func Check(ctx context.Context, s *state.State, fn func(Damage) error) error {
 	return s.UntilFailure(ctx, "check store", func(ctx context.Context) error { return check(ctx, s, fn) })
 }
@@ -55,8 +54,8 @@ func postingsDamage(d postings.Damage) Damage {
 	return Damage{Part: "postings", What: what, Err: d.Err, table: d.Table}
 }
 
-// Repair replaces damaged files of the postings, and returns what was damaged. If the log is
-// damaged, Repair writes all that it had to tables, and drops it but for its newest file.
+// Repair replaces the damaged files of the postings index, and returns the damage that it found. If the log is
+// damaged, Repair flushes both databases and drops all log segments except the newest.
 func Repair(ctx context.Context, s *state.State) (taken []Damage, err error) {
 	err = s.UntilFailure(ctx, "repair store", func(ctx context.Context) error {
 		if taken = checkLog(s); len(taken) > 0 {
@@ -73,13 +72,13 @@ func Repair(ctx context.Context, s *state.State) (taken []Damage, err error) {
 	return taken, err
 }
 
-// MarkWhole forgets that postings were lost.
+// MarkWhole clears the store's record of lost postings.
 func MarkWhole(s *state.State) error {
 	return s.Write("mark store as whole", nil, func() error { return cmp.Or(s.Index.MarkWhole(), s.Disk.Err()) })
 }
 
 func checkLog(s *state.State) []Damage {
-	s.Tidying.Lock() // nothing is dropped under the reader
+	s.Tidying.Lock() // prevent truncation while the log is being read
 	defer s.Tidying.Unlock()
 	if err := s.Log.Replay(0, func(wal.Pos, byte, []byte) error { return nil }); err != nil {
 		return []Damage{{Part: "log", What: "frames", Err: err}}

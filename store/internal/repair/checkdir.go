@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// scratchDir is where CheckDir works, in the store's directory.
+	// scratchDir is the subdirectory of the store in which CheckDir makes its temporary copy.
 	scratchDir = "check.tmp"
 	partLost   = "lost"
 )
 
-// CheckDir is the store's CheckDir.
+// CheckDir implements store.CheckDir.
 func CheckDir(ctx context.Context, cfg engine.Config, fn func(Damage) error) error {
 	if err := checkScratch(ctx, cfg.WithDefaults(), fn); err != nil {
 		return fmt.Errorf("check store %s: %w", cfg.Dir, err)
@@ -51,7 +51,7 @@ func checkScratch(ctx context.Context, cfg engine.Config, fn func(Damage) error)
 		return err
 	}
 	defer func() { err = errors.Join(err, cfg.FS.RemoveAll(scratch)) }()
-	// No file of a store is ever changed in place, so links will do.
+	// The store never modifies an existing file in place, so hard links are a safe way to copy it.
 	skip := vfs.CloneSkip(func(path string) bool {
 		return slices.Contains([]string{scratchDir, engine.ProbeFile, "LOCK"}, cfg.FS.PathBase(path))
 	})
@@ -73,7 +73,8 @@ func checkScratch(ctx context.Context, cfg engine.Config, fn func(Damage) error)
 	return reportLost(s, fn)
 }
 
-// isStore tells whether a directory has a store of a format that Open takes.
+// isStore reports whether a directory contains a store. It returns an error if the format file is missing from
+// a store, is corrupt, or specifies an unsupported format.
 func isStore(cfg engine.Config) (exists bool, err error) {
 	if exists, err = engine.FindFormat(cfg.FS, cfg.Dir); exists || err != nil {
 		return exists, err
@@ -86,7 +87,8 @@ func isStore(cfg engine.Config) (exists bool, err error) {
 	return false, err
 }
 
-// openDamage returns the damage that an error of Open reports, if it reports one.
+// openDamage converts an error from opening the store to a Damage. It returns false if the error does not
+// indicate corruption.
 func openDamage(err error) (Damage, bool) {
 	var part *engine.PartError
 	if !errors.As(err, &part) || errors.Is(err, engine.ErrOtherSecret) || errors.Is(err, engine.ErrNewerFormat) ||

@@ -1,4 +1,4 @@
-// Package repair finds damage in a data directory and brings the store into a state that
-// opens. Check reads all there is and compares the rows that must agree (verify.go).
-// Quarantine takes damaged parts away, and the store remembers which postings may be lost.
+// Package repair detects corruption in a data directory, and restores the store to a state in which it can be
+// opened. Check reads all data and verifies that related rows are consistent (verify.go). Quarantine moves
+// damaged parts aside, and the store remembers which postings may have been lost.
 package repair

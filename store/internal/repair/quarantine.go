@@ -21,36 +21,34 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// What Quarantine does depends on where the damage is:
+// Quarantine's action depends on what is damaged:
 //
-//	postings        damaged tables are linked to aside, and their readable part stays. The
-//	                store remembers the share that may be lost; all publishers are marked
-//	log             goes aside when tables have all that can be read of it: see
-//	                engine.SalvageLog. Postings may be lost as above, of all hashes
-//	postings that   go aside as a whole, and begin anew with what the log has
-//	do not open
-//	rows            the whole store goes aside, and a new one begins that knows the
-//	                publishers, their addresses, what is owned, and the policy
-//	small files     go aside; the store does without, or writes them anew
+//   - Postings sstables: they are linked into the aside directory, and their readable content stays in the
+//     index. The store records which hash ranges may be lost, and requests reprocessing of all publishers.
+//   - The log: its readable content is flushed to sstables, and it is moved aside; see engine.SalvageLog.
+//     Postings in any hash range may be lost, and are handled as above.
+//   - A postings index that cannot be opened: it is moved aside, and a new index is built from the log.
+//   - Rows: the whole store is moved aside. A new store is created with the publishers, their addresses, the
+//     owner roles and the policy.
+//   - The format file or Pebble's options files: they are moved aside, and are recreated if necessary.
 
-// Quarantined says what damage Quarantine has found, and what became of the store.
+// Quarantined describes the damage that Quarantine found and the resulting state of the store.
 type Quarantined struct {
 	Damages []Damage
-	// Aside are the files and directories that are in the quarantine now.
+	// Aside lists the files and directories that are now in the quarantine directory.
 	Aside []string
-	// Anew: the store was begun anew, and is empty.
+	// Anew is true if the store was replaced with a new one that has no content.
 	Anew bool
-	// Publishers are those whose ads have to be applied again, and LostShare the
-	// part of all multihashes that may be missing until then, 0 to 1. The store
-	// remembers both.
+	// Publishers lists the publishers whose ads must be reprocessed. LostShare is the fraction of all
+	// multihashes, from 0 to 1, that may be missing until then. Both are also recorded in the store.
 	Publishers []peer.ID
 	LostShare  float64
-	// GivenUp are publishers that the store held, and of whose content a part may be missing
-	// now. They are not marked: another indexer owns them.
+	// GivenUp lists the publishers that the store only held, and whose content may now be incomplete. They are
+	// not reprocessed, because another indexer owns them.
 	GivenUp []peer.ID
 }
 
-// Quarantine is the store's Quarantine.
+// Quarantine implements store.Quarantine.
 func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarantined, err error) {
 	cfg = cfg.WithDefaults()
 	cfg.ReserveBytes = -1
@@ -58,7 +56,7 @@ func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarant
 		return q, fmt.Errorf("quarantine %s: %w", cfg.Dir, err)
 	}
 	known := make(map[string]bool)
-	for { // a damaged part may hide others
+	for { // repeat, because one damaged part may hide others
 		var found []Damage
 		err := CheckDir(ctx, cfg, func(d Damage) error {
 			found = append(found, d)
@@ -68,7 +66,8 @@ func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarant
 			return q, err
 		}
 		for _, d := range found {
-			if !known[d.String()] && (d.Part != partLost || len(q.Aside) == 0) { // else it is what this call has lost
+			// Do not report lost postings as damage if this call caused the loss.
+			if !known[d.String()] && (d.Part != partLost || len(q.Aside) == 0) {
 				q.Damages = append(q.Damages, d)
 			}
 			known[d.String()] = true
@@ -83,7 +82,7 @@ func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarant
 	}
 }
 
-// quarantine sets the most basic of the damaged parts aside. done: there is no other.
+// quarantine repairs the most fundamental of the damaged parts. done is true if no further check is needed.
 func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) (done bool, err error) {
 	has := func(part string, fatal bool) bool {
 		return slices.ContainsFunc(found, func(d Damage) bool { return d.Part == part && (d.fatal || !fatal) })
@@ -95,7 +94,7 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 		}
 		err := move(c.FS, c.FS.PathJoin(c.Dir, name), to)
 		if isMissing(err) {
-			return nil // that is the damage
+			return nil // the damage is that the file is missing
 		}
 		if err == nil {
 			q.Aside = append(q.Aside, to)
@@ -103,11 +102,11 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 		return err
 	}
 	if has("format", false) {
-		// What older releases wrote is right under this number too.
+		// The current format number is also valid for data that older releases wrote.
 		return false, errors.Join(setAside(engine.FormatFile, engine.FormatFile), engine.WriteFormat(c.FS, c.Dir))
 	}
 	if has("rows", true) || has("postings", true) {
-		// Pebble needs no options, but does not open if it cannot read them.
+		// Pebble opens without its options files, but fails if they exist and are unreadable.
 		options, err := optionFiles(c)
 		if err != nil || len(options) > 0 {
 			for _, name := range options {
@@ -120,7 +119,7 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	case has("rows", false):
 		return true, beginAnew(c, q, aside)
 	case has("postings", true):
-		return false, setAside("postings", "postings") // then the log lacks what they had
+		return false, setAside("postings", "postings") // the next round finds the log incomplete, and salvages it
 	case has("log", false):
 		err := engine.SalvageLog(ctx, c, func() error { return setAside("log", "log") })
 		if _, ok := openDamage(err); ok {
@@ -131,7 +130,7 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	return true, takeDamageAway(ctx, c, q, found, aside)
 }
 
-// move moves a file or directory, also to another file system.
+// move durably moves a file or directory, copying it if the destination is on another file system.
 func move(fsys vfs.FS, from, to string) error {
 	err := fsys.Rename(from, to)
 	if errors.Is(err, syscall.EXDEV) {
@@ -146,7 +145,7 @@ func move(fsys vfs.FS, from, to string) error {
 	return errors.Join(database.SyncDir(fsys, fsys.PathDir(to)), database.SyncDir(fsys, fsys.PathDir(from)))
 }
 
-// optionFiles are those of the databases, relative to the store.
+// optionFiles returns the paths of both databases' Pebble options files, relative to the store's directory.
 func optionFiles(c engine.Config) (files []string, err error) {
 	for _, dir := range []string{"rows", c.FS.PathJoin("postings", "buckets")} {
 		names, err := c.FS.List(c.FS.PathJoin(c.Dir, dir))
@@ -162,20 +161,20 @@ func optionFiles(c engine.Config) (files []string, err error) {
 	return files, nil
 }
 
-// takeDamageAway keeps copies of damaged tables, has them replaced, and marks the publishers that are
-// to be indexed again.
+// takeDamageAway copies the damaged postings sstables to the aside directory, repairs the index, and requests
+// reprocessing of the affected publishers.
 func takeDamageAway(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) error {
 	for _, d := range found {
 		from, to := c.FS.PathJoin(c.Dir, "postings", "buckets", d.table), c.FS.PathJoin(aside, "postings", d.table)
 		if _, err := c.FS.Stat(from); d.Part != "postings" || isMissing(err) {
-			continue // if it is missing, that is the damage
+			continue // there is no sstable to copy
 		}
 		if err := errors.Join(database.MakeDir(c.FS, c.FS.PathDir(to)), vfs.LinkOrCopy(c.FS, from, to)); err != nil {
 			return err
 		}
 		q.Aside = append(q.Aside, to)
 	}
-	c.LeaveDamage = true // until Repair
+	c.LeaveDamage = true // leave the damage to the explicit Repair below
 	s, err := open.Store(c)
 	if err != nil {
 		return err
@@ -210,10 +209,12 @@ func (q *Quarantined) sort() {
 	}
 }
 
-// newSuffix is that of a store begun anew until the damaged one is aside.
+// newSuffix is appended to the directory name of a replacement store until the damaged store has been moved
+// aside.
 const newSuffix = ".new"
 
-// beginAnew begins a store with the publishers and roles that can still be read.
+// beginAnew moves the damaged store aside, and replaces it with a new store that has the publishers and roles
+// that could still be read.
 func beginAnew(c engine.Config, q *Quarantined, aside string) error {
 	left, err := readRemains(c)
 	if err != nil {
@@ -246,7 +247,7 @@ func beginAnew(c engine.Config, q *Quarantined, aside string) error {
 	return errors.Join(finishAnew(c), database.SyncDir(c.FS, aside))
 }
 
-// finishAnew gives a store begun anew its name, if the damaged one is aside.
+// finishAnew renames a replacement store to its final name, if the damaged store has already been moved aside.
 func finishAnew(c engine.Config) error {
 	if _, err := c.FS.Stat(c.Dir); !isMissing(err) {
 		return err
@@ -258,8 +259,8 @@ func finishAnew(c engine.Config) error {
 	return errors.Join(err, database.SyncDir(c.FS, c.FS.PathDir(c.Dir)))
 }
 
-// fillNew gives a new store the rows that are left of the publishers, but for those whose
-// content another indexer owns.
+// fillNew writes the salvaged publishers, owner roles and policy to a new store. It omits publishers that the
+// old store only held or had unassigned, because another indexer is responsible for them.
 func fillNew(s *state.State, left remains, q *Quarantined) error {
 	q.Publishers, q.GivenUp = nil, nil
 	var owned []peer.ID

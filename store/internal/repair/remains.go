@@ -15,19 +15,19 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// remains are the readable rows of a damaged store on its publishers, their addresses and
+// remains holds the rows salvaged from a damaged store, by key. It covers publishers, their addresses and
 // roles, and the policy.
 type remains map[string]version
 
 // version is the newest known value of a key.
 type version struct {
 	seq   uint64
-	value []byte // nil: deleted
+	value []byte // nil if the row was deleted
 }
 
 func (r remains) of(prefix byte, p peer.ID) []byte { return r[string(rows.PeerKey(prefix, p))].value }
 
-// publishers are those of all rows.
+// publishers returns the set of publishers that appear in any salvaged row.
 func (r remains) publishers() map[peer.ID]bool {
 	ps := make(map[peer.ID]bool)
 	for key, v := range r {
@@ -38,7 +38,7 @@ func (r remains) publishers() map[peer.ID]bool {
 	return ps
 }
 
-// keep keeps the value of a key, unless a newer one is known.
+// keep stores a version of a row, unless a newer version is already known.
 func (r remains) keep(key []byte, seq uint64, kind pebble.InternalKeyKind, value []byte) {
 	if seq < r[string(key)].seq {
 		return
@@ -50,11 +50,11 @@ func (r remains) keep(key []byte, seq uint64, kind pebble.InternalKeyKind, value
 	r[string(key)] = v
 }
 
-// remainingPrefixes are the prefixes that are read.
+// remainingPrefixes lists the prefixes of the rows that are salvaged.
 var remainingPrefixes = []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixAssignment, rows.KeyPolicy[0]}
 
-// readRemains reads each table by itself, past Pebble, and then the log. It passes over what
-// cannot be read.
+// readRemains salvages rows by reading each sstable directly, without opening the database, and then the log.
+// It skips anything that is unreadable.
 func readRemains(c engine.Config) (remains, error) {
 	s := engine.New(c)
 	s.Disk = s.NewDisk()
@@ -93,7 +93,7 @@ func readTable(s *engine.DB, path string, left remains) (err error) {
 		for kv := it.SeekGE([]byte{prefix}, 0); kv != nil && kv.K.UserKey[0] == prefix; kv = it.Next() {
 			value, _, err := kv.Value(nil)
 			if err != nil {
-				break // with it.Error
+				break // it.Error returns the error below
 			}
 			left.keep(kv.K.UserKey, uint64(kv.K.SeqNum()), kv.K.Kind(), value)
 		}
@@ -102,7 +102,7 @@ func readTable(s *engine.DB, path string, left remains) (err error) {
 }
 
 func readLog(c engine.Config, left remains) error {
-	seq := uint64(1) << 60 // above all of a table
+	seq := uint64(1) << 60 // higher than any sequence number in an sstable
 	return wal.Salvage(wal.Config{FS: c.FS, Dir: c.FS.PathJoin(c.Dir, "log"), Logger: c.Logger}, func(pos wal.Pos, kind byte, payload []byte) error {
 		if kind != engine.KindRows || len(payload) < 8 {
 			return nil

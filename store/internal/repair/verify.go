@@ -16,26 +16,25 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// verifier reads every row of one moment and compares those that must agree.
-// Its memory does not grow with the store.
+// verifier reads every row of a snapshot and checks that related rows are consistent. Its memory use does not
+// depend on the size of the store.
 type verifier struct {
 	s   *state.State
 	r   pebble.Reader
 	bad func(key []byte, err error) error
 
-	ended    error // an error of bad, which ends the verification
+	ended    error // error returned by bad, which aborts the verification
 	counted  rows.Totals
 	lastPeer uint32
-	// generations that have an ID of their own, and forwards from such IDs to records
+	// Numbers of generation rows and forward rows, which must be equal.
 	generations, forwards int
 }
 
-// VerifyRows calls bad for every row, or part of the key space, that the store
-// cannot have written.
+// VerifyRows calls bad for every row that is malformed or inconsistent, and for every unreadable key range.
 func VerifyRows(ctx context.Context, s *state.State, r pebble.Reader, bad func(key []byte, err error) error) error {
 	v := &verifier{s: s, r: r, bad: bad}
 	t, _, err := engine.GetRow(r, []byte(rows.KeyTotals), rows.Decode[rows.Totals])
-	if err == nil { // else the row is reported in its turn
+	if err == nil { // a corrupt totals row is reported later, by the scan
 		v.lastPeer = t.LastPeer
 	}
 	for prefix := range 256 {
@@ -63,7 +62,7 @@ func (v *verifier) prefix(ctx context.Context, prefix byte) error {
 	if err == nil || v.ended != nil || ctx.Err() != nil {
 		return err
 	}
-	// A table that cannot be read: what is behind in this prefix is not looked at.
+	// An sstable is unreadable. Report it, and skip the remaining rows with this prefix.
 	return v.report(last, fmt.Errorf("%w: %w", rows.ErrCorrupt, err))
 }
 
@@ -76,8 +75,8 @@ func wrong(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), rows.ErrCorrupt)
 }
 
-// decoded makes the check of a kind of row: key and value must decode, and agree with other rows as
-// far as each of agree knows.
+// decoded returns the check for one kind of row. The check decodes the key and the value, and then calls each
+// function in agree to verify that the row is consistent with other rows.
 func decoded[K, V any](parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), agree ...func(k []byte, key K, value V) error) func(k, value []byte) error {
 	return func(k, b []byte) error {
 		key, keyErr := parse(k[0], k)
@@ -114,7 +113,7 @@ func (v *verifier) check(prefix byte) func(k, value []byte) error {
 		rows.PrefixRevisit:    decoded(rows.ParsePeerKey, rows.Decode[rows.Revisit]),
 		rows.PrefixPlaces:     decoded(rows.ParsePeerKey, rows.Decode[rows.Runs]),
 		rows.PrefixRegistered: decoded(rows.ParsePeerKey, rows.Decode[rows.Registered]),
-		rows.PrefixElsewhere:  func(_, _ []byte) error { return nil }, // not read any more
+		rows.PrefixElsewhere:  func(_, _ []byte) error { return nil }, // obsolete
 		rows.PrefixTombstone:  func(_, _ []byte) error { return nil },
 		rows.PrefixLeans:      func(k, _ []byte) error { _, _, err := rows.ParseLeansKey(k); return err },
 		rows.PrefixRemoved:    func(k, _ []byte) error { _, err := rows.ParseNumberKey(prefix, k); return err },
@@ -144,7 +143,7 @@ func (v *verifier) check(prefix byte) func(k, value []byte) error {
 	}
 }
 
-// peer checks that the store has given out the number.
+// peer checks that a peer number has been allocated.
 func (v *verifier) peer(_ []byte, n uint32, _ peer.ID) error {
 	if n > v.lastPeer {
 		return wrong("number %d was not given out", n)
@@ -152,7 +151,7 @@ func (v *verifier) peer(_ []byte, n uint32, _ peer.ID) error {
 	return nil
 }
 
-// counts checks that there are as many rows as the publisher's progress counts.
+// counts checks that the counters in a publisher's progress match the actual numbers of rows.
 func (v *verifier) counts(_ []byte, pub peer.ID, w rows.Progress) error {
 	for _, prefix := range rows.Counted {
 		want, n, key := *w.Count(prefix), uint64(0), rows.PeerKey(prefix, pub)
@@ -170,7 +169,7 @@ func (v *verifier) counts(_ []byte, pub peer.ID, w rows.Progress) error {
 	return nil
 }
 
-// progress returns that of a publisher, which counts its rows.
+// progress returns a publisher's progress row, and reports corruption if it is missing.
 func (v *verifier) progress(pub peer.ID) (rows.Progress, error) {
 	w, ok, err := engine.Get[rows.Progress](v.r, pub)
 	if err == nil && !ok {
@@ -179,8 +178,8 @@ func (v *verifier) progress(pub peer.ID) (rows.Progress, error) {
 	return w, err
 }
 
-// waits checks the row of an ad or a walk: that it is above the mark or, if the ad is to be applied
-// again, not pending too.
+// waits checks a row for a completed, pending or queued ad, or for a chain walk. An ad that is queued for
+// reprocessing must not also be pending. All other rows must be above the progress mark.
 func (v *verifier) waits(k, value []byte) error {
 	pub, pos, err := rows.ParsePeerPosKey(k[0], k)
 	if err != nil {
@@ -208,7 +207,7 @@ func (v *verifier) waits(k, value []byte) error {
 	return err
 }
 
-// context checks that the row of (provider, context) leads to the record.
+// context checks that a context row points to a record with the same provider and context ID.
 func (v *verifier) context(k []byte, n uint32, id uint64) error {
 	rec, ok, err := records.ReadRecord(v.r, id)
 	if err == nil && (!ok || rec.Provider != n || !bytes.Equal(v.s.KeySecret.RecordIDKey(n, rec.ContextID), k)) {
@@ -217,8 +216,8 @@ func (v *verifier) context(k []byte, n uint32, id uint64) error {
 	return err
 }
 
-// record checks that the context leads back to the record, that there are as many generations
-// as the record counts, and that its peers have names.
+// record checks that the record's context row points back to it, that its generation count is correct, and that
+// its peer numbers can be resolved.
 func (v *verifier) record(k, value []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixRecord, k)
 	if err != nil {
@@ -227,7 +226,7 @@ func (v *verifier) record(k, value []byte) error {
 	if reserved, _, err := engine.GetRow(v.r, []byte(rows.KeyNextID), rows.DecodeSeq); err != nil || id >= reserved {
 		return errors.Join(err, wrong("ID is not given out"))
 	}
-	if rows.IsForward(value) { // generation looks for the one that it needs
+	if rows.IsForward(value) { // the generation method checks the target of each forward
 		v.forwards++
 		_, err := rows.DecodeForward(value)
 		return err
@@ -285,7 +284,7 @@ func (v *verifier) generation(k, value []byte) error {
 	return errors.Join(err, v.lives(gen.ID))
 }
 
-// lives checks that a generation is not removed.
+// lives checks that a generation's ID is not listed as removed.
 func (v *verifier) lives(id uint64) error {
 	dead, err := engine.Has(v.r, rows.IDKey(rows.PrefixDead, id))
 	if err == nil && dead {
@@ -318,7 +317,7 @@ func (v *verifier) number(_ []byte, p peer.ID, n rows.Number) error {
 	return err
 }
 
-// totals compares the counts with what was counted.
+// totals checks that the stored totals match the values counted during the scan.
 func (v *verifier) totals() error {
 	t, _, err := engine.GetRow(v.r, []byte(rows.KeyTotals), rows.Decode[rows.Totals])
 	if err != nil {
