@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Sound reads every row, and compares those that must agree. It also counts the cursors, which the state has
-// counted in memory.
+// Sound verifies that all rows are valid and consistent, and that the in-memory count of cursors matches the
+// rows.
 func Sound(s *state.State) error {
 	s.Mu.Lock()
 	cursors := -s.Cursors

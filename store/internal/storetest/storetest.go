@@ -1,5 +1,5 @@
-// Package storetest has what tests of the store's layers share: stores in memory, chains of
-// advertisements, and their application.
+// Package storetest provides helpers for testing the store's layers: in-memory stores, chains of advertisements
+// (ads), and functions that apply ads.
 package storetest
 
 import (
@@ -28,24 +28,24 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Time is when all happens.
+// Time is the fixed timestamp that tests use.
 var Time = time.Unix(1_700_000_000, 0)
 
-// Tuning has a store wait for a lock for a moment only, and stay failed after a failure.
+// Tuning shortens the wait for the directory lock, and effectively disables recovery after a disk failure.
 var Tuning = engine.Tuning{LockPatience: time.Millisecond, HealMin: time.Hour, HealMax: time.Hour}
 
-// Config is that of a small store, which syncs only when it is told to.
+// Config returns the configuration of a small store that syncs only on request.
 func Config(fs vfs.FS) engine.Config {
 	return engine.Config{Dir: "data", FS: fs, MemoryBytes: 1, SyncEvery: time.Hour, SyncBytes: 1 << 40, Tuning: Tuning}
 }
 
-// Open opens a store until the test ends.
+// Open opens a store, and closes it when the test ends.
 func Open(t testing.TB, fs vfs.FS) *state.State {
 	t.Helper()
 	return OpenWith(t, Config(fs))
 }
 
-// OpenWith is Open with a config of the test's own.
+// OpenWith is like Open, but uses the given configuration.
 func OpenWith(t testing.TB, cfg engine.Config) *state.State {
 	t.Helper()
 	s, err := open.Store(cfg)
@@ -60,19 +60,19 @@ func OpenWith(t testing.TB, cfg engine.Config) *state.State {
 	return s
 }
 
-// AfterPowerLoss opens what a power loss would leave now.
+// AfterPowerLoss opens a copy of the store that contains only what would survive a power loss now.
 func AfterPowerLoss(t testing.TB, fs *vfs.MemFS) *state.State {
 	t.Helper()
 	return Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))
 }
 
-// SetFormat has a closed store say that it has the format of this number.
+// SetFormat overwrites the format number of a closed store.
 func SetFormat(t testing.TB, fs vfs.FS, number int) {
 	t.Helper()
 	Must(t, database.WriteFile(fs, "data/"+engine.FormatFile, fmt.Appendf(nil, "signpost-store %d\n", number)))
 }
 
-// Breakable is a disk whose writes fail while the switch is on.
+// Breakable wraps fs so that its writes fail while the returned toggle is on.
 func Breakable(fs vfs.FS) (vfs.FS, *errorfs.Toggle) {
 	broken := &errorfs.Toggle{Injector: errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
@@ -83,13 +83,13 @@ func Breakable(fs vfs.FS) (vfs.FS, *errorfs.Toggle) {
 	return errorfs.Wrap(fs, broken), broken
 }
 
-// MH is the n-th multihash of a series.
+// MH returns the n-th multihash of a deterministic sequence.
 func MH(n uint64) multihash.Multihash {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(nil, n))
 	return append(multihash.Multihash{multihash.SHA2_256, 32}, sum[:]...)
 }
 
-// MHs are n multihashes of the series.
+// MHs returns n consecutive multihashes of that sequence, starting at MH(from).
 func MHs(from, n uint64) []multihash.Multihash {
 	mhs := make([]multihash.Multihash, n)
 	for i := range mhs {
@@ -98,10 +98,11 @@ func MHs(from, n uint64) []multihash.Multihash {
 	return mhs
 }
 
-// CID is the n-th CID of a series.
+// CID returns the n-th CID of a deterministic sequence.
 func CID(n uint64) cid.Cid { return cid.NewCidV1(cid.DagJSON, MH(n|1<<63)) }
 
-// Link is the ad at pos that follows the one at prev; prev 0: it is the first.
+// Link returns a reference to an ad at pos whose predecessor is at prev. If prev is 0, the ad is the first of
+// its chain.
 func Link(pos, prev rows.Position) rows.AdRef {
 	ref := rows.AdRef{Ad: CID(uint64(pos)), Pos: pos}
 	if prev != 0 {
@@ -110,14 +111,14 @@ func Link(pos, prev rows.Position) rows.AdRef {
 	return ref
 }
 
-// Chain makes the ads of one publisher one after the other.
+// Chain generates consecutive ads of one publisher.
 type Chain struct {
 	Publisher, Provider peer.ID
 	Last                rows.AdRef
 	salt                uint64
 }
 
-// NewChain begins a chain whose ads differ from those of other publishers.
+// NewChain returns an empty chain. Its ad CIDs differ from those of other publishers.
 func NewChain(publisher, provider peer.ID) *Chain {
 	c := &Chain{Publisher: publisher, Provider: provider}
 	for _, b := range []byte(publisher) {
@@ -127,7 +128,7 @@ func NewChain(publisher, provider peer.ID) *Chain {
 	return c
 }
 
-// Next is the next ad of the chain, about a context.
+// Next returns the next ad of the chain, with the given context ID and metadata.
 func (c *Chain) Next(ctx, metadata string) records.Ad {
 	ref := rows.AdRef{Prev: c.Last.Ad, Pos: c.Last.Pos + 10}
 	ref.Ad = CID(c.salt<<32 | uint64(ref.Pos))
@@ -135,7 +136,7 @@ func (c *Chain) Next(ctx, metadata string) records.Ad {
 	return records.Ad{AdRef: ref, Publisher: c.Publisher, Provider: c.Provider, ContextID: []byte(ctx), Metadata: []byte(metadata)}
 }
 
-// Effects of ads that are applied, and of one whose content is skipped.
+// Common effects: four kinds of applied ad, and an ad whose content is skipped.
 var (
 	Content  = records.Effect{Kind: records.EffectContent, Verdict: rows.Applied}
 	Metadata = records.Effect{Kind: records.EffectMetadata, Verdict: rows.Applied}
@@ -144,13 +145,13 @@ var (
 	Skipped  = records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen}
 )
 
-// Updating is an effect that also changes the ad's provider.
+// Updating returns e with the provider update u added.
 func Updating(e records.Effect, u records.ProviderUpdate) records.Effect {
 	e.Provider = &u
 	return e
 }
 
-// Extended is a set of extended providers with these names.
+// Extended returns a set of extended providers with the given names.
 func Extended(names ...string) *rows.ExtendedSet {
 	set := &rows.ExtendedSet{}
 	for _, n := range names {
@@ -159,7 +160,7 @@ func Extended(names ...string) *rows.ExtendedSet {
 	return set
 }
 
-// Write applies an ad.
+// Write applies an ad, and fails the test on an error.
 func Write(t testing.TB, s *state.State, ad records.Ad, e records.Effect, mhs ...multihash.Multihash) engine.Seq {
 	t.Helper()
 	seq, err := TryWrite(s, ad, e, mhs...)
@@ -169,7 +170,7 @@ func Write(t testing.TB, s *state.State, ad records.Ad, e records.Effect, mhs ..
 	return seq
 }
 
-// TryWrite applies an ad that the store may refuse.
+// TryWrite applies an ad, and returns any error.
 func TryWrite(s *state.State, ad records.Ad, e records.Effect, mhs ...multihash.Multihash) (engine.Seq, error) {
 	w, err := apply.Begin(s, ad)
 	if err != nil {
@@ -184,7 +185,7 @@ func TryWrite(s *state.State, ad records.Ad, e records.Effect, mhs ...multihash.
 	return w.Commit(e)
 }
 
-// Found returns the metadata of the records that mh belongs to, by context.
+// Found returns the metadata of the records that contain mh, keyed by context ID.
 func Found(t testing.TB, s *state.State, mh multihash.Multihash) map[string]string {
 	t.Helper()
 	values, err := records.On(s).Find(mh)
@@ -201,7 +202,7 @@ func Found(t testing.TB, s *state.State, mh multihash.Multihash) map[string]stri
 	return m
 }
 
-// Must ends a test at the first error.
+// Must fails the test if any of the errors is not nil.
 func Must(t testing.TB, errs ...error) {
 	t.Helper()
 	for _, err := range errs {
@@ -211,7 +212,7 @@ func Must(t testing.TB, errs ...error) {
 	}
 }
 
-// Positions of ads.
+// Positions returns the positions of the given ads.
 func Positions(refs []rows.AdRef) (pos []rows.Position) {
 	for _, r := range refs {
 		pos = append(pos, r.Pos)
@@ -219,7 +220,7 @@ func Positions(refs []rows.AdRef) (pos []rows.Position) {
 	return pos
 }
 
-// Rand is a source of numbers that the same SEED repeats.
+// Rand returns a random source and logs its seed. Set the SEED environment variable to reproduce a run.
 func Rand(t testing.TB) *rand.Rand {
 	t.Helper()
 	seed := rand.Uint64()
@@ -230,7 +231,7 @@ func Rand(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 1))
 }
 
-// Metric reads a gauge or counter of the store as an operator does.
+// Metric returns the value of the gauge or counter signpost_store_<name>, as a scrape would report it.
 func Metric(t testing.TB, from prometheus.Gatherer, name string) float64 {
 	t.Helper()
 	all, err := from.Gather()
