@@ -11,43 +11,41 @@ import (
 	"github.com/signpost-index/signpost/store/internal/engine"
 )
 
-// Config says where the store lives and what it may use. Only Dir is required.
+// Config specifies the location of a store and the resources that it may use. Only Dir is required.
 type Config struct {
 	Dir string
-	FS  vfs.FS // nil: the disk
-	// Secret keys the hashes of multihashes, so that no outsider can make two of
-	// them collide. Open refuses a directory that was made with another secret.
+	FS  vfs.FS // nil means the operating system's file system
+	// Secret is the key for hashing multihashes, which prevents an attacker from constructing collisions. Open
+	// rejects a directory that was created with a different secret.
 	Secret []byte
-	// MemoryBytes is what the store may hold in memory: memtables, caches, and what
-	// flushes, compactions and the log need to work. Default DefaultMemoryBytes, at
-	// least 16 MiB. What grows with the number of publishers comes on top.
+	// MemoryBytes is the memory budget for memtables, caches, flushes, compactions and the log. The default is
+	// DefaultMemoryBytes and the minimum is 16 MiB. Per-publisher state is not included in the budget.
 	MemoryBytes int64
-	// ReserveBytes must be free on the file system of Dir. Below that, Put refuses
-	// with ErrNoSpace and all else goes on. Default: what may still have to be written
-	// then, 4 times MemoryBytes and 256 MiB. Negative: no reserve. A file system that
-	// does not say how much is free has none either.
+	// ReserveBytes is the space that must stay free on the file system of Dir. When less is free, Put returns
+	// ErrNoSpace and all other operations continue. The default is 4*MemoryBytes + 256 MiB, which covers what
+	// the store may still have to write at that point. A negative value disables the reserve. It is also
+	// disabled if the file system does not report its free space.
 	ReserveBytes int64
-	// SyncEvery is how long a commit may wait to become durable; default
+	// SyncEvery is the longest time that a commit waits for the sync that makes it durable. The default is
 	// DefaultSyncEvery.
 	SyncEvery time.Duration
-	// SyncBytes is after how many bytes written a sync comes earlier; default
-	// DefaultSyncBytes.
+	// SyncBytes is the number of written bytes that triggers a sync before SyncEvery has elapsed. The default
+	// is DefaultSyncBytes.
 	SyncBytes int64
-	// Processors is how many this process may use, if that is not what the runtime
-	// says (GOMAXPROCS, or the machine's if less). While there are lookups, the work
-	// that takes a Turn uses half of them.
+	// Processors is the number of CPUs available to the process. The default is GOMAXPROCS or the machine's CPU
+	// count, whichever is lower. While lookups are being served, workers that use a Turn are limited to half of
+	// the CPUs.
 	Processors int
-	Logger     *slog.Logger          // nil: discard
-	Registerer prometheus.Registerer // nil: no metrics
-	// Passed, if not nil, is called with the ads that a publisher's mark passes, in the
-	// order of the chain; after a crash with some of them again. It must not block nor
-	// call the store.
+	Logger     *slog.Logger          // nil discards log messages
+	Registerer prometheus.Registerer // nil disables metrics
+	// Passed, if not nil, is called in chain order for each ad that a publisher's progress mark advances over.
+	// After a crash, some ads may be reported again. Passed must not block or call the store.
 	Passed func(publisher peer.ID, ad AdRef)
 
 	tuning engine.Tuning // for tests
 }
 
-// internal is the configuration as the layers below have it.
+// internal converts c to the engine's configuration type.
 func (c Config) internal() engine.Config {
 	return engine.Config{Dir: c.Dir, FS: c.FS, Secret: c.Secret, MemoryBytes: c.MemoryBytes, ReserveBytes: c.ReserveBytes, SyncEvery: c.SyncEvery,
 		SyncBytes: c.SyncBytes, Processors: c.Processors, Logger: c.Logger, Registerer: c.Registerer, Passed: c.Passed, Tuning: c.tuning}

@@ -1,79 +1,85 @@
-// Package store is the data directory of an indexer: which multihashes belong to which
-// records, what is known of providers and publishers, how far each publisher's chain is
-// applied, which publishers the indexer owns, and whether it is frozen. It knows nothing of
-// networks or of how advertisements (ads) are encoded.
+// Package store manages the data directory of an indexer. It maps multihashes to records, keeps the registry of
+// providers and publishers, tracks how much of each publisher's chain is applied, and records which publishers
+// the indexer owns and whether it is frozen. It does no networking and does not decode advertisements (ads).
 //
-// # Promises
+// # Guarantees
 //
-//  1. The outcome within a publisher is that of applying its ads from the oldest to the
-//     newest, whatever the order of work.
+//  1. For each publisher, the result is the same as applying its ads from oldest to newest, regardless of the
+//     order in which they are actually applied.
 //
-//  2. Commit makes an ad visible at once, as a whole. A lookup may see postings of an ad
-//     that is not committed, if its record has metadata already.
+//  2. Commit makes an ad visible atomically and immediately. However, if the ad's record already has metadata,
+//     a lookup may see the ad's multihashes before the commit.
 //
-//  3. Commits become durable in their order. What Durable, DurableProgress and
-//     AdState.Durable report survives power loss. A progress mark is never there without
-//     the postings below it.
+//  3. Commits become durable in order. What Durable, DurableProgress and AdState.Durable report survives a
+//     power loss. A progress mark is never durable before the postings of the ads that it covers.
 //
-//  4. Everything before Commit can be done again with the same result; so can Commit.
+//  4. Every step of applying an ad, including Commit, is idempotent.
 //
-//  5. After Freeze no Put succeeds, and that is on disk before Freeze returns. Lookups,
-//     removals, and changes of metadata and addresses go on. The same holds while the disk
-//     has less than a reserve free.
+//  5. After Freeze returns, the freeze is durable and no Put succeeds. Lookups, removals, and updates of
+//     metadata and addresses continue. The same restrictions apply while the free disk space is below the
+//     reserve.
 //
-//  6. A lookup never writes, and its answer is that of one moment.
+//  6. A lookup never writes, and its result reflects a single point in time.
 //
-//  7. After a failed write the store writes nothing, and lookups go on: ErrFailed. When the
-//     disk works again, and has room if that was missing, the store goes on by itself from
-//     exactly what was durable.
+//  7. After a disk write fails, the store rejects all writes with ErrFailed and continues to serve lookups.
+//     Once the disk works again (and has free space, if it was full), the store automatically resumes from
+//     exactly the last durable state.
 //
-//  8. What is read from disk is checked. A row that this package did not write is
-//     ErrCorrupt, never a panic.
+//  8. Data read from disk is validated. A malformed row causes ErrCorrupt, never a panic.
 //
-//  9. A record of any size is removed, or gets other metadata, with one change of a few
-//     rows; so is a provider. Space comes back by itself.
+//  9. Removing a record, replacing its metadata or removing a provider changes only a few rows in one
+//     transaction, regardless of the number of multihashes. Disk space is reclaimed in the background.
 //
-//  10. A large ad whose writer used PutTo is resumed where it was.
+//  10. If a large ad is written with PutTo, an interrupted attempt resumes where it stopped.
 //
-// Callers have to use one AdWriter at a time for an ad, and for a record among those of a
-// publisher. They give positions that grow along a chain, verify ads, and decide when to
-// freeze. Not promised: an ad that is rejected or skipped after some Puts may leave these
-// behind, if it had joined older ads in order.
+// Callers must use at most one AdWriter at a time per ad, and per record within the ads of one publisher. They
+// are also responsible for assigning positions that increase along a chain, for verifying ads, and for deciding
+// when to freeze.
 //
-// # Words
+// There is one known limitation. If an ad is rejected or skipped after some Puts, and it shares a generation
+// with older ads, the multihashes that were put may remain in the index.
 //
-// A record is (provider, context ID) with its metadata. A posting leads from a multihash to
-// a record, by a record ID. A generation is what one publisher put for a record between two
-// removals. Each generation has a record ID of its own, which is never used again: so a
-// removal deletes a row or two, however many multihashes it removes. A mark is the newest ad
-// of a publisher with nothing undone at or below it. A record remembers its removal until the
-// mark has passed that.
+// # Terminology
+//
+//   - A record is a (provider, context ID) pair with its metadata.
+//   - A posting is an index entry that maps a multihash to a record ID.
+//   - A generation is the set of postings that one publisher added to a record between two removals. Each
+//     generation has its own record ID, which is never reused. A removal therefore invalidates IDs instead of
+//     deleting postings, and changes only one or two rows.
+//   - A position is the sequence number that this indexer gives an ad in its publisher's chain.
+//   - The progress mark (or mark) of a publisher is the checkpoint in its chain: the newest ad such that it and
+//     all older ads are done. A record remembers a removal until the mark has passed that removal.
+//   - The owner of a publisher ingests its new content. A holder keeps existing content and applies removals
+//     and updates, but ingests no new content.
 //
 // # Layers
 //
-// This package has the names that programs use. The work is done below internal/, where a
-// layer calls only those under it. A Store has the methods of engine, records, chains and roles:
+// This package defines the public API. The implementation is in internal/, where each layer calls only the
+// layers below it. Store embeds the methods of engine, records, chains and roles.
 //
-//	apply    one ad: Begin, Put, Commit        repair  check, quarantine
-//	roles    owner, holder, frozen, handover
-//	chains   marks, pending ads, walks, verdicts
-//	records  records, providers, removal, lookups
-//	state    what is kept in memory; one change of it and of the rows
-//	engine   two databases under one log; durability, recovery
-//	rows     keys and values
+//	load       bulk import and export
+//	inventory  reconciliation of records with roles
+//	repair     integrity checks and quarantine
+//	apply      applying one ad: Begin, Put, Commit
+//	roles      ownership, freezing, handoff
+//	chains     progress marks, pending ads, chain walks, outcomes of ads
+//	records    records, providers, removals, lookups
+//	state      in-memory state, and transactions that update it together with the rows
+//	engine     two databases with one write-ahead log; durability and recovery
+//	rows       encoding of keys and values
 //
 // # Files
 //
-//	         ┌──────── log ─────────┐   one order for both
-//	changes ─┤                      ├─► rows      a Pebble database without a log
-//	Puts ────┘                      └─► postings  keyed hash → record IDs
+//	             ┌──────── log ─────────┐   orders the writes to both databases
+//	row changes ─┤                      ├─► rows      a Pebble database without its own log
+//	Puts ────────┘                      └─► postings  keyed hash → record IDs
 //
-//	FORMAT    one line "signpost-store 9\n", written and synced before anything else is made
-//	LOCK      held while a process has the store open
-//	rows/     package pebble; store/internal/rows has its keys and values
-//	postings/ package store/postings
-//	log/      package store/wal
+//	FORMAT    the line "signpost-store 9\n"; written and synced before the databases are created
+//	LOCK      locked while a process has the store open
+//	rows/     a Pebble database; see store/internal/rows for its schema
+//	postings/ see package store/postings
+//	log/      see package store/wal
 //
-// Open refuses a directory with another format number, and one made with another
-// Config.Secret, which keys the hashes. It leaves both untouched.
+// Open rejects a directory that has an unsupported format number or was created with a different Config.Secret.
+// In both cases the stored content is left unchanged.
 package store

@@ -6,55 +6,55 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Errors to test for with errors.Is.
+// Errors returned by the store. Test for them with errors.Is.
 var (
-	// ErrInvalid: an argument is out of its bounds.
+	// ErrInvalid means that an argument is outside its allowed range.
 	ErrInvalid = rows.ErrInvalid
-	// ErrNotFound is for callers that turn a missing entry into an error.
+	// ErrNotFound means that a required entry does not exist. Callers may also use it to report a missing
+	// entry.
 	ErrNotFound = engine.ErrNotFound
-	// ErrClosed: the store was closed.
+	// ErrClosed means that the store has been closed.
 	ErrClosed = engine.ErrClosed
 
-	// ErrFrozen: the store is frozen, or holds the publisher without owning it. It
-	// takes no content.
+	// ErrFrozen means that the store does not accept the content, because it is frozen or is only a holder of
+	// the publisher.
 	ErrFrozen = engine.ErrFrozen
-	// ErrNoSpace: less than Config.ReserveBytes is free where the store is, so it
-	// takes no content. Nothing was added; try again later.
+	// ErrNoSpace means that the store does not accept content, because less than Config.ReserveBytes is free on
+	// its file system. Nothing was added, and the caller may retry later.
 	ErrNoSpace = engine.ErrNoSpace
-	// ErrConflict: while an ad was written, an ad of another publisher removed its
-	// record. Begin the ad again.
+	// ErrConflict means that an ad of another publisher removed the record while the ad was being written. The
+	// caller must restart the ad with Begin.
 	ErrConflict = engine.ErrConflict
-	// ErrTaken: the caller skipped an ad's content, but the store takes content of
-	// the publisher now. Begin the ad again, soon.
+	// ErrTaken means that the caller skipped an ad's content, but the store now accepts content from the
+	// publisher. The caller should promptly restart the ad with Begin.
 	ErrTaken = engine.ErrTaken
-	// ErrFull: the store keeps no more of these.
+	// ErrFull means that the store has reached its limit for this kind of entry.
 	ErrFull = rows.ErrFull
-	// ErrTooMany: MaxRegistered is reached.
+	// ErrTooMany means that the MaxRegistered limit has been reached.
 	ErrTooMany = records.ErrTooMany
-	// ErrOldSequence: the sequence number is not above the last one.
+	// ErrOldSequence means that a sequence number is not greater than the previous one.
 	ErrOldSequence = records.ErrOldSequence
-	// ErrKeysGone: the store does not keep the keys any more that a follower has not
-	// got. The follower has to open them anew.
+	// ErrKeysGone means that the store has discarded keys that a follower has not received. The follower must
+	// start over with OpenKeys.
 	ErrKeysGone = engine.ErrKeysGone
 
-	// ErrFailed: a write to disk failed. Lookups go on, and the store writes nothing.
-	// When the disk works again, the store goes on by itself from what was durable: see
-	// Recovered. Opening it anew instead gives what a crash at the failure would have
-	// left.
+	// ErrFailed means that a disk write has failed. The store rejects writes and continues to serve lookups.
+	// When the disk works again, the store automatically resumes from the last durable state; see Recovered.
+	// Closing and reopening the store instead has the same effect as a crash at the time of the failure.
 	ErrFailed = engine.ErrFailed
-	// ErrCorrupt: something read from disk is not what was written.
+	// ErrCorrupt means that data read from disk differs from what was written.
 	ErrCorrupt = rows.ErrCorrupt
-	// ErrLost: Find found nothing, but postings of the multihash may have been lost to
-	// damage. This ends with MarkWhole.
+	// ErrLost means that Find found nothing, but postings of the multihash may have been lost to corruption.
+	// After MarkWhole, such lookups are reported as ordinary misses again.
 	ErrLost = engine.ErrLost
 
-	// ErrInUse: another process, or another Store of this one, has the directory open.
+	// ErrInUse means that another process, or another Store in this process, has the directory open.
 	ErrInUse = engine.ErrInUse
-	// ErrOtherSecret: the directory was made with another Config.Secret.
+	// ErrOtherSecret means that the directory was created with a different Config.Secret.
 	ErrOtherSecret = engine.ErrOtherSecret
-	// ErrNewerFormat: a newer program wrote the directory. Nothing was changed.
+	// ErrNewerFormat means that the directory was written by a newer version. The directory was not modified.
 	ErrNewerFormat = engine.ErrNewerFormat
-	// ErrOldFormat: a development version wrote the directory, and no release reads it.
-	// Nothing was changed.
+	// ErrOldFormat means that the directory was written by a development version, in a format that no release
+	// can read. The directory was not modified.
 	ErrOldFormat = engine.ErrOldFormat
 )

@@ -6,45 +6,45 @@ import (
 	"github.com/signpost-index/signpost/store/internal/repair"
 )
 
-// Check reads all there is on disk with its checksums: every row, bucket and frame of the
-// log. It compares what must agree, and calls fn for each damage. An error of fn ends it.
-// Check changes nothing, and everything goes on meanwhile.
+// Check reads every row, index bucket and log frame on disk, verifies their checksums and checks that they are
+// consistent with each other. It calls fn for each problem, and stops if fn returns an error. Check modifies
+// nothing, and the store remains usable while it runs.
 //
-// After Repair, applying the ads of all publishers again brings back what damaged postings
-// held. What damaged rows held comes back with a checkpoint, or by starting with an empty
-// directory.
+// To restore damaged postings, call Repair and then reprocess the ads of all publishers. To restore damaged
+// rows, use a copy made by Checkpoint, or start with an empty directory.
 func (s *Store) Check(ctx context.Context, fn func(Damage) error) error {
 	return repair.Check(ctx, s.state, fn)
 }
 
-// Repair takes away what is damaged of the postings, and returns it. The store does the same by
-// itself when it meets damage. It remembers what may be lost: until MarkWhole, a lookup that
-// finds nothing there gives ErrLost. Repair reads the whole index once.
+// Repair discards the damaged parts of the postings index and returns them. It reads the whole index once. The
+// store also does this automatically when it encounters damage.
+//
+// The store remembers which hash ranges may have lost postings. Until MarkWhole is called, a lookup that finds
+// nothing in such a range returns ErrLost.
 func (s *Store) Repair(ctx context.Context) (taken []Damage, err error) {
 	return repair.Repair(ctx, s.state)
 }
 
-// MarkWhole forgets that postings were lost. The caller has applied all ads again, or accepts
-// that lookups miss some.
+// MarkWhole clears the store's record of lost postings. Call it after reprocessing all ads, or to accept that
+// some lookups will miss.
 func (s *Store) MarkWhole() error { return repair.MarkWhole(s.state) }
 
-// CheckDir does what Check does for a store that is not open. It also calls fn for
-// damage that keeps the store from being opened, and, with part "lost", for postings
-// that the store has lost and MarkWhole has not forgotten.
+// CheckDir is like Check for a store that is not open. It also calls fn for damage that prevents the store from
+// opening, and, with Damage.Part set to "lost", for lost postings that MarkWhole has not cleared.
 //
-// It works on a copy in the directory, made of links where the file system can, and
-// removes it. Errors: ErrInUse, ErrOtherSecret, ErrNewerFormat, ErrOldFormat,
-// fs.ErrNotExist if there is no store, that of fn or of the file system. After an error
-// nothing is known of the store.
+// CheckDir works on a temporary copy inside the directory, using hard links if the file system supports them.
+// It returns ErrInUse, ErrOtherSecret, ErrNewerFormat, ErrOldFormat, fs.ErrNotExist if there is no store, or an
+// error from fn or the file system. After an error, the check is inconclusive.
 func CheckDir(ctx context.Context, cfg Config, fn func(Damage) error) error {
 	return repair.CheckDir(ctx, cfg.internal(), fn)
 }
 
-// Quarantine brings a damaged store that is not open into a state that opens. It
-// removes nothing: it moves damaged parts to the directory aside, which must not exist.
-// A store that CheckDir finds sound stays as it is. After an error Quarantine can be
-// repeated, with another aside. Errors: those of CheckDir; ErrCorrupt if the format
-// cannot be read.
+// Quarantine repairs a damaged store so that it can be opened. The store must not be open. Damaged parts are
+// never deleted; they are moved to the directory aside, which must not exist yet. A store in which CheckDir
+// finds no damage is left unchanged.
+//
+// Quarantine returns the errors of CheckDir, and ErrCorrupt if the format cannot be read. After an error, it
+// can be retried with a different aside directory.
 func Quarantine(ctx context.Context, cfg Config, aside string) (Quarantined, error) {
 	return repair.Quarantine(ctx, cfg.internal(), aside)
 }

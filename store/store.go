@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Store is an open data directory. It is safe for concurrent use. Besides the methods here it has
-// those of [engine.Store], [records.Store], [chains.Store] and [roles.Store].
+// Store is an open data directory. It is safe for concurrent use. In addition to the methods listed here, it
+// has the methods of [engine.Store], [records.Store], [chains.Store] and [roles.Store].
 type Store struct {
 	engineMethods
 	recordMethods
@@ -36,8 +36,8 @@ type (
 	roleMethods   = roles.Store
 )
 
-// Open opens the store in cfg.Dir, and makes it if there is none. After ErrNewerFormat,
-// ErrOldFormat, ErrInUse or ErrCorrupt the directory is as it was, except for the lock file.
+// Open opens the store in cfg.Dir, creating it if necessary. If Open returns ErrNewerFormat, ErrOldFormat,
+// ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have been created.
 func Open(cfg Config) (*Store, error) {
 	s, err := open.Store(cfg.internal())
 	if err != nil {
@@ -54,16 +54,16 @@ func init() {
 	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }
 }
 
-// Begin starts writing an ad. It writes nothing yet, and does not keep the slices of
-// ad. ErrInvalid: no ad can be like that. Put and Commit judge Provider, ContextID and
-// Metadata, when they use them.
+// Begin returns a writer for an ad. It writes nothing and does not retain the slices in ad. It returns
+// ErrInvalid if the ad's publisher, CIDs or position are invalid. Provider, ContextID and Metadata are
+// validated later, when Put or Commit uses them.
 func (s *Store) Begin(ad Ad) (*AdWriter, error) { return apply.Begin(s.state, ad) }
 
-// Turn is a worker's permission to use a processor while lookups come.
+// Turn is a worker's permission to use a CPU while lookups are being served.
 type Turn = postings.Turn
 
-// Turn returns the Turn of a new worker. A worker that decodes and puts much content takes it
-// before each piece, so that lookups find a free processor.
+// Turn returns a Turn for a new worker. A worker that decodes and puts a lot of content should take its turn
+// before each unit of work, so that CPUs remain available for lookups.
 func (s *Store) Turn() Turn {
 	if s.state.Enter() != nil {
 		return Turn{}
@@ -72,36 +72,38 @@ func (s *Store) Turn() Turn {
 	return s.state.Index.Turn()
 }
 
-// Relay stores a part of the index of another indexer: multihashes under a context ID of a
-// provider, and the metadata of all of them. Such records are apart from those of ads, whose
-// order, marks and roles they do not touch. No registry entry is made. Without multihashes
-// only the metadata of a record that is there changes. Repeating a call changes nothing. The
-// result is visible at once, and durable when WaitDurable of its number returns nil.
-// ErrFrozen and ErrNoSpace, of calls with multihashes only; ErrInvalid.
+// Relay stores part of another indexer's index. It adds multihashes to the record of (provider, contextID) and
+// replaces the record's metadata. If mhs is empty, it only updates the metadata of an existing record. Relay is
+// idempotent.
+//
+// Relayed records are separate from records created by ads. They do not affect the order of ads, progress marks
+// or roles, and do not add the provider to the registry.
+//
+// The change is visible immediately, and is durable once WaitDurable returns nil for the returned Seq. Relay
+// returns ErrInvalid for invalid arguments. It returns ErrFrozen or ErrNoSpace only if mhs is not empty.
 func (s *Store) Relay(provider peer.ID, contextID, metadata []byte, mhs []multihash.Multihash) (Seq, error) {
 	return apply.Relay(s.state, provider, contextID, metadata, mhs)
 }
 
-// Close makes everything durable and closes the store. Methods that are under way end first;
-// later ones give ErrClosed. Closing twice is fine.
+// Close makes all commits durable and closes the store. It waits for calls in progress; later calls return
+// ErrClosed. Close may be called more than once.
 func (s *Store) Close() error { return s.state.Close() }
 
-// Probe writes, reads and removes a row and makes that durable. nil: the store takes changes,
-// and its disk keeps them.
+// Probe checks that the store and its disk accept writes. It writes, reads and deletes a row, and then syncs
+// the log.
 func (s *Store) Probe() error { return s.state.Probe() }
 
-// Changes returns a number that changes with everything but postings, before the method that
-// made the change returns. As long as Changes returns the same number, what was read after it
-// still holds.
+// Changes returns a counter that callers can use to validate cached reads. Every modification, other than
+// adding postings, changes the counter before the modifying method returns. Data read after a call to Changes
+// remains valid for as long as Changes returns the same value.
 func (s *Store) Changes() uint64 { return s.state.Changes.Load() }
 
-// CheckFormat refuses the number of a format that Open does not take: ErrNewerFormat,
-// ErrOldFormat.
+// CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
 func CheckFormat(number int) error { return engine.CheckFormat(number) }
 
-// SecretID tells one index secret from another without saying what it is.
+// SecretID returns a fingerprint that identifies an index secret without revealing it.
 func SecretID(secret []byte) string { return engine.SecretID(secret) }
 
-// OffHeapBytes is how much of Config.MemoryBytes is used outside of Go's heap, for a
-// process that limits its heap (runtime/debug.SetMemoryLimit).
+// OffHeapBytes returns how much of a Config.MemoryBytes budget is allocated outside the Go heap. A process
+// needs this value to compute its limit for runtime/debug.SetMemoryLimit.
 func OffHeapBytes(memoryBytes int64) int64 { return engine.OffHeapBytes(memoryBytes) }

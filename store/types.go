@@ -10,42 +10,42 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// An advertisement (ad), and how one is applied.
+// Types for applying an advertisement (ad).
 type (
-	// Position is the place of an ad in its publisher's chain. It grows along the
-	// chain, with gaps; 0 is none. Positions of different publishers do not compare.
+	// Position is the sequence number of an ad in its publisher's chain. Positions increase along the chain and
+	// may have gaps; 0 means none. Positions of different publishers are not comparable.
 	Position = rows.Position
-	// AdRef names an ad, the one before it and its position.
+	// AdRef identifies an ad, its predecessor and its position.
 	AdRef = rows.AdRef
-	// Ad is what the store must know of an ad to apply it.
+	// Ad contains the fields of an ad that the store needs to apply it.
 	Ad = records.Ad
-	// AdWriter applies one ad: Begin, any number of Puts, Commit. Lookups may find what was
-	// Put before the Commit, if the ad's record has metadata already; nothing else of the
-	// ad shows. An ad that was not committed, after an error or a crash, is begun again, and
-	// then has the same outcome as if it had been written once.
+	// AdWriter applies one ad. Call Begin, then Put any number of times, then Commit. If the ad's record
+	// already has metadata, lookups may find the multihashes before Commit; no other effect of the ad is
+	// visible until then. If an error or a crash prevents the commit, start again with Begin. The result is the
+	// same as if the ad had been written once.
 	//
-	// One goroutine uses an AdWriter. Any number of writers may be at work at a time, and
-	// commit in any order, but only one for an ad, and only one for a record among the ads
-	// of a publisher.
+	// An AdWriter is not safe for concurrent use. Any number of writers may be active concurrently and commit
+	// in any order, but there must be at most one per ad, and at most one per record within the ads of one
+	// publisher.
 	AdWriter = apply.AdWriter
-	// Plan is what is left to do of an ad.
+	// Plan describes the work that remains to apply an ad.
 	Plan = apply.Plan
-	// Effect is what an ad does to the store.
+	// Effect is the change that an ad makes to the store.
 	Effect = records.Effect
-	// EffectKind is what an ad does to its record.
+	// EffectKind is the kind of change that an ad makes to its record.
 	EffectKind = records.EffectKind
-	// ProviderUpdate is what an ad says of its provider.
+	// ProviderUpdate is the provider information in an ad.
 	ProviderUpdate = records.ProviderUpdate
 	// Verdict is the outcome of an ad.
 	Verdict = rows.Verdict
-	// Seq numbers the commits since Open, from 1.
+	// Seq is the sequence number of a commit. It starts at 1 after each Open.
 	Seq = engine.Seq
 )
 
 const (
-	// EffectNone leaves the record alone: an address-only, superseded or rejected ad.
+	// EffectNone leaves the record unchanged. It is used for address-only, superseded and rejected ads.
 	EffectNone = records.EffectNone
-	// EffectContent adds what was Put, possibly nothing, and replaces the metadata.
+	// EffectContent adds the multihashes passed to Put, if any, and replaces the metadata.
 	EffectContent = records.EffectContent
 	// EffectMetadata replaces the metadata of all multihashes of the record.
 	EffectMetadata = records.EffectMetadata
@@ -53,119 +53,122 @@ const (
 	// extended providers of its context.
 	EffectRemove = records.EffectRemove
 
-	// Pending: known, and waiting to be applied.
+	// Pending means that the ad is known and is waiting to be applied.
 	Pending = rows.Pending
-	// Applied: its effect is in the store.
+	// Applied means that the ad's effect is in the store.
 	Applied = rows.Applied
-	// Superseded: passed over, as a newer removal of its context was known.
+	// Superseded means that the ad was skipped because a newer ad removes its context.
 	Superseded = rows.Superseded
-	// Rejected: unusable for good. The reason is kept.
+	// Rejected means that the ad is permanently unusable. The reason is stored.
 	Rejected = rows.Rejected
-	// SkippedFrozen: met while the store took no content. If the ad's record was held,
-	// its metadata was replaced; the ad's multihashes are not here.
+	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
+	// were not stored. If its record already existed, the metadata was updated.
 	SkippedFrozen = rows.SkippedFrozen
-	// MarkedDone: counted as done by SetMark or TakeOver, and not applied here.
+	// MarkedDone means that SetMark or TakeOver declared the ad done, and this store did not apply it.
 	MarkedDone = rows.MarkedDone
 )
 
-// What lookups and the registry of providers answer.
+// Types returned by lookups and by the provider registry.
 type (
-	// Value is one answer of Find: a record that the multihash belongs to.
+	// Value is one result of Find: a record that contains the multihash.
 	Value = records.Value
-	// UndecidedError names the multihashes of a batch that could not be looked up.
+	// UndecidedError lists the multihashes of a batch whose lookup failed.
 	UndecidedError = records.UndecidedError
-	// Provider is an entry of the registry.
+	// Provider is an entry in the provider registry.
 	Provider = records.Provider
-	// ProviderView is what answers to lookups say of a provider.
+	// ProviderView is the provider information that lookup responses need.
 	ProviderView = records.ProviderView
 	// ExtendedSet is the set of extended providers of one context, or of a whole chain.
 	ExtendedSet = rows.ExtendedSet
-	// ExtendedProvider also serves what the advertising provider serves.
+	// ExtendedProvider is an additional provider of the advertising provider's content.
 	ExtendedProvider = rows.ExtendedProvider
-	// ContextualSet is the extended set of one context ID.
+	// ContextualSet is the set of extended providers of one context ID.
 	ContextualSet = records.ContextualSet
 )
 
-// How far a publisher's chain is applied.
+// Types that track the progress of a publisher's chain.
 type (
-	// Progress tells how far a publisher's chain is applied.
+	// Progress describes how much of a publisher's chain is applied.
 	Progress = chains.Progress
-	// PendingAd is an ad to be applied, with the trouble it has met.
+	// PendingAd is an ad that is waiting to be applied, with its retry state.
 	PendingAd = rows.PendingAd
-	// Scan is a walk back along a chain that has not come to a known ad yet.
+	// Scan is an unfinished walk backward along a chain, which has not reached a known ad yet.
 	Scan = rows.Scan
-	// AdState is what the store knows of the fate of one ad.
+	// AdState is the processing status of one ad.
 	AdState = chains.AdState
-	// Trouble says why something is tried again, and when.
+	// Trouble is the retry state of a failed operation: why it failed and when to retry it.
 	Trouble = rows.Trouble
-	// Place is where in its chain an ad is. All indexers say the same.
+	// Place identifies an ad by its chain and height. Unlike a Position, it is the same on all indexers.
 	Place = rows.Place
-	// ChainID names a publisher's chain. All indexers say the same.
+	// ChainID identifies a publisher's chain. It is the same on all indexers.
 	ChainID = rows.ChainID
-	// Revisit is a stored request to apply ads again that have a verdict.
+	// Revisit is a persistent request to reprocess ads that already have an outcome.
 	Revisit = rows.Revisit
-	// Announced is the newest head announced for a publisher and not looked at yet.
+	// Announced is the latest announced head of a publisher that has not been processed yet.
 	Announced = rows.Announced
-	// PublisherState is what the polling of a publisher goes by.
+	// PublisherState is the state that determines how a publisher is polled.
 	PublisherState = rows.PublisherState
-	// Phase is whether a publisher answers.
+	// Phase is the liveness state of a publisher.
 	Phase = rows.Phase
 )
 
 const (
-	// PhaseActive: the publisher answers, or has not been silent for long.
+	// PhaseActive means that the publisher responds, or has been unresponsive only briefly.
 	PhaseActive = rows.PhaseActive
-	// PhaseInactive: the publisher has been silent for long; its providers are hidden.
+	// PhaseInactive means that the publisher has been unresponsive for long enough that its providers are
+	// hidden.
 	PhaseInactive = rows.PhaseInactive
-	// PhaseRemoved: the publisher was silent for too long, and its content is removed.
+	// PhaseRemoved means that the publisher was unresponsive for so long that its content was removed.
 	PhaseRemoved = rows.PhaseRemoved
-	// PhaseReturning: a removed publisher answers again. Its chain is to be indexed from
-	// its first ad.
+	// PhaseReturning means that a removed publisher responds again. Its chain must be indexed from the first
+	// ad.
 	PhaseReturning = rows.PhaseReturning
 )
 
-// Which publishers the store owns or holds.
+// Types that describe which publishers the store owns or holds.
 type (
-	// Role is what this store is to a publisher.
+	// Role is the store's responsibility for a publisher.
 	Role = rows.Role
-	// Assignment is a publisher that this store owns or holds.
+	// Assignment describes the store's role for a publisher that it owns or holds.
 	Assignment = roles.Assignment
-	// RoleState is an assignment and how far the publisher is.
+	// RoleState is an assignment together with the publisher's durable progress.
 	RoleState = roles.RoleState
-	// Range is a part of a chain: after one ad, up to and with another.
+	// Range is a part of a chain, from one ad (exclusive) to another (inclusive).
 	Range = rows.Range
-	// Stand is an ad with nothing undone at or below it.
+	// Stand is the progress that the store reports for a publisher: an ad such that it and all older ads are
+	// done.
 	Stand = rows.Stand
-	// Lack is content within the ranges that only another indexer has.
+	// Lack identifies content within the store's ranges that only another indexer has.
 	Lack = rows.Lack
-	// Closed is where a publisher was closed.
+	// Closed is the point in its chain at which a publisher was closed for handoff.
 	Closed = roles.Closed
-	// Takeover is a publisher that another indexer has closed.
+	// Takeover describes a publisher that another indexer is handing off.
 	Takeover = roles.Takeover
-	// PutCount is how many multihashes were put of a publisher.
+	// PutCount is the number of multihashes ingested from a publisher.
 	PutCount = roles.PutCount
 )
 
 const (
-	// RoleOwner takes new content.
+	// RoleOwner means that the store ingests the publisher's new content.
 	RoleOwner = rows.RoleOwner
-	// RoleHolder keeps what it has. Put refuses; removals and updates go on.
+	// RoleHolder means that the store keeps the publisher's existing content. Put fails, but removals and
+	// updates are still applied.
 	RoleHolder = rows.RoleHolder
 )
 
-// The state of the data directory.
+// Types that describe the state of the data directory.
 type (
-	// Condition is what may be wrong with a store.
+	// Condition describes the current problems of a store, if any.
 	Condition = engine.Condition
-	// Counts are exact, and cost one read.
+	// Counts contains exact totals that are cheap to read.
 	Counts = engine.Counts
-	// Stats are sizes of the store.
+	// Stats contains size statistics of the store.
 	Stats = records.Stats
-	// Keys say where a follower of the keys begins.
+	// Keys describes where a follower starts in the stream of index keys.
 	Keys = engine.Keys
-	// Damage is a part of the data directory that is not what was written.
+	// Damage describes a corrupt part of the data directory.
 	Damage = repair.Damage
-	// Quarantined is what Quarantine has found and done.
+	// Quarantined describes what Quarantine found and what it did.
 	Quarantined = repair.Quarantined
 )
 
@@ -173,42 +176,44 @@ type (
 const (
 	// MaxPosition is the highest position an ad may have.
 	MaxPosition = rows.MaxPosition
-	// MaxContextIDBytes and MaxMetadataBytes are those of the IPNI specification.
+	// MaxContextIDBytes and MaxMetadataBytes are the limits in the IPNI specification.
 	MaxContextIDBytes = rows.MaxContextIDBytes
 	MaxMetadataBytes  = rows.MaxMetadataBytes
-	// MaxMultihashBytes is far above what a digest of 128 bytes takes.
+	// MaxMultihashBytes is the maximum length of a multihash. It leaves ample room for a 128-byte digest.
 	MaxMultihashBytes = rows.MaxMultihashBytes
-	// MaxBatch is how many multihashes FindBatch takes.
+	// MaxBatch is the maximum number of multihashes in a call to FindBatch.
 	MaxBatch = records.MaxBatch
-	// MaxListed bounds the lists of a Progress and of a Provider.
+	// MaxListed is the maximum length of each list in a Progress or a Provider.
 	MaxListed = records.MaxListed
-	// MaxCursorBytes bounds the cursor of PutTo.
+	// MaxCursorBytes is the maximum length of a cursor passed to PutTo.
 	MaxCursorBytes = rows.MaxCursorBytes
-	// MaxRevisitAds bounds the ads that one Revisit names.
+	// MaxRevisitAds is the maximum number of ads that one Revisit can list.
 	MaxRevisitAds = rows.MaxRevisitAds
-	// MaxElsewhere bounded the ads of a publisher whose content another indexer has.
+	// MaxElsewhere is an unused limit on the ads of a publisher whose content is stored on another indexer.
 	//
 	// Deprecated: use TakeOver, which leaves no content out.
 	MaxElsewhere = 1024
-	// MaxPolicyBytes bounds the policy.
+	// MaxPolicyBytes is the maximum size of the policy.
 	MaxPolicyBytes = rows.MaxPolicyBytes
-	// MaxRegistered bounds the providers that are in the registry only because they
-	// registered: keys cost nothing.
+	// MaxRegistered is the maximum number of providers that are in the registry only because they called
+	// Register. The limit is necessary because anyone can generate provider keys for free.
 	MaxRegistered = records.MaxRegistered
-	// MaxAnnounced bounds the unknown publishers of which an announced head is kept.
-	// Publishers with a chain, or with an address that served one, do not count.
+	// MaxAnnounced is the maximum number of unknown publishers whose announced head is stored. The limit does
+	// not apply to a publisher that has a known chain, or an address that has served one.
 	MaxAnnounced = chains.MaxAnnounced
-	// MaxAnnouncedAddrs and MaxAnnouncedAddrBytes bound the addresses of an announced
-	// head, and each of them.
+	// MaxAnnouncedAddrs and MaxAnnouncedAddrBytes limit the number of addresses stored with an announced head,
+	// and the length of each address.
 	MaxAnnouncedAddrs     = chains.MaxAnnouncedAddrs
 	MaxAnnouncedAddrBytes = chains.MaxAnnouncedAddrBytes
 
-	// KeysLease is how long a follower may go by the keys it has, after it asked for more
-	// and got all there were.
+	// KeysLease is how long a follower may rely on its set of keys after a FollowKeys call that brought it
+	// fully up to date.
 	KeysLease = engine.KeysLease
-	// KeyRegions is how many regions ScanKeys has. The first byte of a key is its region.
+	// KeyRegions is the number of regions into which ScanKeys divides the keys. A key's region is its first
+	// byte.
 	KeyRegions = engine.KeyRegions
-	// FormatNumber is the format that Open gives a data directory. It takes some older ones: see CheckFormat.
+	// FormatNumber is the format in which Open writes a data directory. Open also reads some older formats; see
+	// CheckFormat.
 	FormatNumber = engine.FormatNumber
 
 	DefaultMemoryBytes = engine.DefaultMemoryBytes
