@@ -41,12 +41,52 @@ type diskWatch struct {
 type diskReport struct {
 	percent float64 // of the fullest
 	volumes []fileSystem
-	limit   float64
+	limit   float64 // as configured
 	near    bool
-	nearest string        // how full one is that is near, in words
+	nearest string        // the usage and limit of a volume that is near its limit
 	left    time.Duration // until the limit
 	growing bool          // left is foreseen
 	trouble error         // usage was not measured, or the freeze not written to disk
+}
+
+// effectiveLimit returns the usage, in percent, at which the fullest volume freezes the indexer. It is negative if the
+// indexer never freezes automatically.
+func (r *diskReport) effectiveLimit() float64 {
+	for _, v := range r.volumes {
+		if r.limit >= 0 && v.percent() == r.percent {
+			percent, _ := v.bounds().Limit(r.limit)
+			return percent
+		}
+	}
+	return r.limit
+}
+
+// tightest returns the volume with the least room, or nil if none was measured or there is no limit.
+func (r *diskReport) tightest() *fileSystem {
+	var tightest *fileSystem
+	for i := range r.volumes {
+		v := &r.volumes[i]
+		if r.limit >= 0 && (tightest == nil || v.room(r.limit) < tightest.room(r.limit)) {
+			tightest = v
+		}
+	}
+	return tightest
+}
+
+// frozenWhy describes the current usage of an indexer that a full volume froze. It returns "" if no volume was measured.
+func (r *diskReport) frozenWhy() string {
+	if len(r.volumes) == 0 {
+		return ""
+	}
+	v := r.tightest()
+	if v == nil {
+		return "it was full, and has no limit now"
+	}
+	_, description := v.describe(r.limit)
+	if v.room(r.limit) > 0 {
+		return "it was full; now " + description
+	}
+	return description
 }
 
 func newDiskWatch(ix *Indexer) (*diskWatch, error) {
@@ -76,7 +116,6 @@ func (d *diskWatch) setLimit(percent float64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.limit = percent
-	d.metrics.limit.Set(percent)
 }
 
 // run checks the volumes until ctx ends.
@@ -181,7 +220,8 @@ func (d *diskWatch) report(trouble error) {
 		r.percent = max(r.percent, v.percent())
 		r.volumes = append(r.volumes, *v)
 		if v.near(d.limit, d.last.Load().near) {
-			r.near, r.nearest = true, fmt.Sprintf("%.1f %% of %s", v.percent(), map[bool]string{false: "the disk", true: "its --disk-quota"}[v.quota])
+			r.near = true
+			_, r.nearest = v.describe(d.limit)
 		}
 		if left, ok := v.growth.until(v.room(d.limit)); ok && d.limit >= 0 && (!r.growing || left < r.left) {
 			r.left, r.growing = left, true

@@ -109,7 +109,7 @@ func TestDiskThatFillsFastFreezesTheNodeInTime(t *testing.T) {
 				if !l.Frozen() || l.frozen.Before(crossed) || l.frozen.Sub(crossed) > time.Second {
 					t.Errorf("frozen %v after crossing the limit, want within a second", l.frozen.Sub(crossed))
 				}
-				if !strings.HasPrefix(l.why, "percent: 95.") || !strings.Contains(l.why, "/data") {
+				if !strings.HasPrefix(l.why, "percent: /data is 95.") {
 					t.Errorf("why: %q", l.why)
 				}
 				if n := strings.Count(log.String(), "frozen: no new content"); n != 1 {
@@ -194,14 +194,14 @@ func TestEachBoundFreezes(t *testing.T) {
 		want    string // "" for not frozen
 	}{
 		{"below all", 95, 94.9, 9 * gib, []*fileSystem{disk(gib), quota(10 * gib)}, ""},
-		{"percent", 95, 95, 0, []*fileSystem{disk(gib)}, "percent: 95.0 % of the file system of /data are in use, and the limit is 95 %"},
-		{"free bytes", 95, 90, 0, []*fileSystem{disk(11 * gib)}, "free: 10 GiB are free on the file system of /data, and 11 GiB must be"},
+		{"percent", 95, 95, 0, []*fileSystem{disk(gib)}, "percent: /data is 95.0 % full with 5.0 GiB free, and the limit is 95 %"},
+		{"free bytes", 95, 90, 0, []*fileSystem{disk(11 * gib)}, "free: /data has 10 GiB free, and the reserve is 11 GiB"},
 		{"quota", 95, 10, 96 * gib / 10, []*fileSystem{disk(gib), quota(10 * gib)},
-			"quota: 9.6 GiB are stored, 96.0 % of the quota of 10 GiB, and the limit is 95 %"},
-		{"another file system", 50, 60, 0, []*fileSystem{{dirs: []string{"/mirror"}}}, "percent: 60.0 % of the file system of /mirror are in use, and the limit is 50 %"},
+			"quota: the store uses 9.6 GiB, 96.0 % of the 10 GiB quota, and the limit is 95 %"},
+		{"another file system", 50, 60, 0, []*fileSystem{{dirs: []string{"/mirror"}}}, "percent: /mirror is 60.0 % full with 40 GiB free, and the limit is 50 %"},
 		{"never by itself", -1, 100, 20 * gib, []*fileSystem{disk(gib), quota(10 * gib)}, ""},
 		{"at all of it", 100, 99.99, 0, []*fileSystem{disk(0)}, ""},
-		{"all of it", 100, 100, 0, []*fileSystem{disk(0)}, "percent: 100.0 % of the file system of /data are in use, and the limit is 100 %"},
+		{"all of it", 100, 100, 0, []*fileSystem{disk(0)}, "percent: /data is 100.0 % full with 0 B free, and the limit is 100 %"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w, l, _ := testWatch(tc.limit, func() float64 { return tc.used }, tc.volumes...)
@@ -214,6 +214,37 @@ func TestEachBoundFreezes(t *testing.T) {
 				t.Errorf("frozen: %v", l.Frozen())
 			}
 		})
+	}
+}
+
+// TestReportsNameTheReserveAndCurrentFigures uses a reserve that freezes the indexer at 9 %, long before the
+// configured 95 %.
+func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
+	used := 5.0
+	w, _, _ := testWatch(95, func() float64 { return used }, &fileSystem{dirs: []string{"/data"}, minFree: 91 * gib})
+	w.check()
+	if got := testutil.ToFloat64(w.metrics.limit); got != 9 {
+		t.Errorf("the limit metric is %v, want 9", got)
+	}
+	if got, want := w.last.Load().nearest, "/data has 95 GiB free, and the reserve is 91 GiB"; got != want {
+		t.Errorf("the warning is %q, want %q", got, want)
+	}
+	for _, step := range []struct {
+		used float64
+		want string
+	}{
+		{10, "/data has 90 GiB free, and the reserve is 91 GiB"},
+		{30, "/data has 70 GiB free, and the reserve is 91 GiB"},
+		{2, "it was full; now /data has 98 GiB free, and the reserve is 91 GiB"},
+	} {
+		used = step.used
+		w.check()
+		if s := w.frozen(); s.By != admin.FrozenByFree || s.Why != step.want {
+			t.Errorf("at %v %%: frozen by %q because %q, want %q", used, s.By, s.Why, step.want)
+		}
+		if left := testutil.ToFloat64(w.metrics.left); (left == 0) != (used > 9) {
+			t.Errorf("at %v %%: the forecast is %v seconds, want 0 only while the disk is full", used, left)
+		}
 	}
 }
 

@@ -43,34 +43,45 @@ func (v *fileSystem) percent() float64 {
 	return 100 * float64(v.usage.Used) / v.size()
 }
 
-// room is how many bytes more make the node freeze at limit percent; 0 or less:
-// it is time to.
-func (v *fileSystem) room(limit float64) float64 {
-	if limit < 0 {
-		return math.Inf(1)
-	}
-	room := v.size()*limit/100 - float64(v.usage.Used)
-	if v.minFree > 0 {
-		room = min(room, float64(v.usage.Free)-float64(v.minFree))
-	}
-	return room
+// bounds returns the figures that determine the limit of v. A quota is a disk without a reserve.
+func (v *fileSystem) bounds() admin.Disk {
+	return admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree}
 }
 
-// full says why the node has to freeze because of v, after an admin.FrozenBy and
-// a colon, as it is kept with the latch; "" if it need not.
-func (v *fileSystem) full(limit float64) string {
+// room returns the number of bytes that can be written until the indexer freezes, given the configured limit in percent.
+// It is 0 or less when v is full.
+func (v *fileSystem) room(limit float64) float64 {
 	switch {
-	case !v.known || v.room(limit) > 0:
-		return ""
+	case limit < 0:
+		return math.Inf(1)
 	case v.quota:
-		return fmt.Sprintf("%s: %s are stored, %.1f %% of the quota of %s, and the limit is %g %%", admin.FrozenByQuota,
-			humanize.IBytes(v.usage.Used), v.percent(), humanize.IBytes(v.usage.Total), limit)
-	case float64(v.usage.Used) >= v.size()*limit/100:
-		return fmt.Sprintf("%s: %.1f %% of the file system of %s are in use, and the limit is %g %%", admin.FrozenByPercent,
-			v.percent(), v.dirs[0], limit)
+		return v.size()*limit/100 - float64(v.usage.Used)
 	}
-	return fmt.Sprintf("%s: %s are free on the file system of %s, and %s must be", admin.FrozenByFree,
-		humanize.IBytes(v.usage.Free), v.dirs[0], humanize.IBytes(v.minFree))
+	return v.bounds().Room(limit)
+}
+
+// describe returns the current usage of v and the limit that applies to it, which is the configured percentage or the
+// reserve, whichever is reached first.
+func (v *fileSystem) describe(limit float64) (admin.FrozenBy, string) {
+	if v.quota {
+		return admin.FrozenByQuota, fmt.Sprintf("the store uses %s, %.1f %% of the %s quota, and the limit is %g %%",
+			humanize.IBytes(v.usage.Used), v.percent(), humanize.IBytes(v.usage.Total), limit)
+	}
+	free := humanize.IBytes(v.usage.Free)
+	if _, byReserve := v.bounds().Limit(limit); byReserve {
+		return admin.FrozenByFree, fmt.Sprintf("%s has %s free, and the reserve is %s", v.dirs[0], free, humanize.IBytes(v.minFree))
+	}
+	return admin.FrozenByPercent, fmt.Sprintf("%s is %.1f %% full with %s free, and the limit is %g %%", v.dirs[0], v.percent(), free, limit)
+}
+
+// full returns the reason to freeze because of v, in the form that the latch stores: an admin.FrozenBy, a colon
+// and a description. It returns "" if v has room.
+func (v *fileSystem) full(limit float64) string {
+	if !v.known || v.room(limit) > 0 {
+		return ""
+	}
+	by, description := v.describe(limit)
+	return string(by) + ": " + description
 }
 
 // diskCheckEvery is how often usage is measured, which takes a part of a millisecond.

@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -27,7 +28,7 @@ type latch interface {
 type frozenState struct {
 	Frozen bool
 	Since  time.Time
-	Reason string         // as the store keeps it: By, a colon and Why
+	Reason string         // as the store keeps it: By, a colon and the original Why
 	By     admin.FrozenBy // empty if an old release froze the indexer, as is Why
 	Why    string
 	Held   time.Duration // the indexer cannot be unfrozen for so long
@@ -43,6 +44,9 @@ func (d *diskWatch) frozen() (s frozenState) {
 	s.Since, s.Reason = d.latch.FrozenSince()
 	if by, text, ok := strings.Cut(s.Reason, ": "); ok {
 		s.By, s.Why = admin.FrozenBy(by), text
+	}
+	if s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota {
+		s.Why = cmp.Or(d.last.Load().frozenWhy(), s.Why) // the stored figures are those of the moment it froze
 	}
 	return s
 }

@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -43,7 +44,7 @@ func (ix *Indexer) newBoard() *health.Board {
 		grown := &health.Growth{Within: lately, Counters: []prometheus.Collector{ix.gossip.Dropped()}}
 		checks = append(checks,
 			health.Check{Code: health.GossipAlone, Look: func(time.Time) string { return health.Alone(ix.gossip.Peers()) }},
-			health.Check{Code: health.AnnouncesDropped, Look: grown.Said("announces by gossip that came while the node was busy: %.0f")})
+			health.Check{Code: health.AnnouncesDropped, Look: grown.Said("gossip announces that arrived while the indexer was busy: %.0f")})
 	}
 	if ix.cfg.Denylist != nil {
 		checks = append(checks,
@@ -65,11 +66,10 @@ func (ix *Indexer) diskFilling(time.Time) string {
 	if !r.near || ix.store.Frozen() {
 		return ""
 	}
-	left := "it does not grow now"
-	if r.growing {
-		left = "full in " + text.Took(r.left) + " if it goes on growing as now"
+	if !r.growing {
+		return r.nearest + "; usage is not growing"
 	}
-	return fmt.Sprintf("%s; %s are in use, and it freezes at %.1f %%", left, r.nearest, r.limit)
+	return r.nearest + "; full in " + text.Took(r.left) + " at the current growth rate"
 }
 
 func (ix *Indexer) frozen(time.Time) string {
@@ -77,7 +77,7 @@ func (ix *Indexer) frozen(time.Time) string {
 	if !s.Frozen || s.Held > 0 { // held for a restart, it takes content again by itself
 		return ""
 	}
-	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), s.Reason)
+	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), cmp.Or(s.Why, s.Reason))
 }
 
 func (ix *Indexer) storeDamaged(time.Time) string {
@@ -85,7 +85,7 @@ func (ix *Indexer) storeDamaged(time.Time) string {
 	if share == 0 {
 		return ix.restored.text()
 	}
-	return fmt.Sprintf("%.4g of all multihashes may have lost something", share)
+	return fmt.Sprintf("a fraction of %.4g of all multihashes may have lost index entries", share)
 }
 
 func (ix *Indexer) storeSlow(time.Time) string {
@@ -118,5 +118,5 @@ func (b *publisherBook) unreachable(now time.Time) string {
 	if tried == 0 || silenceCounts(tried, reached) {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d were reached at their last try", reached, tried)
+	return fmt.Sprintf("%d of %d responded to the last attempt", reached, tried)
 }

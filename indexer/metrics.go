@@ -51,8 +51,8 @@ func (m *lagMetrics) show(v lagReport) {
 // diskMetrics are those of the watch over the disk.
 type diskMetrics struct {
 	usage  prometheus.Gauge     `metric:"signpost_indexer_disk_usage_percent" help:"Percent of disk in use: of the fullest file system the indexer writes to, or of --disk-quota if that is more."`
-	limit  prometheus.Gauge     `metric:"signpost_indexer_freeze_percent" help:"Percent of disk in use at which the indexer freezes (--freeze-at). Negative: it never freezes by itself."`
-	left   prometheus.Gauge     `metric:"signpost_indexer_freeze_forecast_seconds" help:"Seconds until the indexer freezes at the growth of the last hour, or of the last minute if 20 minutes or less are left; +Inf if it does not grow. Add an indexer when this is shorter than the time you need to get one."`
+	limit  prometheus.Gauge     `metric:"signpost_indexer_freeze_percent" help:"Percent of disk in use at which the indexer freezes: --freeze-at, or less if --disk-reserve is reached first. Negative: it never freezes automatically."`
+	left   prometheus.Gauge     `metric:"signpost_indexer_freeze_forecast_seconds" help:"Seconds until the indexer freezes at the growth of the last hour, or of the last minute if 20 minutes or less are left; 0 if it is full, +Inf if it does not grow. Add an indexer when this is shorter than the time you need to get one."`
 	near   prometheus.Gauge     `metric:"signpost_indexer_freeze_near" help:"1 when a tenth of the disk or less than a day is left until the indexer freezes. Free space, or add an indexer."`
 	failed prometheus.Gauge     `metric:"signpost_indexer_disk_watch_failed" help:"1 while the indexer cannot measure disk usage, or cannot write a freeze to disk. The log names the directory."`
 	used   *prometheus.GaugeVec `metric:"signpost_indexer_disk_used_bytes" labels:"dir" help:"Bytes in use on a file system the indexer writes to, by dir: a directory on it."`
@@ -68,11 +68,16 @@ func newDiskMetrics(r prometheus.Registerer) *diskMetrics {
 
 func (m *diskMetrics) show(r *diskReport) {
 	m.usage.Set(r.percent)
+	m.limit.Set(r.effectiveLimit())
 	m.near.Set(flag(r.near))
 	m.failed.Set(flag(r.trouble != nil))
-	m.left.Set(math.Inf(1))
-	if r.growing {
+	switch v := r.tightest(); {
+	case v != nil && v.room(r.limit) <= 0:
+		m.left.Set(0)
+	case r.growing:
 		m.left.Set(r.left.Seconds())
+	default:
+		m.left.Set(math.Inf(1))
 	}
 	for _, v := range r.volumes {
 		if !v.quota {

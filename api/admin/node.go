@@ -74,13 +74,14 @@ type NodeStatus struct {
 	HeldSeconds float64 `json:",omitzero"`
 	// PoolMapVersion is the version of the pool map that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
-	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words.
+	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words,
+	// with current figures if a disk or the quota is the cause.
 	// They are empty if the indexer does not know.
 	FrozenSince time.Time `json:",omitzero"`
 	FrozenBy    FrozenBy  `json:",omitempty"`
 	FrozenWhy   string    `json:",omitempty"`
-	// FreezePercent is the disk usage at which the indexer freezes; negative: it never freezes by
-	// itself.
+	// FreezePercent is the configured disk usage at which the indexer freezes; negative: it never freezes
+	// automatically. A disk's reserve may freeze it earlier: see Disk.Limit.
 	FreezePercent float64
 	// Usage is the largest of the disks and the quota, percent; -1 if unknown.
 	Usage float64

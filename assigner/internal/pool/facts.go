@@ -166,10 +166,7 @@ func (f *Facts) Room() int64 {
 		}
 	}
 	for _, d := range f.Node.Disks {
-		least(float64(d.FreeBytes) - float64(d.MinFreeBytes))
-		if f.Node.FreezePercent >= 0 {
-			least(float64(d.TotalBytes)*f.Node.FreezePercent/100 - float64(d.UsedBytes))
-		}
+		least(d.Room(f.Node.FreezePercent))
 	}
 	if f.Node.QuotaBytes > 0 {
 		percent := 100.0
