@@ -204,11 +204,17 @@ func open(cfg Config, l links) (*Assigner, error) {
 	if err := a.openAnnounces(); err != nil {
 		return a, err
 	}
+	replicas := pages.NewReplicaWatch(a.operators)
+	checks := append(a.announces.Checks(), a.operators.Checks()...)
+	checks = append(checks, health.Check{Code: health.UnderReplicated, Look: replicas.Detail})
 	a.board = health.New(health.Config{
-		Checks: append(a.announces.Checks(), a.operators.Checks()...), Logger: a.cfg.Logger, Registerer: cfg.Registerer,
+		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
 	})
-	a.pages = pages.New(pages.Config{ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board})
+	a.pages = pages.New(pages.Config{
+		ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
+		Replicas: replicas, Announces: a.announces,
+	})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a.pages)
 	}

@@ -180,7 +180,7 @@ func TestThePoolPageShowsWhatWaitsForASecondOperator(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, body := ask(t, o.operatorHandler(), http.MethodGet, "/", "pool.example", "bob-0123456789ab")
-	for _, want := range []string{"Waiting for a second operator", "alice asked for this now: disk is dying", "PUT " + operators.ProposalsPath + "?id=" + asked.Proposal, "&override=true"} {
+	for _, want := range []string{"Waiting for a second operator", "alice requested this now: disk is dying", "PUT " + operators.ProposalsPath + "?id=" + asked.Proposal, "&override=true"} {
 		if !strings.Contains(html.UnescapeString(body), want) {
 			t.Errorf("no %q in the page", want)
 		}

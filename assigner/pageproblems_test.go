@@ -40,7 +40,7 @@ func problemLines(a *Assigner, operator bool) string {
 // port protects is for operators.
 func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
-	if got := problemLines(ot.Assigner, true); got != "info: admin.z has not answered yet | admin.z:  -> wait for a minute, as it may still be starting" {
+	if got := problemLines(ot.Assigner, true); got != "info: admin.z has not responded yet | admin.z:  -> wait a minute; it may still be starting" {
 		t.Errorf("a pool that starts has problems:\n%s", got)
 	}
 	if _, page := ask(t, ot.handler(), http.MethodGet, "/", "127.0.0.1", ""); strings.Contains(page, "All is well") || !strings.Contains(page, "Waiting for 1 indexer") {
@@ -53,7 +53,7 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	r.RemoteAddr = "10.0.0.9:54321"
 	r.Header.Set(FrontendHeader, "3000 no-quorum")
 	ot.handler().ServeHTTP(httptest.NewRecorder(), r)
-	if got := problemLines(ot.Assigner, true); !strings.HasPrefix(got, "critical: admin.z has never answered") {
+	if got := problemLines(ot.Assigner, true); !strings.HasPrefix(got, "critical: admin.z has never responded") {
 		t.Errorf("lookups fail for want of an indexer, and the page says\n%s", got)
 	}
 	now := time.Now()
@@ -77,9 +77,9 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	all := problemLines(ot.Assigner, true)
 	for _, want := range []string{
 		"critical: admin.x: A write failed | " + "admin.x" + ": write /secret/dir -> look at the disk",
-		"admin.x is full: it takes no new content | " + "admin.x" + ": the quota is used up -> add an indexer",
+		"admin.x is full and ingests no new content | " + "admin.x" + ": the quota is used up -> add an indexer",
 		"admin.y refuses the assigner | " + "admin.y" + ": it refuses our token -> its line in the pool needs a token-file",
-		"admin.z has never answered | " + "admin.z",
+		"admin.z has never responded | " + "admin.z",
 		"| frontend 10.0.0.9:3000: ",
 		"info: admin.x: Something new",
 	} {
@@ -87,7 +87,7 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, all)
 		}
 	}
-	if !strings.HasPrefix(all, "critical") || strings.Contains(all, "twice") || strings.Contains(all, "lookups may lack") || strings.Contains(all, "script") || strings.Count(all, "| frontend 10") != 1 {
+	if !strings.HasPrefix(all, "critical") || strings.Contains(all, "twice") || strings.Contains(all, "lookups may be incomplete") || strings.Contains(all, "script") || strings.Count(all, "| frontend 10") != 1 {
 		t.Errorf("got\n%s", all)
 	}
 	var told []string
@@ -157,14 +157,14 @@ func TestTheAlarmNamesWhomNoIndexerTakes(t *testing.T) {
 		ot.pool.Plan(time.Now())
 		return ot.says(health.AssignerNoRoom, time.Now())
 	}
-	if got, want := look(), ot.p.String()+" is bound, and "+ot.x.id.String()+" is frozen: free it with signpost pool assign "+ot.p.String(); !strings.Contains(got, want) {
+	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: unpin it with signpost pool assign "+ot.p.String(); !strings.Contains(got, want) {
 		t.Errorf("bound to a frozen indexer: %q, want %q", got, want)
 	}
 	if err := ot.SetPool(ot.cfg.Members); err != nil {
 		t.Fatal(err)
 	}
 	freeze("y", ot.y.id)
-	if got := look(); !strings.Contains(got, "none takes "+ot.p.String()+", as "+ot.x.id.String()+" is frozen") {
+	if got := look(); !strings.Contains(got, "such as "+ot.p.String()+"; indexers: 2 frozen") {
 		t.Errorf("all frozen: %q", got)
 	}
 	if j := ot.explain(ot.p).Standing; j.State == judge.Indexed {

@@ -134,7 +134,7 @@ func TestThePoolPageShowsTheHistoryOfAnIndexer(t *testing.T) {
 		if !strings.Contains(body, "History of") || !strings.Contains(body, "draining") || !strings.Contains(body, "joining") {
 			t.Errorf("%s sees no history", name)
 		}
-		if strings.Contains(body, "asked for by alice") != (name == "operator") {
+		if strings.Contains(body, "requested by alice") != (name == "operator") {
 			t.Errorf("%s: who asked for it is wrong", name)
 		}
 	}

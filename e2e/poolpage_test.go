@@ -153,8 +153,8 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	s.state(tb, s.owner, "active")
 	s.state(tb, s.other, "active")
 	tells(tb, `2 indexers: 2 active\. 1 publisher: 1 indexed\.`)
-	tells(tb, `All is well|First indexer full in`) // the disk of this machine may be
-	tells(tb, `(?s)From announce to found\s+[0-9.]+ (ms|s)\s+median.*Publishers not fully findable\s+0\s+of 1`)
+	tells(tb, `All is well|An indexer will be full in`) // the disk of this machine may be
+	tells(tb, `(?s)Announce to indexed\s+[0-9.]+ (ms|s)\s+median.*Not fully findable\s+0\s+of 1`)
 	sees(tb, hostport(s.owner.Admin))
 	sees(tb, `disk [0-9.]+ %, [0-9.]+ [KMGT]iB free`)
 	tb.screenshot(s.artefacts, "pool-well")
@@ -163,7 +163,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	}
 
 	s.asks(t, "freeze", s.owner.ID, "--reason", "not for everybody")
-	s.problem(tb, s.owner, assigner.StateFrozen, `(?s)Warning.*`+hostport(s.owner.Admin)+` is frozen.*What to do:.*unfreeze`)
+	s.problem(tb, s.owner, assigner.StateFrozen, `(?s)Warning.*`+hostport(s.owner.Admin)+` is frozen.*What to do.*unfreeze`)
 	s.state(tb, s.owner, "frozen")
 	tells(tb, `(?s)Events.*is frozen`)
 	tells(tb, `(?s)Events.*moved from `+hostport(s.owner.Admin)+` to `+hostport(s.other.Admin)+`: its owner is frozen`)
@@ -230,7 +230,7 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	focused("Unfreeze")
 	tb.screenshot(s.artefacts, "pool-menu")
 	tb.do("press the button", chromedp.KeyEvent("\r"), chromedp.WaitVisible(yesButton))
-	tells(tb, `Unfreeze `+hostport(s.owner.Admin)+`\? It takes content again`)
+	tells(tb, `Unfreeze `+hostport(s.owner.Admin)+`\? It resumes ingesting`)
 	tb.screenshot(s.artefacts, "pool-asking")
 	tb.do("say why, and yes", chromedp.KeyEvent("there is room now"), chromedp.KeyEvent("\r"))
 	tells(tb, `indexer `+hostport(s.owner.Admin)+` takes content again Undo`)
@@ -290,11 +290,11 @@ func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")
 	s.other.kill()
-	s.problem(tb, s.other, assigner.StateDown, `(?is)`+hostport(s.other.Admin)+` is down.*connection refused.*What to do:.*start it again`)
+	s.problem(tb, s.other, assigner.StateDown, `(?is)`+hostport(s.other.Admin)+` is down.*connection refused.*What to do.*restart it`)
 	tb.screenshot(s.artefacts, "pool-down")
 	s.other.extra = append(s.other.extra, "--admin-token-file", s.file)
 	s.other.restart()
-	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*refuses our token.*What to do:.*token-file`)
+	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*refuses our token.*What to do.*token-file`)
 	tb.stayedAt(s.announce)
 }
 
@@ -303,7 +303,7 @@ func (s *poolPageStory) assignerDown(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")
 	s.assigner.kill()
-	tells(tb, `The assigner has not answered since`)
+	tells(tb, `The assigner has not responded since`)
 	sees(tb, hostport(s.owner.Admin))
 	tb.screenshot(s.artefacts, "pool-stale")
 }

@@ -30,7 +30,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	nodes, publishers := ids[:8], ids[8:]
 	now := time.Now()
 	p := &page.Pool{At: now, Publishers: 1204, Lagging: 3, Names: make(map[peer.ID]string), Called: map[peer.ID]string{publishers[1]: "Example Storage, Frankfurt"}, Planned: true,
-		Vitals: page.Vitals{Asked: 31_000, AskedSeconds: 0.9, Lookups: 12_400, LookupSeconds: 0.84, SlowIndexer: nodes[1], IndexSeconds: 0.42, LongestIndex: 8000, SlowPublisher: publishers[1], FirstFull: nodes[3], FirstFullIn: 9 * time.Hour}}
+		Vitals: page.Vitals{UnderReplicated: 155, Asked: 31_000, AskedSeconds: 0.9, Lookups: 12_400, LookupSeconds: 0.84, SlowIndexer: nodes[1], IndexSeconds: 0.42, LongestIndex: 8000, SlowPublisher: publishers[1], FirstFull: nodes[3], FirstFullIn: 9 * time.Hour}}
 	for i, state := range []string{"active", "active", "frozen", "active", "down", "draining", "active", "standby"} {
 		n := page.Node{
 			ID: nodes[i], Name: fmt.Sprintf("indexer-%d.storage.example:3002", i+1), State: state, Usage: 41.5 + 4*float64(i), UsageOf: "disk", DiskUsage: 41.5 + 4*float64(i), FreezeAt: 90,
@@ -52,9 +52,9 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		p.Nodes = append(p.Nodes, n)
 	}
 	p.Problems = []page.Problem{
-		{Severity: "critical", Code: "store-failed", Text: "indexer-2.storage.example:3002: A write failed; lookups go on, and nothing is stored", Remedy: "look at the disk; the node tries again by itself every 30 seconds", Since: now.Add(-time.Hour),
+		{Severity: "critical", Code: "store-failed", Text: "indexer-2.storage.example:3002: A write failed; lookups continue, but nothing is stored", Remedy: "check the disk; the indexer retries every 30 seconds", Since: now.Add(-time.Hour),
 			Places: []page.Trouble{{Name: p.Nodes[1].Name, Text: "write /var/lib/signpost/store/postings/000123.sst: input/output error"}}},
-		{Severity: "warning", Code: "pool-node-silent", Text: "indexer-5.storage.example:3002 is down", Remedy: "start it again; one that is gone for good: signpost pool remove", Since: now.Add(-time.Minute),
+		{Severity: "warning", Code: "pool-node-silent", Text: "indexer-5.storage.example:3002 is down", Remedy: "restart it", Effects: []string{"155 publishers are under-replicated"}, Since: now.Add(-time.Minute),
 			Places: []page.Trouble{{Name: p.Nodes[4].Name, Text: "connection refused", Missing: 17, Moves: now.Add(4 * time.Minute)}}},
 		{Severity: "info", Code: "gossip-alone", Text: "Nobody on gossip is connected, and announces come by HTTP only", Remedy: "name a peer with --gossip-peer"},
 	}
@@ -62,7 +62,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		`fetch head of X: fetch: Get "http://203.0.113.7:3104/ipni/v1/ad/head": dial tcp 203.0.113.7:3104: connect: connection refused`, "tls: failed to verify certificate: x509: certificate signed by unknown authority", "", "", "",
 	} {
 		j := judge.Judgement{State: []judge.State{judge.Silent, judge.Failing, judge.Waiting, judge.Indexing, judge.Indexed}[i], Missing: max(0, 4-i) * 40, Cause: trouble}
-		p.Worst = append(p.Worst, page.Publisher{ID: publishers[i], Node: nodes[i], Standing: j, LastError: trouble, Lag: j.Missing, IndexSeconds: []float64{0, 8000, 0, 12, 0.3}[i], Multihashes: 4e6 / float64(i+1)})
+		p.Worst = append(p.Worst, page.Publisher{ID: publishers[i], Node: nodes[i], Owners: nodes[i].String() + " " + nodes[i+1].String(), Standing: j, LastError: trouble, Lag: j.Missing, IndexSeconds: []float64{0, 8000, 0, 12, 0.3}[i], Multihashes: 4e6 / float64(i+1)})
 	}
 	p.Standings = map[judge.State]int{judge.Silent: 1, judge.Failing: 1, judge.Waiting: 1, judge.Indexing: 1, judge.Indexed: 1200}
 	p.Steps = []page.Steps{{Kind: "handoff", Why: "its owner is frozen", On: nodes[0], From: nodes[2], Total: 120, Done: 44}}
@@ -139,8 +139,29 @@ func everyLook(tb *tab, dir, name string, check func(tb *tab, width float64) lay
 func checkPoolPage(tb *tab, width float64) layout {
 	tb.t.Helper()
 	checkReading(tb, fmt.Sprintf("%.0f pixels wide", width))
+	if faults := read(tb, "check the finish", chromedp.Evaluate[[]string](measureFinish)); len(faults) > 0 {
+		tb.t.Errorf("%.0f pixels wide: %q", width, faults)
+	}
 	return checkLayout(tb, width)
 }
+
+// measureFinish lists charts that lack a time axis or are not aligned with their neighbors, and buttons inside text.
+const measureFinish = `(() => {
+	const faults = [], bottoms = new Map();
+	for (const chart of document.querySelectorAll("figure.spark")) {
+		if (!chart.checkVisibility()) continue;
+		const svg = chart.querySelector("svg"), name = svg.getAttribute("aria-label");
+		if (!chart.innerText.includes("now")) faults.push("no time axis: " + name);
+		const row = chart.closest("tr, .vitals > div").getBoundingClientRect().top, bottom = svg.getBoundingClientRect().bottom;
+		if (Math.abs((bottoms.get(row) ?? bottom) - bottom) > 1) faults.push("not aligned: " + name);
+		bottoms.set(row, bottom);
+	}
+	for (const button of document.querySelectorAll("main button")) {
+		const inText = [...button.parentNode.childNodes].some(n => n.nodeType == Node.TEXT_NODE && n.data.trim());
+		if (inText) faults.push("button inside text: " + button.textContent);
+	}
+	return faults;
+})()`
 
 // reading is what keeps people from reading a page.
 type reading struct {

@@ -60,12 +60,13 @@ const (
 
 // The conditions of an assigner.
 const (
-	PoolNodeSilent Code = "pool-node-silent"
-	PoolFileStale  Code = "pool-file-stale"
-	AssignerNoRoom Code = "assigner-no-room"
-	JournalFailed  Code = "journal-failed"
-	DrainStuck     Code = "drain-stuck"
-	StandingBy     Code = "standing-by"
+	PoolNodeSilent  Code = "pool-node-silent"
+	PoolFileStale   Code = "pool-file-stale"
+	AssignerNoRoom  Code = "assigner-no-room"
+	UnderReplicated Code = "under-replicated"
+	JournalFailed   Code = "journal-failed"
+	DrainStuck      Code = "drain-stuck"
+	StandingBy      Code = "standing-by"
 )
 
 // Definition is what a code means.
@@ -131,6 +132,8 @@ var definitions = []Definition{
 		"correct the line that the detail names; the file is reloaded automatically"},
 	{AssignerNoRoom, Critical, "assigner", "no indexer can ingest the new content of some publishers",
 		"add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"},
+	{UnderReplicated, Warning, "assigner", "some publishers have fewer replicas than configured",
+		"restart, unfreeze or add indexers; the assigner then restores the replicas automatically"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of --journal"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, because no other indexer can accept the content",

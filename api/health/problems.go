@@ -22,6 +22,7 @@ var follows = map[Code][]Code{
 	NoSpace:          {Frozen},
 	AssignerNoRoom:   {Frozen, PoolNodeSilent},
 	AnnouncesDropped: {AssignerNoRoom},
+	UnderReplicated:  {Frozen, PoolNodeSilent, AssignerNoRoom},
 	DrainStuck:       {AssignerNoRoom},
 }
 

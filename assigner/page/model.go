@@ -1,6 +1,7 @@
 package page
 
 import (
+	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -72,6 +73,14 @@ type Vitals struct {
 	// AllFullIn is the time until no indexer that takes content now has room, as the others take the
 	// publishers of full ones; 0: none grows. It is a year at most, which stands for longer too.
 	AllFullIn time.Duration `json:",omitzero"`
+	// FullNow is the number of indexers that are full. PoolFull is true if, in addition, no other indexer can ingest content.
+	FullNow  int  `json:",omitzero"`
+	PoolFull bool `json:",omitzero"`
+	// UnderReplicated is the number of publishers that have fewer replicas than configured.
+	UnderReplicated int `json:",omitzero"`
+	// WaitingAnnounces is the number of publishers with an announce that no indexer has accepted. If it is positive,
+	// LongestIndex is the longest wait so far.
+	WaitingAnnounces int `json:",omitzero"`
 }
 
 // AllFull says when the whole pool is full.
@@ -90,7 +99,8 @@ type Problem struct {
 	Remedy   string
 	Since    time.Time // of the first part that has it; the zero time: not known
 	Places   []Trouble
-	More     int // places that are left out
+	More     int      // places that are left out
+	Effects  []string // other conditions that this problem causes, as sentences without a full stop
 }
 
 // Trouble is where a Problem is, and what is to be said of it there.
@@ -118,10 +128,13 @@ type Node struct {
 	// FreezeAt the usage at which it freezes, 0 if it does not by itself.
 	Usage, FreezeAt        float64
 	UsageOf                string
-	DiskUsage              float64       // percent of its fullest disk
-	FreeBytes              int64         // on its fullest disk, -1 if unknown
+	DiskUsage              float64       // percent of the disk with the least room
+	FreeBytes              int64         // on that disk, -1 if unknown
 	FullIn                 time.Duration // until it freezes if it goes on growing as now; 0: it does not grow
 	NearFull               bool          // it freezes soon
+	Full                   bool          // it has reached its limit
+	ReserveBytes           int64         // the disk reserve, if the disk reaches it before FreezeAt; otherwise 0
+	ReserveAt              float64       // the DiskUsage at which that reserve is reached
 	QuotaUsage             float64       // percent
 	StoredBytes, RoomBytes int64         // what it stores, and may store until it freezes, -1 if unknown
 	Version                string
@@ -210,6 +223,23 @@ type Publisher struct {
 	// IndexSeconds is how long it waits from an announce until its content is found; 0: not known.
 	IndexSeconds float64
 	Multihashes  float64 // taken from its ads, copies left out
+	// Owners has the peer IDs of all indexers that own the publisher, separated by spaces. It is a string so that
+	// Publisher is comparable.
+	Owners string `json:",omitempty"`
+}
+
+// Indexers returns the publisher's owners, or Node if it has none.
+func (p Publisher) Indexers() []peer.ID {
+	var ids []peer.ID
+	for owner := range strings.FieldsSeq(p.Owners) {
+		if id, err := peer.Decode(owner); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) == 0 && p.Node != "" {
+		ids = append(ids, p.Node)
+	}
+	return ids
 }
 
 // Proposal is a request that waits for a second operator until a time.

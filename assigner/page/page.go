@@ -138,7 +138,7 @@ func Handler(cfg Config) http.Handler {
 		defer cancel()
 		if turns.Acquire(ctx, 1) != nil {
 			w.Header().Set("Retry-After", "5")
-			api.Error(w, http.StatusServiceUnavailable, "too many look at this page now")
+			api.Error(w, http.StatusServiceUnavailable, "too many concurrent requests for this page")
 			return
 		}
 		defer turns.Release(1)
@@ -193,18 +193,18 @@ func (s *shown) search() (status int) {
 	id, err := userinput.PeerID(s.Publisher)
 	if err != nil && len(s.Publisher) >= leastPart && s.cfg.Find != nil {
 		if s.Found, s.MoreFound = s.cfg.Find(s.Publisher); len(s.Found) == 0 {
-			s.Problem = "No publisher has that in its name or peer ID, and no indexer in its name."
+			s.Problem = "No publisher or indexer matches the search."
 			return http.StatusNotFound
 		}
 		if id = s.Found[0].ID; s.MoreFound || s.Found[len(s.Found)-1].ID != id {
 			return http.StatusOK
 		}
 	} else if err != nil {
-		s.Problem = "That is not a peer ID, such as 12D3KooW…, nor four letters or more of one, of a name or of an indexer."
+		s.Problem = "That is not a peer ID. To search, enter at least four characters of a name or peer ID."
 		return http.StatusBadRequest
 	}
 	if s.Detail = s.cfg.Publisher(id); s.Detail == nil {
-		s.Problem = "No indexer has this publisher, and no announce of it has come."
+		s.Problem = "No indexer has this publisher, and no announce from it has arrived."
 		return http.StatusNotFound
 	}
 	return http.StatusOK

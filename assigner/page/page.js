@@ -80,7 +80,7 @@
 			seen = new Date();
 			stale.hidden = true;
 		} catch {
-			stale.textContent = "The assigner has not answered since " + seen.toISOString().slice(11, 19) + " UTC: what is shown may no longer be so.";
+			stale.textContent = "The assigner has not responded since " + seen.toISOString().slice(11, 19) + " UTC. This page may be out of date.";
 			stale.hidden = false;
 		}
 	};
@@ -113,12 +113,12 @@
 			const done = JSON.parse(text);
 			return {ok: true, text: done.Text + (done.Note ? " (" + done.Note + ")" : "")};
 		} catch {
-			return {text: "the assigner did not answer, so it may be done or not"};
+			return {text: "the assigner did not respond, so the outcome is unknown"};
 		}
 	};
 	const act = async (asked, reason, value) => {
 		const done = await request(asked, reason, value);
-		say(done.ok ? done.text : "Not done: " + done.text, !done.ok);
+		say(done.ok ? done.text : "Failed: " + done.text, !done.ok);
 		const button = (text, does) => {
 			const b = document.createElement("button");
 			b.type = "button";
@@ -189,7 +189,7 @@
 		const x = Math.min(Math.max(Math.round((e.clientX - box.left) / box.width * last), 0), last);
 		const part = valueAt(svg.querySelector("path").getAttribute("d"), x);
 		const when = new Date(Date.now() - (last - x) / last * chart.dataset.over * 1000).toISOString().slice(11, 16);
-		chart.dataset.read = when + " UTC: " + (part === undefined ? "not known" : write(part * chart.dataset.top, chart.dataset.unit));
+		chart.dataset.read = when + " UTC: " + (part === undefined ? "no data" : write(part * chart.dataset.top, chart.dataset.unit));
 	});
 	dialog.addEventListener("close", () => {
 		const asked = pending;

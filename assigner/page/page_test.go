@@ -228,7 +228,7 @@ func TestAPartOfAPeerIDIsEnough(t *testing.T) {
 		},
 	})
 	for text, want := range map[string]string{
-		one.String()[20:]: "all is told", "both": "2 publishers with “both” in a name or peer ID", "zzzz": "No publisher has that in its name", "zz": "not a peer ID",
+		one.String()[20:]: "all is told", "both": "2 publishers matching “both”", "zzzz": "No publisher or indexer matches", "zz": "not a peer ID",
 	} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/?publisher="+text, nil))
@@ -248,7 +248,7 @@ func TestProgressIsTold(t *testing.T) {
 		Steps:   []Steps{{Kind: "handoff", Why: "load is uneven", On: b, From: a, Total: 1234, Done: 5, Unsure: 1}},
 	}, nil, "part=live"))
 	for _, want := range []string{"7 of 10 publishers moved; content of 8 of 20 is elsewhere", "0 of 1 publisher moved", `data-do="DELETE /d" data-ask="">Undrain`,
-		"1,234 publishers from a:3002 to b:3002: load is uneven", "5 done", "1 without an answer"} {
+		"1,234 publishers from a:3002 to b:3002: load is uneven", "5 done", "1 unconfirmed"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)
 		}
@@ -328,7 +328,7 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 func TestFiguresSayWhatTheyAreOf(t *testing.T) {
 	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "10.0.0.7:3", State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
 		Error: `read status: Get "http://a:3/status": dial tcp 10.0.0.7:3: connect: connection refused`}}}, nil, "part=live"))
-	for _, want := range []string{">disk 12.5 %, <", ">1.0 GiB free<", ">quota 50 % <", ">of 1.0 GiB<", ">10.0.0.7:3<", ">0.57/s<", "<small>connection refused (http://<wbr>a:3/<wbr>status)<"} {
+	for _, want := range []string{">disk 12.5 %, 1.0 GiB free<", ">quota 50 % of 1.0 GiB<", ">10.0.0.7:3<", ">0.57/s<", "<small>connection refused (http://<wbr>a:3/<wbr>status)<"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)
 		}
@@ -338,7 +338,7 @@ func TestFiguresSayWhatTheyAreOf(t *testing.T) {
 // TestWhatAnIndexerDoesNotTellIsNotZero: one of storetheindex tells neither its rate nor
 // its lookups, and older ones of ours do not tell these.
 func TestWhatAnIndexerDoesNotTellIsNotZero(t *testing.T) {
-	for plain, want := range map[bool]string{false: ">0/s<", true: "not known"} {
+	for plain, want := range map[bool]string{false: ">0/s<", true: "unknown"} {
 		page := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "a", State: "active", Usage: -1, Plain: plain}}}, nil, ""))
 		if _, row, _ := strings.Cut(page, `data-is="Ingest"`); !strings.Contains(row[:min(len(row), 100)], want) {
 			t.Errorf("plain %v: ingest is %.100q, want %q", plain, row, want)
@@ -351,9 +351,9 @@ func TestGreenNeedsEvidence(t *testing.T) {
 	node := []Node{{ID: newID(t), Name: "a:3002", State: "active"}}
 	for want, p := range map[string]*Pool{
 		"All is well": {Nodes: node}, "No indexers yet": {}, "2 publishers not findable yet": {Nodes: node, Lagging: 2},
-		"First indexer full in 86 min": {Nodes: node, Vitals: Vitals{FirstFullIn: 86 * time.Minute}},
-		"Waiting for 1 indexer":        {Nodes: node, Unread: 1, Problems: []Problem{{Severity: "info", Text: "a:3002 has not answered yet", Places: []Trouble{{Name: "a:3002", Text: "connection refused"}}}}},
-		"1 critical, 2 warnings":       {Nodes: node, Problems: []Problem{{Severity: "critical"}, {Severity: "warning"}, {Severity: "warning"}}},
+		"An indexer will be full in 86 min": {Nodes: node, Vitals: Vitals{FirstFullIn: 86 * time.Minute}},
+		"Waiting for 1 indexer":             {Nodes: node, Unread: 1, Problems: []Problem{{Severity: "info", Text: "a:3002 has not answered yet", Places: []Trouble{{Name: "a:3002", Text: "connection refused"}}}}},
+		"1 critical, 2 warnings":            {Nodes: node, Problems: []Problem{{Severity: "critical"}, {Severity: "warning"}, {Severity: "warning"}}},
 	} {
 		body := textOf(t, get(t, ReadOnly, p, nil, "part=live"))
 		if _, h1, _ := strings.Cut(body, "<h1>"); !strings.Contains(h1[:min(len(h1), 100)], want) || strings.Contains(body, "All is well") != (want == "All is well") {
@@ -365,16 +365,60 @@ func TestGreenNeedsEvidence(t *testing.T) {
 	}
 }
 
-// TestTheFirstFullIndexer: one that is full is not "not in sight", nor is one that tells nothing.
-func TestTheFirstFullIndexer(t *testing.T) {
-	for want, n := range map[string]Node{
-		"not in sight": {FreezeAt: 90, Usage: 40}, "now<": {FreezeAt: 90, Usage: 95}, "not known": {Plain: true, Usage: 40},
+// visibleText returns the text of the part of the page that refreshes, without markup and with single spaces.
+func visibleText(t *testing.T, p *Pool) string {
+	t.Helper()
+	body := textOf(t, get(t, Operate, p, nil, "part=live"))
+	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(strings.ReplaceAll(body, "<wbr>", ""), " ")), " ")
+}
+
+func TestTimeUntilFull(t *testing.T) {
+	node := Node{ID: newID(t), Name: "a:3002", State: "active"}
+	plain := node
+	plain.Plain = true
+	for want, p := range map[string]*Pool{
+		"No growth":                {Nodes: []Node{node}},
+		"Unknown":                  {Nodes: []Node{plain}},
+		"Full now 1 of 2 indexers": {Nodes: []Node{node, node}, Vitals: Vitals{FullNow: 1, FirstFullIn: time.Hour}},
+		"Full now no indexer can":  {Nodes: []Node{node}, Vitals: Vitals{FullNow: 1, PoolFull: true}},
 	} {
-		n.ID, n.Name, n.State = newID(t), "a:3002", "active"
-		body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{n}}, nil, "part=live"))
-		if _, said, _ := strings.Cut(body, "First full indexer</dt><dd>"); !strings.HasPrefix(said, want) {
-			t.Errorf("want %q, got %.100s", want, said)
+		if _, got, _ := strings.Cut(visibleText(t, p), "Time until full "); !strings.HasPrefix(got, want) {
+			t.Errorf("got %.60q, want %q", got, want)
 		}
+	}
+}
+
+func TestDiskBarMarksTheReserve(t *testing.T) {
+	p := &Pool{Nodes: []Node{{
+		ID: newID(t), State: "active", Usage: 5, DiskUsage: 5, FreezeAt: 95, FreeBytes: 95 << 30, ReserveBytes: 90 << 30, ReserveAt: 10,
+	}}}
+	if got := visibleText(t, p); !strings.Contains(got, "disk 5 %, 95 GiB free limit 10 % (90 GiB reserve)") {
+		t.Errorf("the page does not name the reserve as the limit: %s", got)
+	}
+	if body := textOf(t, get(t, ReadOnly, p, nil, "part=live")); !strings.Contains(body, `class="limit" x1="16.0"`) {
+		t.Errorf("the bar is not marked at a tenth of its width:\n%s", body)
+	}
+}
+
+func TestPublisherListShowsAllOwners(t *testing.T) {
+	a, b := newID(t), newID(t)
+	got := visibleText(t, &Pool{
+		Names: map[peer.ID]string{a: "a:3002", b: "b:3002"},
+		Nodes: []Node{{ID: a, State: "active"}, {ID: b, State: "down"}},
+		Worst: []Publisher{{ID: newID(t), Node: a, Owners: a.String() + " " + b.String()}},
+	})
+	if !strings.Contains(got, "a:3002 b:3002 (down)") {
+		t.Errorf("the page does not list both owners: %s", got)
+	}
+}
+
+// The assigner cannot tell from replicas alone that lookups succeed.
+func TestPageDoesNotClaimThatPublishersCanBeFound(t *testing.T) {
+	now := time.Now()
+	down := Problem{Severity: "warning", Text: "a:3002 is down", Places: []Trouble{{Name: "a:3002", Moves: now.Add(4 * time.Minute)}}}
+	got := visibleText(t, &Pool{At: now, Problems: []Problem{down}})
+	if strings.Contains(got, "can be found") || !strings.Contains(got, "move to other indexers in 4 min") {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -22,23 +23,22 @@ func (p *Pool) name(id peer.ID) string {
 // daemonURL is a URL without a path, as indexers have.
 var daemonURL = regexp.MustCompile(`\bhttps?://([^\s/?#"]+)(\s|$)`)
 
-// plain is a text of the assigner, with the names of indexers in place of their IDs and
-// URLs.
+// plain returns s with the names of indexers in place of their IDs and URLs, cut to maxText characters.
 func (p *Pool) plain(s string) string {
-	s = text.ReplaceIDs(cut(s), func(id string) string {
+	s = text.ReplaceIDs(s[:min(len(s), utf8.UTFMax*maxText)], func(id string) string {
 		if decoded, err := peer.Decode(id); err == nil {
 			return p.name(decoded)
 		}
 		return text.Short(id)
 	})
-	return daemonURL.ReplaceAllString(s, "$1$2")
+	return cut(daemonURL.ReplaceAllString(s, "$1$2")) // last, so that no ID is cut in the middle
 }
 
 // deeds say what each kind of step does with publishers, and what it has done.
 var deeds = map[string][2]string{
 	"assign":   {"PUBLISHERS to ON", "assigned to ON"},
 	"handoff":  {"PUBLISHERS from FROM to ON", "moved from FROM to ON"},
-	"close":    {"PUBLISHERS closed at ON, which keeps what it has", "closed at ON, which keeps what it has"},
+	"close":    {"PUBLISHERS closed at ON, which keeps its content", "closed at ON, which keeps its content"},
 	"backfill": {"older advertisements of PUBLISHERS to ON", "older advertisements fetched by ON"},
 	"release":  {"PUBLISHERS removed from ON", "removed from ON"},
 }

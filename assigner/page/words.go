@@ -24,32 +24,35 @@ const maxText = 300
 
 // words are the functions of the template.
 var words = template.FuncMap{
-	"comma":   func(n int) string { return humanize.Comma(int64(n)) },
-	"count":   text.Count,
-	"bytes":   func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
-	"rate":    text.Rate,
-	"cut":     cut,
-	"cause":   func(err string) string { return cut(text.Cause(err)) },
-	"short":   short,
-	"span":    span,
-	"soon":    soon,
-	"ago":     ago,
-	"clock":   clock,
-	"int":     func(n uint64) int { return int(n) },
-	"states":  func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
-	"state":   stateOf,
-	"verdict": verdict,
-	"next":    func(n int) int { return n + 1 },
-	"before":  func(n int) int { return n - 1 },
-	"name":    (*Pool).name,
-	"plain":   (*Pool).plain,
-	"step":    (*Pool).step,
-	"tell":    func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
-	"soft":    soft,
-	"stands":  judge.Count,
-	"grave":   func(s string) grave { return severities[s] },
-	"gauge":   gauge,
-	"figure":  figure,
+	"comma":     func(n int) string { return humanize.Comma(int64(n)) },
+	"count":     text.Count,
+	"bytes":     bytesText,
+	"rate":      text.Rate,
+	"cut":       cut,
+	"cause":     func(err string) string { return cut(text.Cause(err)) },
+	"short":     short,
+	"span":      span,
+	"soon":      soon,
+	"ago":       ago,
+	"clock":     clock,
+	"int":       func(n uint64) int { return int(n) },
+	"states":    func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
+	"state":     stateOf,
+	"verdict":   verdict,
+	"next":      func(n int) int { return n + 1 },
+	"before":    func(n int) int { return n - 1 },
+	"name":      (*Pool).name,
+	"plain":     (*Pool).plain,
+	"step":      (*Pool).step,
+	"tell":      func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
+	"soft":      soft,
+	"stands":    judge.Count,
+	"grave":     func(s string) grave { return severities[s] },
+	"gauges":    gauges,
+	"buttons":   buttons,
+	"forecasts": forecasts,
+	"unusable":  unusable,
+	"figure":    figure,
 }
 
 // state is how an indexer's state is shown. Indexers with a smaller need come first.
@@ -63,7 +66,7 @@ var states = map[string]state{
 	"lost":           {0, "bad", "lost"},
 	"down":           {0, "bad", "down"},
 	"crashing":       {0, "bad", "crashing"},
-	"refusing-token": {0, "bad", "refuses us"},
+	"refusing-token": {0, "bad", "token refused"},
 	"standalone":     {0, "bad", "standalone"},
 	"unknown":        {1, "idle", "not read yet"},
 	"frozen":         {2, "calm", "frozen"},
@@ -104,8 +107,10 @@ func (p *Pool) Doubt() string {
 		return "No indexers yet"
 	case p.Lagging > 0:
 		return text.Count(p.Lagging, "publisher") + " not findable yet"
+	case p.FullNow > 0:
+		return text.Count(p.FullNow, "indexer") + " full"
 	case p.FirstFullIn > 0 && p.FirstFullIn < 24*time.Hour:
-		return "First indexer full " + soon(p.FirstFullIn)
+		return "An indexer will be full " + soon(p.FirstFullIn)
 	}
 	return ""
 }
@@ -174,17 +179,94 @@ func clock(t, now time.Time) string {
 	return t.Format("2 Jan 15:04 UTC")
 }
 
-// gauge draws how full a disk or a quota is, of an indexer that freezes at a limit and may be near it.
-func gauge(of string, percent, limit float64, near bool) template.HTML {
-	status := "ok"
-	switch {
-	case limit > 0 && percent >= limit:
-		status = "bad"
-	case near:
-		status = "warn"
-	}
-	return look.Bar(cut(of)+" "+figure(percent, "%"), status, percent/100, limit/100)
+// forecasts reports whether any responding indexer can tell when it will be full.
+func forecasts(nodes []Node) bool {
+	return slices.ContainsFunc(nodes, func(n Node) bool { return n.ID != "" && !n.Plain && !n.Old })
 }
+
+// unusable returns the state of an indexer that ingests nothing because it is frozen or has failed, and "" for any other.
+func unusable(p *Pool, id peer.ID) string {
+	for _, n := range p.Nodes {
+		if n.ID == id && (n.Old || n.State == "frozen" || stateOf(n).need == 0) {
+			return stateOf(n).Word
+		}
+	}
+	return ""
+}
+
+// buttons returns the actions that can resolve a problem. Those for one indexer name it if the problem has several.
+func buttons(p *Pool, problem Problem) []Action {
+	var all []Action
+	for _, place := range problem.Places {
+		onlyAction := len(place.Actions) == 1 && p.Unread == 0
+		for _, a := range place.Actions {
+			if a.Label != "Unfreeze" && (a.Label != "Remove" || !onlyAction) {
+				continue
+			}
+			if len(problem.Places) > 1 {
+				a.Label += " " + place.Name
+			}
+			all = append(all, a)
+		}
+	}
+	switch health.Code(problem.Code) {
+	case health.DiskFilling, health.Frozen, health.NoSpace, health.AssignerNoRoom, health.UnderReplicated:
+		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // adds an indexer
+	}
+	return all
+}
+
+// gauge is a usage bar with its caption.
+type gauge struct {
+	Bar          template.HTML
+	Usage, Limit string
+}
+
+// gauges returns the bars for an indexer's disk and quota. Each marks the limit that really applies to it.
+func gauges(n Node) []gauge {
+	if n.Usage < 0 {
+		return nil
+	}
+	percentLimit := ""
+	if n.FreezeAt > 0 {
+		percentLimit = "limit " + figure(n.FreezeAt, "%")
+	}
+	draw := func(of string, percent, limit float64, limited, near bool) template.HTML {
+		status := "ok"
+		switch {
+		case limited && percent >= limit, n.Full && near:
+			status = "bad"
+		case near:
+			status = "warn"
+		}
+		return look.Bar(of+" "+figure(percent, "%"), status, percent/100, limit/100)
+	}
+
+	percent, limit, disk := n.Usage, n.FreezeAt, gauge{Limit: percentLimit}
+	if n.QuotaBytes > 0 || n.DiskUsage > 0 {
+		percent = n.DiskUsage
+	}
+	if n.ReserveBytes > 0 {
+		limit = n.ReserveAt
+		disk.Limit = "limit " + figure(limit, "%") + " (" + bytesText(n.ReserveBytes) + " reserve)"
+	}
+	quotaIsTighter := n.QuotaBytes > 0 && n.FreezeAt-n.QuotaUsage < limit-percent
+	disk.Bar = draw("disk", percent, limit, disk.Limit != "", n.NearFull && !quotaIsTighter)
+	disk.Usage = "disk " + figure(percent, "%")
+	if n.FreeBytes >= 0 {
+		disk.Usage += ", " + bytesText(n.FreeBytes) + " free"
+	}
+	if n.QuotaBytes == 0 {
+		return []gauge{disk}
+	}
+	return []gauge{disk, {
+		Bar:   draw("quota", n.QuotaUsage, n.FreezeAt, n.FreezeAt > 0, n.NearFull && quotaIsTighter),
+		Usage: "quota " + figure(n.QuotaUsage, "%") + " of " + bytesText(n.QuotaBytes),
+		Limit: percentLimit,
+	}}
+}
+
+func bytesText(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
 
 // figure is a number of things, or of seconds or percent.
 func figure(n float64, unit string) string {

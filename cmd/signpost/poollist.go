@@ -69,8 +69,10 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // the indexer does not report them, or not now
 			rate, lag = "", ""
 		}
-		rows = append(rows, []any{indexerName(s, m.ID, m.Admin), m.Admin, state, humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Publishers - m.Owned)),
-			rate, lag, usage, fullIn(m.FreezeSeconds), s.Cause(problem)})
+		free, limit, left := diskCells(m)
+		owned, held := humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Publishers-m.Owned))
+		name := indexerName(s, m.ID, m.Admin)
+		rows = append(rows, []any{name, m.Admin, state, owned, held, rate, lag, usage, free, limit, left, s.Cause(problem)})
 	}
 	unplaced := ""
 	if len(p.Standings) > 0 {
@@ -79,9 +81,33 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	if p.Unplaced > 0 {
 		unplaced += fmt.Sprintf(", and %s that no indexer has or can take now", humanize.Comma(int64(p.Unplaced)))
 	}
-	head := []string{"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag", "used", "full in", screen.Below + "last error"}
+	head := []string{
+		"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag",
+		"used", screen.WideOnly + "free", "limit", "full in", screen.Below + "last error",
+	}
 	return fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
 		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies + worstTable(s, p.Worst)
+}
+
+// diskCells returns an indexer's free space, the limit that it reaches first, and the time until then. They are empty
+// while the indexer does not respond.
+func diskCells(m assigner.Member) (free, limit, left string) {
+	if !m.AsOf.IsZero() {
+		return "", "", ""
+	}
+	if m.FreeBytes > 0 {
+		free = humanize.IBytes(uint64(m.FreeBytes))
+	}
+	switch {
+	case m.ReserveBytes > 0:
+		limit = humanize.IBytes(uint64(m.ReserveBytes)) + " free"
+	case m.FreezePercent > 0:
+		limit = fmt.Sprintf("%g %%", m.FreezePercent)
+	}
+	if m.Full {
+		return free, limit, "now"
+	}
+	return free, limit, fullIn(m.FreezeSeconds)
 }
 
 // vitalLines say whether all is well, what lookups wait for, which publisher waits longest until its content
@@ -101,12 +127,23 @@ func vitalLines(v page.Vitals, verdict string) string {
 	if len(lookups) > 0 {
 		t.Line("lookups    %s", strings.Join(lookups, "; "))
 	}
-	if v.LongestIndex > 0 {
+	if v.UnderReplicated > 0 {
+		t.Line("replicas   %s under-replicated", text.Count(v.UnderReplicated, "publisher"))
+	}
+	if v.WaitingAnnounces > 0 {
+		t.Line("announces  %s waiting for an indexer; the longest wait so far is %s, for %s",
+			humanize.Comma(int64(v.WaitingAnnounces)), text.Seconds(v.LongestIndex), v.SlowPublisher)
+	} else if v.LongestIndex > 0 {
 		how := map[bool]string{false: "after", true: "waiting for"}[v.StillWaits]
 		t.Line("announces  found after %s, the median; the slowest publisher is %s, %s %s", text.Seconds(v.IndexSeconds), v.SlowPublisher, how, text.Seconds(v.LongestIndex))
 	}
-	if v.FirstFullIn > 0 {
-		t.Line("disks      first full: %s, in %s if it goes on growing as now", v.FirstFull, text.Took(v.FirstFullIn))
+	switch {
+	case v.PoolFull:
+		t.Line("disks      full now: no indexer can ingest new content")
+	case v.FullNow > 0:
+		t.Line("disks      full now: %s", text.Count(v.FullNow, "indexer"))
+	case v.FirstFullIn > 0:
+		t.Line("disks      first full: %s, in %s at the current growth rate", v.FirstFull, text.Took(v.FirstFullIn))
 	}
 	if v.AllFullIn > 0 {
 		t.Line("           the whole pool is full: %s", v.AllFull())
@@ -119,13 +156,18 @@ func worstTable(s screen.Layout, worst []page.Publisher) string {
 	var rows [][]any
 	for _, p := range worst {
 		if p.Standing.State.Need() > 0 {
-			rows = append(rows, []any{p.ID, strings.ToLower(p.Standing.State.Word()), p.Node, humanize.Comma(int64(p.Lag)), s.Cause(p.LastError)})
+			var owners []string
+			for _, id := range p.Indexers() {
+				owners = append(owners, id.String())
+			}
+			state := strings.ToLower(p.Standing.State.Word())
+			rows = append(rows, []any{p.ID, state, strings.Join(owners, ","), humanize.Comma(int64(p.Lag)), s.Cause(p.LastError)})
 		}
 	}
 	if len(rows) == 0 {
 		return ""
 	}
-	return "\n" + s.Table([]string{"publisher", "state", "indexer", "ads behind", screen.Below + "last error"}, rows)
+	return "\n" + s.Table([]string{"publisher", "state", "owners", "ads behind", screen.Below + "last error"}, rows)
 }
 
 // indexerName is what a table calls an indexer: host and port on a terminal, and for programs its peer ID.

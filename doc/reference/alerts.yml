@@ -223,6 +223,15 @@ groups:
           doc: doc/reference/health.md#assigner-no-room
           summary: "no indexer can ingest the new content of some publishers"
           remedy: "add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"
+      - alert: SignpostUnderReplicated
+        expr: signpost_health_condition{code="under-replicated"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: under-replicated
+          doc: doc/reference/health.md#under-replicated
+          summary: "some publishers have fewer replicas than configured"
+          remedy: "restart, unfreeze or add indexers; the assigner then restores the replicas automatically"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m

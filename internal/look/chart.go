@@ -51,8 +51,21 @@ func Spark(what, unit string, over time.Duration, whole float64, said func(float
 		}
 		last, drawing = y, true
 	}
-	return template.HTML(fmt.Sprintf(`<figure class="spark" data-top="%.4g" data-unit="%s" data-over="%.0f"><svg class="chart" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s, at most %s"><path d="%s"/></svg><figcaption>max %s</figcaption></figure>`,
-		top, template.HTMLEscapeString(unit), over.Seconds(), len(values)-1, sparkHeight, template.HTMLEscapeString(what), said(most), path, said(most)))
+	return template.HTML(fmt.Sprintf(`<figure class="spark" data-top="%.4g" data-unit="%s" data-over="%.0f"><svg class="chart" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s, at most %s"><path d="%s"/></svg><figcaption>max %s</figcaption>%s</figure>`,
+		top, template.HTMLEscapeString(unit), over.Seconds(), len(values)-1, sparkHeight, template.HTMLEscapeString(what), said(most), path, said(most), timeAxis(over)))
+}
+
+// timeAxis returns the labels below a chart that ends now: its start, its middle and its end.
+func timeAxis(over time.Duration) string {
+	unit, name := time.Minute, "min"
+	switch {
+	case over > 48*time.Hour:
+		unit, name = 24*time.Hour, "d"
+	case over > 3*time.Hour:
+		unit, name = time.Hour, "h"
+	}
+	n := float64(over) / float64(unit)
+	return fmt.Sprintf(`<div class="axis" aria-hidden="true"><span>−%.3g %s</span><span>−%.3g %[2]s</span><span>now</span></div>`, n, name, n/2)
 }
 
 // Bar draws a part of a whole, both from 0 to 1, in the colour of a status: ok, warn,

@@ -141,7 +141,9 @@ func (t *Table) loadRecords(s salt, b []byte) {
 			bad++
 			return
 		}
+		e.since = e.at
 		if old := t.by[e.Publisher.ID]; old != nil {
+			e.since = old.since
 			old.part.remove(old)
 		}
 		t.by[e.Publisher.ID], t.seq = e, max(t.seq, e.seq)

@@ -67,8 +67,9 @@ type entry struct {
 	message.Announce
 	seq    uint64 // grows with every announce, of any publisher
 	at     time.Time
-	record []byte // as the journal has it; nil without a journal, and once an owner has taken the announce
-	size   int    // of the record in the journal
+	since  time.Time // arrival of the publisher's oldest announce that no owner has accepted
+	record []byte    // as the journal has it; nil without a journal, and once an owner has taken the announce
+	size   int       // of the record in the journal
 	part   *part
 	place  *list.Element
 	// takenSeq is the newest announce of the publisher that an owner has taken since the
@@ -148,9 +149,12 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 		return 0, false, false, ErrNoRoom
 	}
 	if e == nil || e.part == nil { // dropped to make room
-		e = new(entry)
+		e = &entry{since: now}
 		t.by[an.Publisher.ID] = e
 	} else {
+		if e.part == &t.taken {
+			e.since = now
+		}
 		e.part.remove(e)
 	}
 	t.seq++
@@ -224,7 +228,10 @@ func (t *Table) setTaken(publisher peer.ID, seq uint64) {
 	if e == nil {
 		return
 	}
-	e.takenSeq = max(e.takenSeq, seq)
+	if seq > e.takenSeq {
+		e.takenSeq = seq
+		e.since = e.at // only a newer announce can still be waiting
+	}
 	if e.changed != nil {
 		close(e.changed)
 		e.changed = nil
@@ -267,6 +274,38 @@ func (t *Table) Publishers() []peer.ID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.AppendSeq(make([]peer.ID, 0, len(t.by)), maps.Keys(t.by))
+}
+
+// Backlog describes the announces that no owner has accepted. The table keeps one announce per publisher.
+type Backlog struct {
+	Announces int
+	Publisher peer.ID       // the publisher that has waited longest
+	Longest   time.Duration // its wait so far; repeating an announce does not reset it
+}
+
+// Backlog returns the announces that have waited for at least minWait. A passive standby has none, because it does not
+// deliver announces.
+func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
+	var b Backlog
+	if !t.cfg.Standby.Active() {
+		return b
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range []*part{&t.strangers, &t.waiting} {
+		for place := p.list.Front(); place != nil; place = place.Next() {
+			e := place.Value.(*entry)
+			waited := now.Sub(e.since)
+			if waited < minWait {
+				continue
+			}
+			b.Announces++
+			if waited > b.Longest {
+				b.Publisher, b.Longest = e.Publisher.ID, waited
+			}
+		}
+	}
+	return b
 }
 
 // trim cuts the addresses of an announce to what the table keeps. Gossip and HTTP take

@@ -332,3 +332,28 @@ func TestAnnouncesGoBelowThePathOfAProxy(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogCountsFromTheFirstWaitingAnnounce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTableCase(t, JournalConfig{})
+		defer c.run()()
+		c.mustHear(0, "accepted")
+		time.Sleep(time.Hour)
+		c.pool.set(errors.New("connection refused"))
+		c.mustHear(0, "first")
+		time.Sleep(time.Minute)
+		c.mustHear(0, "second")
+		c.mustHear(20, "without an indexer")
+		time.Sleep(time.Minute)
+		want := Backlog{Announces: 2, Publisher: announcetest.Publisher(0), Longest: 2 * time.Minute}
+		if got := c.Backlog(time.Now(), time.Second); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+		c.pool.set(nil)
+		time.Sleep(time.Minute)
+		want = Backlog{Announces: 1, Publisher: announcetest.Publisher(20), Longest: 2 * time.Minute}
+		if got := c.Backlog(time.Now(), time.Second); got != want {
+			t.Errorf("after the indexer recovered: got %+v, want %+v", got, want)
+		}
+	})
+}

@@ -264,34 +264,30 @@ func (o *Operators) silent(now time.Time) string {
 	return text.Some(names, silentNamed, "; ")
 }
 
-// noRoom names publishers that no indexer can take, and says why.
+// noRoom counts the publishers that no indexer can accept, and gives the states of the indexers. It names pinned
+// publishers, because adding an indexer does not help them.
 func (o *Operators) noRoom(now time.Time) string {
 	last := o.Pool.Outcome()
 	if last.Unplaced == 0 {
 		return ""
 	}
-	said := []string{text.Count(last.Unplaced, "publisher")}
 	members := o.Pool.Members(now)
+	states := text.Tally(members, func(s pool.Seen) string { return string(s.State) })
+	said := []string{fmt.Sprintf("%s, such as %s", text.Count(last.Unplaced, "publisher"), last.Homeless[0])}
+	said = append(said, "indexers: "+cmp.Or(states, "none"))
 	for _, id := range last.Homeless {
-		said = append(said, homeless(id, members, o.Requests.Current().PinnedTo(id)))
-	}
-	return strings.Join(said, "; ")
-}
-
-// homeless says why no indexer can take a publisher.
-func homeless(id peer.ID, members []pool.Seen, pinned []peer.ID) string {
-	var bound, all []string
-	for _, s := range members {
-		is := s.Name() + " is " + string(s.State)
-		all = append(all, is)
-		if slices.Contains(s.Preset, id) || slices.Contains(pinned, s.ID()) {
-			bound = append(bound, is)
+		pins := o.Requests.Current().PinnedTo(id)
+		var pinned []string
+		for _, s := range members {
+			if slices.Contains(s.Preset, id) || slices.Contains(pins, s.ID()) {
+				pinned = append(pinned, s.Name()+" is "+string(s.State))
+			}
+		}
+		if len(pinned) > 0 {
+			said = append(said, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s", id, strings.Join(pinned, ", ")))
 		}
 	}
-	if len(bound) > 0 {
-		return fmt.Sprintf("%s is bound, and %s: free it with signpost pool assign %s", id, strings.Join(bound, ", "), id)
-	}
-	return fmt.Sprintf("none takes %s, as %s", id, text.Some(all, silentNamed, ", "))
+	return strings.Join(said, "; ")
 }
 
 // stuck describes the drains that cannot finish.

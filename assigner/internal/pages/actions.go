@@ -28,15 +28,15 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	answers := slices.Contains([]pool.State{pool.StateActive, pool.StateFrozen, pool.StateStandby, pool.StateDraining, pool.StateDrained}, m.State)
 	switch {
 	case answers && !m.Facts.Frozen:
-		add("Freeze", http.MethodPut, operators.FreezePath, "Freeze "+host+"? It takes no new content then, and its publishers continue at other indexers.")
+		add("Freeze", http.MethodPut, operators.FreezePath, "Freeze "+host+"? It stops ingesting new content, and its publishers are handed off to other indexers.")
 	case answers && m.Facts.Room() != 0 && !m.Facts.Plain: // else it would freeze again at once
-		add("Unfreeze", http.MethodPut, operators.UnfreezePath, "Unfreeze "+host+"? It takes content again then.")
+		add("Unfreeze", http.MethodPut, operators.UnfreezePath, "Unfreeze "+host+"? It resumes ingesting new content.")
 	}
 	switch {
 	case m.State == pool.StateDraining, m.State == pool.StateDrained:
-		add("Undrain", http.MethodDelete, operators.DrainPath, "End the drain of "+host+"? It takes publishers again then. Those that have moved stay where they are.")
+		add("Undrain", http.MethodDelete, operators.DrainPath, "Cancel the drain of "+host+"? It accepts publishers again. Those that have already moved do not return.")
 	case answers:
-		add("Drain", http.MethodPut, operators.DrainPath, "Drain "+host+"? All its publishers move to other indexers, with what it holds.")
+		add("Drain", http.MethodPut, operators.DrainPath, "Drain "+host+"? All its publishers and content move to other indexers.")
 	}
 	if m.Facts == nil || m.State == pool.StateLost || m.Facts.Owned() == 0 {
 		add("Remove", http.MethodDelete, operators.MembersPath, "Remove "+host+" from the pool?")
@@ -52,14 +52,14 @@ func taskActions(t operators.Task) (as []page.Action) {
 	}
 	switch t.State {
 	case operators.TaskRunning:
-		add("Pause", "pause", "Pause "+t.ID+"? No other indexer is begun until it goes on.")
+		add("Pause", "pause", "Pause "+t.ID+"? It starts no further indexer until you resume it.")
 	case operators.TaskPaused:
-		add("Go on", "resume", "Let "+t.ID+" go on?")
+		add("Resume", "resume", "Resume "+t.ID+"?")
 	case operators.TaskFailed:
-		add("Try again", "retry", "Try the failed step of "+t.ID+" again?")
+		add("Retry", "retry", "Retry the failed step of "+t.ID+"?")
 	}
-	add("Skip", "skip", "Leave this indexer out, and go on with the next? That needs a reason.")
-	add("End", "end", "End "+t.ID+" before it is done?")
+	add("Skip", "skip", "Skip this indexer and continue with the next one? A reason is required.")
+	add("End", "end", "End "+t.ID+" before it has finished?")
 	return as
 }
 
@@ -67,31 +67,31 @@ func taskActions(t operators.Task) (as []page.Action) {
 // something.
 func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) {
 	name := id.String()
-	as = append(as, page.Action{Label: "Name", Do: asking(http.MethodPut, operators.NamePath, "publisher", name), Field: "name", FieldLabel: "Name, such as that of the company; empty for none",
-		Ask: "What should pages and lists call this publisher?"})
-	as = append(as, page.Action{Label: "Bind to indexers", Do: asking(http.MethodPut, operators.PinPath, "publisher", name), Field: "indexer", FieldLabel: "Peer IDs of indexers, with commas between them",
-		Ask: "Which indexers should have this publisher? No other will."})
+	as = append(as, page.Action{Label: "Set name", Do: asking(http.MethodPut, operators.NamePath, "publisher", name), Field: "name", FieldLabel: "Display name, such as the company; leave empty to remove it",
+		Ask: "Set the display name of this publisher."})
+	as = append(as, page.Action{Label: "Pin to indexers", Do: asking(http.MethodPut, operators.PinPath, "publisher", name), Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
+		Ask: "Pin this publisher. Only these indexers will store it."})
 	if len(requests.PinnedTo(id)) > 0 {
-		as = append(as, page.Action{Label: "Unbind", Do: asking(http.MethodPut, operators.PinPath, "publisher", name) + "&indexer=", Ask: "Unbind this publisher? Any indexer may have it then."})
+		as = append(as, page.Action{Label: "Unpin", Do: asking(http.MethodPut, operators.PinPath, "publisher", name) + "&indexer=", Ask: "Unpin this publisher? It can then be assigned to any indexer."})
 	}
-	as = append(as, page.Action{Label: "Set copies", Do: asking(http.MethodPut, operators.ReplicationPath, "publisher", name), Field: "copies", FieldLabel: "Number of indexers; 0 for the pool's setting",
-		Ask: "How many indexers should have this publisher?"})
+	as = append(as, page.Action{Label: "Set replicas", Do: asking(http.MethodPut, operators.ReplicationPath, "publisher", name), Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
+		Ask: "How many replicas should this publisher have?"})
 	if requests.Policy.Allows(id) {
-		return append(as, page.Action{Label: "Refuse", Do: asking(http.MethodPut, operators.PolicyPath, "deny", name), Ask: "Refuse announces of this publisher? What is indexed stays."})
+		return append(as, page.Action{Label: "Deny", Do: asking(http.MethodPut, operators.PolicyPath, "deny", name), Ask: "Deny announces from this publisher? Its indexed content is kept."})
 	}
-	return append(as, page.Action{Label: "Allow", Do: asking(http.MethodPut, operators.PolicyPath, "allow", name), Ask: "Accept announces of this publisher?"})
+	return append(as, page.Action{Label: "Allow", Do: asking(http.MethodPut, operators.PolicyPath, "allow", name), Ask: "Accept announces from this publisher?"})
 }
 
 func poolActions(noRebalance bool) []page.Action {
 	as := []page.Action{
 		{Label: "Add an indexer", Do: http.MethodPost + " " + operators.MembersPath, Field: "body", FieldLabel: "find=URL ingest=URL admin=URL",
-			Ask: "Which indexer should join the pool? Give a line as in a pool file."},
-		{Label: "Free surplus", Do: http.MethodPut + " " + operators.CleanPath, Ask: "Remove parts of chains from indexers if enough others hold them too?"},
+			Ask: "Add an indexer to the pool. Enter a line in the format of the pool file."},
+		{Label: "Delete surplus replicas", Do: http.MethodPut + " " + operators.CleanPath, Ask: "Delete replicas beyond the configured number?"},
 	}
 	if noRebalance {
-		return append(as, page.Action{Label: "Even out load", Do: asking(http.MethodPut, operators.RebalancePath, "on", "true"), Ask: "Move publishers between indexers to even out load?"})
+		return append(as, page.Action{Label: "Enable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "true"), Ask: "Move publishers between indexers to balance load?"})
 	}
-	return append(as, page.Action{Label: "Stop evening out load", Do: asking(http.MethodPut, operators.RebalancePath, "on", "false"), Ask: "Move no publishers to even out load?"})
+	return append(as, page.Action{Label: "Disable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "false"), Ask: "Stop moving publishers to balance load?"})
 }
 
 // Proposals are the requests that wait for a second operator, as the page shows them.
@@ -103,9 +103,9 @@ func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
 		shown = append(shown, page.Proposal{
 			ID: p.ID, Text: p.Text, By: p.By, Reason: p.Reason, Since: p.Since, Until: p.Since.Add(operators.ProposalAge),
 			Actions: []page.Action{
-				act("Confirm", http.MethodPut, "", "Confirm this request of "+p.By+"? The assigner carries it out at once."),
-				act("Withdraw", http.MethodDelete, "", "Withdraw this request of "+p.By+"?"),
-				act("Override", http.MethodPut, "&override=true", "Do without a second operator? That is for emergencies, and needs a reason."),
+				act("Confirm", http.MethodPut, "", "Confirm this request from "+p.By+"? It takes effect immediately."),
+				act("Withdraw", http.MethodDelete, "", "Withdraw this request from "+p.By+"?"),
+				act("Override", http.MethodPut, "&override=true", "Proceed without a second operator? Use this only in an emergency. A reason is required."),
 			},
 		})
 	}
@@ -121,8 +121,8 @@ func spareOf(a plan.Advice) *page.Spare {
 	return &page.Spare{
 		Node: a.Indexer, Publishers: a.Owned + a.Held, Fetched: a.Fetched, Bytes: a.Bytes, Days: int(a.FullDays),
 		Actions: []page.Action{
-			{Label: "Drain", Do: asking(http.MethodPut, operators.DrainPath, "indexer", name), Ask: "Drain this indexer? All its publishers move to other indexers, with what it holds."},
-			{Label: "Keep it", Do: asking(http.MethodPut, operators.AdvicePath, "indexer", name), Ask: "Keep this indexer? It is not named here again."},
+			{Label: "Drain", Do: asking(http.MethodPut, operators.DrainPath, "indexer", name), Ask: "Drain this indexer? All its publishers and content move to other indexers."},
+			{Label: "Keep it", Do: asking(http.MethodPut, operators.AdvicePath, "indexer", name), Ask: "Keep this indexer? It will not be suggested again."},
 		},
 	}
 }

@@ -45,6 +45,13 @@ type Member struct {
 	Unfetched  int     `json:",omitzero"` // that it tried, and never got a valid head of
 	Usage      float64 // percent in use, -1 unknown
 	UsageOf    string  `json:",omitempty"` // what that is of: "disk" or "quota", empty if it does not tell
+	// FreezePercent is the configured usage at which the indexer freezes; absent if it has none. If the disk reserve
+	// freezes it earlier, ReserveBytes is that reserve. FreeBytes is the free space of the disk with the least room.
+	FreezePercent float64 `json:",omitzero"`
+	ReserveBytes  int64   `json:",omitzero"`
+	FreeBytes     int64   `json:",omitzero"`
+	// Full is true if the indexer has reached its limit, or was frozen by it and is still close to it.
+	Full bool `json:",omitzero"`
 	// FreezeSeconds is the time until the indexer freezes at its present growth;
 	// absent if it does not grow. FrozenWhy is why it is frozen.
 	FreezeSeconds        *float64 `json:",omitempty"`
@@ -79,6 +86,14 @@ func MemberOf(s pool.Seen) Member {
 	m.MultihashesPerSecond, m.PendingAds = f.Node.MultihashesPerSecond, f.Node.PendingAds
 	m.Copies = slices.DeleteFunc(slices.Clone(f.Node.Copies), func(c admin.Copy) bool { return c.To != f.ID })
 	m.StoredBytes, m.RoomBytes = f.Node.StoredBytes, f.Room()
+	m.FreezePercent, m.Full = max(f.Node.FreezePercent, 0), isFull(s)
+	if d, ok := tightestDisk(f.Node); ok {
+		m.FreeBytes = boundedBytes(d.FreeBytes)
+		_, byReserve := d.Limit(f.Node.FreezePercent)
+		if byReserve && d.Room(f.Node.FreezePercent) < float64(m.RoomBytes)+1 { // the quota may be reached earlier
+			m.ReserveBytes = boundedBytes(d.MinFreeBytes)
+		}
+	}
 	if !s.Up {
 		m.AsOf = s.ReadAt
 	} else if !f.Frozen {

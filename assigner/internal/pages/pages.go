@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
@@ -28,6 +29,8 @@ type Config struct {
 	Charts    *charts.Day
 	Frontends *frontends.Reports
 	Board     *health.Board
+	Replicas  *ReplicaWatch
+	Announces *announces.Table
 }
 
 // Pages makes the pool page, and keeps what it was last made from: the page is public, and

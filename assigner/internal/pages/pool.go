@@ -7,6 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
@@ -59,6 +60,8 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
 	stand := stand(known, func(peer.ID, string) bool { return true })
 	p.Vitals = vitals(p.Nodes, stand)
+	p.UnderReplicated = ps.Replicas.current().publishers
+	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	p.Asked, p.AskedSeconds = ps.Frontends.Lookups(now)
 	p.Worst, p.Standings, p.Lagging, p.Failing = stand.Worst, stand.Publishers, stand.Lagging, stand.Publishers[judge.Failing]
@@ -118,9 +121,11 @@ func nodeOf(k pool.Seen) page.Node {
 	if seconds := m.FreezeSeconds; seconds != nil {
 		n.FullIn = time.Duration(min(max(*seconds, 1), (100*365*24*time.Hour).Seconds()) * float64(time.Second))
 	}
-	for _, d := range f.Node.Disks {
-		if d.Usage > n.DiskUsage {
-			n.DiskUsage, n.FreeBytes = d.Usage, int64(min(d.FreeBytes, 1<<62))
+	n.Full = m.Full
+	if d, ok := tightestDisk(f.Node); ok {
+		n.DiskUsage, n.FreeBytes = d.Usage, m.FreeBytes
+		if limit, byReserve := d.Limit(f.Node.FreezePercent); byReserve {
+			n.ReserveBytes, n.ReserveAt = boundedBytes(d.MinFreeBytes), limit
 		}
 	}
 	for _, r := range f.Roles {
@@ -131,7 +136,7 @@ func nodeOf(k pool.Seen) page.Node {
 	if !slices.ContainsFunc(n.Actions, func(a page.Action) bool { return a.Apart }) {
 		n.Keep = "To remove it, drain it first."
 		if !k.Up {
-			n.Keep = "To remove it, wait until its publishers have moved to others."
+			n.Keep = "To remove it, wait until its publishers have moved to other indexers."
 		}
 	}
 	return n
@@ -153,10 +158,18 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 // vitals sums up the indexers that answer, and how the publishers stand.
 func vitals(nodes []page.Node, s standings) page.Vitals {
 	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID, StillWaits: s.Slowest.Lag > 0}
-	var room, growth float64 // bytes, and bytes a second
+	var room, growth float64 // bytes, and bytes per second
+	hasRoom := false
 	for _, n := range nodes {
-		if takes := n.State == string(pool.StateActive) || n.State == string(pool.StateStandby) || n.State == string(pool.StateResting); takes && n.RoomBytes > 0 {
-			if room += float64(n.RoomBytes); n.FullIn > 0 {
+		ingests := n.State == string(pool.StateActive) || n.State == string(pool.StateStandby) || n.State == string(pool.StateResting)
+		if n.Full {
+			v.FullNow++
+		} else if ingests {
+			hasRoom = true
+		}
+		if ingests && n.RoomBytes > 0 {
+			room += float64(n.RoomBytes)
+			if n.FullIn > 0 {
 				growth += float64(n.RoomBytes) / n.FullIn.Seconds()
 			}
 		}
@@ -170,6 +183,7 @@ func vitals(nodes []page.Node, s standings) page.Vitals {
 			v.FirstFullIn, v.FirstFull = n.FullIn, n.ID
 		}
 	}
+	v.PoolFull = v.FullNow > 0 && !hasRoom
 	if growth > 0 {
 		v.AllFullIn = time.Duration(min(room/growth, (365*24*time.Hour).Seconds()) * float64(time.Second))
 	}
@@ -180,6 +194,17 @@ func vitals(nodes []page.Node, s standings) page.Vitals {
 	return v
 }
 
+// minAnnounceWait is how long an announce must wait before it is shown. A healthy pool accepts one in milliseconds.
+const minAnnounceWait = 2 * time.Second
+
+// addBacklog adds the announces that no indexer has accepted. Indexers cannot report those waits themselves.
+func addBacklog(v *page.Vitals, b announces.Backlog) {
+	v.WaitingAnnounces = b.Announces
+	if b.Announces > 0 && (!v.StillWaits || b.Longest.Seconds() > v.LongestIndex) {
+		v.SlowPublisher, v.LongestIndex, v.StillWaits = b.Publisher, b.Longest.Seconds(), true
+	}
+}
+
 // Samples are what is charted: of the pool, and of each indexer by its admin URL. What is not known, or
 // that there were no lookups, is negative.
 func (ps *Pages) Samples() map[string]float64 {
@@ -187,6 +212,9 @@ func (ps *Pages) Samples() map[string]float64 {
 	all := map[string]float64{
 		"lookups": p.Lookups, "lookup": cmp.Or(p.LookupSeconds, -1), "asked": cmp.Or(p.Asked, -1), "asked-lookup": cmp.Or(p.AskedSeconds, -1),
 		"index": p.IndexSeconds, "lagging": float64(p.Lagging), "disk": -1,
+	}
+	if p.WaitingAnnounces > 0 {
+		all["index"] = p.LongestIndex
 	}
 	if p.Unread > 0 {
 		all["lagging"] = -1

@@ -9,31 +9,32 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// words are those of a problem at indexers: what follows the name of one, what %d counts more with, and the remedy.
+// words are the texts of a problem at indexers. One follows the name of a single indexer, and Many is a format for a count.
 type words struct{ One, Many, Remedy string }
 
-// stateProblems are indexers that cannot be used.
+// stateProblems has the texts for indexers that the pool cannot use.
 var stateProblems = map[pool.State]words{
-	pool.StateDown:       {" is down", "%d indexers are down", "start it again; one that is gone for good: signpost pool remove"},
-	pool.StateLost:       {" is lost", "%d indexers are lost", "start it again, or remove it: signpost pool remove"},
-	pool.StateUnknown:    {" has never answered", "%d indexers have never answered", "start it, or correct its line in the pool"},
-	pool.StateCrashing:   {" crashes again and again", "%d indexers crash again and again", "read the end of its log"},
+	pool.StateDown:       {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
+	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
+	pool.StateUnknown:    {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
+	pool.StateCrashing:   {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
 	pool.StateRefusing:   {" refuses the assigner", "%d indexers refuse the assigner", ""}, // the error has the remedy
-	pool.StateStandalone: {" takes no publishers from an assigner", "%d indexers take no publishers from an assigner", "start it with --assigned-only"},
+	pool.StateStandalone: {" does not accept assignments", "%d indexers do not accept assignments", "restart it with --assigned-only"},
 }
 
 var (
-	joining          = words{" has not answered yet", "%d indexers have not answered yet", "wait for a minute, as it may still be starting"}
-	frozenByOperator = words{" is frozen: it takes no new content", "%d indexers are frozen: they take no new content",
-		"unfreeze it when it may take content again: signpost pool unfreeze"}
-	frozenFull = words{" is full: it takes no new content", "%d indexers are full: they take no new content",
-		"add an indexer to the pool, or free space and run signpost pool unfreeze"}
+	joining          = words{" has not responded yet", "%d indexers have not responded yet", "wait a minute; it may still be starting"}
+	frozenByOperator = words{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content",
+		"run signpost pool unfreeze when it may ingest again"}
+	frozenFull = words{" is full and ingests no new content", "%d indexers are full and ingest no new content",
+		"add an indexer, or free disk space and run signpost pool unfreeze"}
+	frozenWithRoom = words{" is still frozen, although it has room again", "%d indexers are still frozen, although they have room again",
+		"run signpost pool unfreeze"}
 )
 
 // silent reports whether lookups get no answer from a member.
@@ -100,8 +101,11 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 	} else if k.Facts != nil && k.Facts.Frozen && k.State != pool.StateResting {
 		c = health.Frozen.Since(cmp.Or(k.Facts.Node.FrozenSince, k.Leaving.Since, k.At))
 		c.Detail, said.Text, said.words = k.Facts.Node.FrozenWhy, k.Facts.Node.FrozenWhy, frozenFull
-		if by := k.Facts.Node.FrozenBy; by == admin.FrozenByRequest || by == admin.FrozenByMaintenance || by == "" {
+		switch {
+		case !frozenBySpace(k.Facts):
 			said.words = frozenByOperator
+		case !isFull(k):
+			said.words = frozenWithRoom
 		}
 	}
 	return c, said
@@ -145,11 +149,20 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 			shown.Places = append(shown.Places, at.Trouble)
 		}
 	}
-	first, size := utf8.DecodeRuneInString(p.Meaning)
-	shown.Text = string(unicode.ToUpper(first)) + p.Meaning[size:]
+	shown.Text, shown.Effects = capitalize(p.Meaning), effectsOf(p, details)
 	n, said := len(shown.Places), cards[p.At[0]].words
-	if said.Remedy != p.Remedy { // its places differ
+	switch {
+	case said.Remedy == p.Remedy:
+	case p.Code == health.Frozen: // for different reasons
+		said = frozenByOperator
+	default:
 		said = words{}
+	}
+	if p.Code == health.UnderReplicated {
+		shown.Text, _, _ = strings.Cut(p.Detail, "; ")
+		for i := range shown.Places {
+			_, shown.Places[i].Text, _ = strings.Cut(shown.Places[i].Text, "; ")
+		}
 	}
 	if n > 1 && said.Many != "" {
 		shown.Text = fmt.Sprintf(said.Many, n)
@@ -158,4 +171,40 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 	}
 	shown.Places, shown.More = shown.Places[:min(n, placesShown)], max(n-placesShown, 0)
 	return shown
+}
+
+// effectsOf returns a sentence for each code that follows from the cause of p. With details, the sentence includes the
+// detail of the first condition with that code.
+func effectsOf(p health.Problem, details bool) []string {
+	var effects []string
+	told := map[health.Code]bool{
+		p.Code:             true,
+		health.BackendDown: true, // the cause as frontends see it
+		health.NoSpace:     true, // the card already has the disk figures
+	}
+	for _, c := range p.At {
+		if told[c.Code] {
+			continue
+		}
+		told[c.Code] = true
+		effect := capitalize(c.Meaning)
+		switch {
+		case c.Code == health.UnderReplicated && details:
+			effect = c.Detail
+		case c.Code == health.UnderReplicated: // the count is public
+			effect, _, _ = strings.Cut(c.Detail, "; ")
+		case details && c.Detail != "":
+			effect += " (" + c.Detail + ")"
+		}
+		effects = append(effects, effect)
+	}
+	return effects
+}
+
+func capitalize(s string) string {
+	if s == "" {
+		return ""
+	}
+	first, size := utf8.DecodeRuneInString(s)
+	return string(unicode.ToUpper(first)) + s[size:]
 }

@@ -13,13 +13,15 @@ import (
 var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps MoreSteps " +
 		"Vitals Worst Events Actions Names",
-	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits FirstFull FirstFullIn AllFullIn",
+	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
+		"FirstFull FirstFullIn AllFullIn FullNow PoolFull UnderReplicated WaitingAnnounces",
 	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes FullIn NearFull QuotaUsage StoredBytes " +
-		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep",
+		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +
+		"Full ReserveBytes ReserveAt",
 	reflect.TypeFor[page.Task]():       "ID State Done Total Node Step Actions",
 	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal",
 	reflect.TypeFor[page.Steps]():      "Kind Why On From Total Done Unsure",
-	reflect.TypeFor[page.Publisher]():  "ID Node Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
+	reflect.TypeFor[page.Publisher]():  "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
 	reflect.TypeFor[judge.Judgement](): "State Missing Whole Cause Subjects",
 	reflect.TypeFor[judge.Subjects]():  "At",
 	reflect.TypeFor[page.Event]():      "Time Kind Publisher Indexer From Text Error",

@@ -3,6 +3,7 @@ package pages
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -70,6 +71,7 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 		if len(s.Worst) == WorstShown && worse(p, s.Worst[WorstShown-1]) >= 0 {
 			continue
 		}
+		p.Owners = ownersOf(readings)
 		n, _ := slices.BinarySearchFunc(s.Worst, p, worse)
 		s.Worst = slices.Insert(s.Worst, n, p)
 		s.Worst = s.Worst[:min(len(s.Worst), WorstShown)]
@@ -96,6 +98,17 @@ func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publishe
 	}
 	p.Multihashes /= float64(max(j.Whole, 1))
 	return p
+}
+
+// ownersOf returns the value of page.Publisher.Owners.
+func ownersOf(readings []judge.Reading) string {
+	var owners []string
+	for i := range readings {
+		if readings[i].Role == admin.RoleOwner {
+			owners = append(owners, readings[i].Indexer.String())
+		}
+	}
+	return strings.Join(owners, " ")
 }
 
 // worse is negative if a is shown before b.

@@ -34,6 +34,11 @@ func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
 	if first := s.Worst[0]; first.ID != "c" || first.Node != "y" {
 		t.Errorf("the first is %+v, want c, whose only indexer does not answer", first)
 	}
+	for _, p := range s.Worst {
+		if want := peer.ID("x").String() + " " + peer.ID("y").String(); p.ID == "b" && p.Owners != want {
+			t.Errorf("the owners of b are %q, want %q", p.Owners, want)
+		}
+	}
 	if j := pool.Standing([]pool.Seen{down}, "c"); j.State != judge.Silent {
 		t.Errorf("c alone: %+v", j)
 	}
@@ -75,5 +80,27 @@ func TestThePoolIsFullWhenAllRoomIsUsed(t *testing.T) {
 	}
 	if v := vitals(nodes[1:], standings{}); v.AllFullIn != 0 {
 		t.Errorf("none grows, and all are full in %v", v.AllFullIn)
+	}
+}
+
+func TestMemberShowsTheLimitThatApplies(t *testing.T) {
+	const gib = 1 << 30
+	for name, tc := range map[string]struct {
+		disk    admin.Disk
+		quota   int64
+		reserve int64
+		full    bool
+	}{
+		"percentage":           {disk: admin.Disk{UsedBytes: 10 * gib, FreeBytes: 90 * gib, MinFreeBytes: gib}},
+		"reserve":              {disk: admin.Disk{UsedBytes: 5 * gib, FreeBytes: 95 * gib, MinFreeBytes: 91 * gib}, reserve: 91 * gib},
+		"below the reserve":    {disk: admin.Disk{UsedBytes: 10 * gib, FreeBytes: 90 * gib, MinFreeBytes: 91 * gib}, reserve: 91 * gib, full: true},
+		"quota before reserve": {disk: admin.Disk{UsedBytes: 5 * gib, FreeBytes: 95 * gib, MinFreeBytes: 91 * gib}, quota: gib},
+		"blocks kept for root": {disk: admin.Disk{TotalBytes: 105 * gib, UsedBytes: 96 * gib, FreeBytes: 4 * gib}, full: true},
+	} {
+		s := has("x", "a")
+		s.Facts.Node = admin.NodeStatus{FreezePercent: 95, Disks: []admin.Disk{tc.disk}, QuotaBytes: tc.quota}
+		if m := MemberOf(s); m.ReserveBytes != tc.reserve || m.Full != tc.full {
+			t.Errorf("%s: reserve %d, full %v; want %d, %v", name, m.ReserveBytes, m.Full, tc.reserve, tc.full)
+		}
 	}
 }

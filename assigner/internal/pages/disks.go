@@ -1,0 +1,37 @@
+package pages
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+)
+
+// tightestDisk returns the indexer's disk with the least room. It reports false if the indexer lists no disks.
+func tightestDisk(n admin.NodeStatus) (admin.Disk, bool) {
+	if len(n.Disks) == 0 {
+		return admin.Disk{}, false
+	}
+	byRoom := func(a, b admin.Disk) int { return cmp.Compare(a.Room(n.FreezePercent), b.Room(n.FreezePercent)) }
+	return slices.MinFunc(n.Disks, byRoom), true
+}
+
+// frozenBySpace reports whether a disk or the quota froze the indexer.
+func frozenBySpace(f *pool.Facts) bool {
+	by := f.Node.FrozenBy
+	return f.Frozen && (by == admin.FrozenByPercent || by == admin.FrozenByFree || by == admin.FrozenByQuota)
+}
+
+// isFull reports whether a responding indexer is out of space. Compaction usually frees a little after a freeze, so an
+// indexer that its limit froze counts as full while it remains close to that limit.
+func isFull(m pool.Seen) bool {
+	if !m.Up {
+		return false
+	}
+	room := m.Facts.Room()
+	return room == 0 || frozenBySpace(m.Facts) && (room < 0 || m.Facts.Node.NearFreeze)
+}
+
+// boundedBytes converts a size that an indexer reported, without overflow.
+func boundedBytes(n uint64) int64 { return int64(min(n, 1<<62)) }

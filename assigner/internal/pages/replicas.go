@@ -1,0 +1,189 @@
+package pages
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// underReplicatedAfter is how long a publisher must lack replicas before it is reported. Every assignment and handoff
+// lacks one briefly, because the assigner polls the indexers at different times.
+const underReplicatedAfter = 5 * time.Second
+
+// shortfall describes a publisher that has fewer replicas than it should.
+type shortfall struct {
+	wanted int
+	owners int // indexers that ingest its new content
+	stored int // complete replicas of its older content, at most wanted
+}
+
+// shortfalls returns the publishers that have fewer replicas than they should. replication is the pool's default.
+//
+// An owner that lags still counts, and so does an indexer in a planned restart. An indexer that is expected but was not
+// read yet counts as a replica of every publisher, as it does in plans.
+func shortfalls(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
+	type replicas struct {
+		owners     int
+		parts      []holdings.Part
+		hasContent bool
+		plain      bool // an indexer does not report its ranges
+	}
+	all := make(map[peer.ID]*replicas)
+	pinned := make(map[peer.ID]int)
+	unread := 0
+	for _, m := range members {
+		for _, id := range m.Preset {
+			pinned[id]++
+		}
+		if m.Facts == nil {
+			if m.Awaited {
+				unread++
+			}
+			continue
+		}
+		for i := range m.Facts.Roles {
+			role := &m.Facts.Roles[i]
+			r := all[role.Publisher]
+			if r == nil {
+				r = new(replicas)
+				all[role.Publisher] = r
+			}
+			r.hasContent = r.hasContent || role.Mark != ""
+			if m.Missing && !m.Resting {
+				continue
+			}
+			if role.Role == admin.RoleOwner && (!m.Facts.Frozen || m.Resting) {
+				r.owners++
+			}
+			r.plain = r.plain || m.Facts.Plain
+			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, Leans: len(role.LeansOn) > 0})
+		}
+	}
+	for _, pin := range requests.Pins {
+		pinned[pin.Publisher] += len(pin.Indexers)
+	}
+	configured := make(map[peer.ID]int, len(requests.Copies))
+	for _, c := range requests.Copies {
+		configured[c.Publisher] = c.Copies
+	}
+
+	short := make(map[peer.ID]shortfall)
+	for id, r := range all {
+		wanted := replication
+		if n := configured[id]; n > 0 {
+			wanted = n
+		}
+		if n := pinned[id]; n > 0 {
+			wanted = min(wanted, n)
+		}
+		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted}
+		if r.hasContent && !r.plain {
+			s.stored = storedReplicas(r.parts, wanted)
+		}
+		if min(s.owners, s.stored)+unread < wanted && requests.Policy.Allows(id) {
+			short[id] = s
+		}
+	}
+	return short
+}
+
+// storedReplicas counts the replicas of a chain, up to wanted. A replica that ends where its indexer froze counts too:
+// what it lacks is new content, which shortfall.owners covers.
+func storedReplicas(parts []holdings.Part, wanted int) int {
+	continued := make(map[string]int)
+	for _, p := range parts {
+		for _, r := range p.Ranges {
+			continued[r.From]++
+		}
+	}
+	for i, p := range parts {
+		last := len(p.Ranges) - 1
+		if last >= 0 && p.Ranges[last].To != "" && continued[p.Ranges[last].To] == 0 {
+			parts[i].Ranges = slices.Clone(p.Ranges)
+			parts[i].Ranges[last].To = ""
+		}
+	}
+	return holdings.Copies(parts, admin.Range{}, 0, wanted)
+}
+
+// underReplicated summarizes the publishers that have lacked replicas for underReplicatedAfter.
+type underReplicated struct {
+	publishers int
+	example    peer.ID // the one with the lowest ID, so that the text is stable
+	shortfall          // of the example
+}
+
+// headline returns a sentence such as "16 publishers are under-replicated", without a full stop.
+func (u underReplicated) headline() string {
+	if u.publishers == 1 {
+		return "1 publisher is under-replicated"
+	}
+	return text.Count(u.publishers, "publisher") + " are under-replicated"
+}
+
+// ReplicaWatch finds under-replicated publishers for the health condition, the metric and the page. It is safe for
+// concurrent use.
+type ReplicaWatch struct {
+	operators *operators.Operators
+	last      memo.Last[struct{}, underReplicated]
+	since     map[peer.ID]time.Time // when each current shortfall was first seen; guarded by last
+}
+
+// NewReplicaWatch returns a watch over the operators' pool.
+func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
+	return &ReplicaWatch{operators: o, last: memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30}}
+}
+
+// current returns a recent result. Computing it uses about 3 % of a CPU at most.
+func (w *ReplicaWatch) current() underReplicated {
+	return w.last.Get(struct{}{}, func(now time.Time) underReplicated {
+		o := w.operators
+		return w.update(shortfalls(o.Pool.Members(now), o.Replication, o.Requests.Current()), now)
+	})
+}
+
+// update records the current shortfalls, and summarizes those that have lasted.
+func (w *ReplicaWatch) update(short map[peer.ID]shortfall, now time.Time) underReplicated {
+	var u underReplicated
+	since := make(map[peer.ID]time.Time, len(short))
+	for id, s := range short {
+		start, known := w.since[id]
+		if !known {
+			start = now
+		}
+		since[id] = start
+		if now.Sub(start) < underReplicatedAfter {
+			continue
+		}
+		u.publishers++
+		if u.example == "" || id < u.example {
+			u.example, u.shortfall = id, s
+		}
+	}
+	w.since = since
+	return u
+}
+
+// Detail returns the detail of the condition health.UnderReplicated, or "" if the condition does not hold.
+func (w *ReplicaWatch) Detail(time.Time) string {
+	u := w.current()
+	if u.publishers == 0 {
+		return ""
+	}
+	content, replicas := "new", u.owners
+	if u.stored < u.owners {
+		content, replicas = "older", u.stored
+	}
+	return fmt.Sprintf("%s; for example, %s content of %s has %d of %s",
+		u.headline(), content, u.example, replicas, text.Count(u.wanted, "replica"))
+}

@@ -1,0 +1,68 @@
+package pages
+
+import (
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+)
+
+func TestShortfalls(t *testing.T) {
+	type change func(*pool.Seen)
+	owner := func(changes ...change) pool.Seen {
+		s := has("indexer", "p")
+		for _, c := range changes {
+			c(&s)
+		}
+		return s
+	}
+	covering := func(from, to string) change {
+		return func(s *pool.Seen) { s.Facts.Roles[0].Ranges = []admin.Range{{From: from, To: to}} }
+	}
+	frozen := func(s *pool.Seen) { s.Facts.Frozen = true }
+	down := func(s *pool.Seen) { s.Up, s.Missing = false, true }
+	restarting := func(s *pool.Seen) { s.Resting = true }
+	lagging := func(s *pool.Seen) { s.Facts.Roles[0].Pending = 100 }
+	preset := func(s *pool.Seen) { s.Preset = []peer.ID{"p"} }
+	stopped := owner(frozen, covering("", "ad"))
+	var oneReplica intents.Requests
+	oneReplica.Copies = []intents.Copies{{Publisher: "p", Copies: 1}}
+	successor := owner(covering("ad", ""))
+
+	for name, tc := range map[string]struct {
+		members  []pool.Seen
+		requests intents.Requests
+		want     shortfall // zero: none
+	}{
+		"healthy":             {members: []pool.Seen{owner(), owner()}},
+		"lagging":             {members: []pool.Seen{owner(), owner(lagging)}},
+		"planned restart":     {members: []pool.Seen{owner(), owner(frozen, down, restarting)}},
+		"not read yet":        {members: []pool.Seen{owner(), {Awaited: true}}},
+		"handed off":          {members: []pool.Seen{owner(), stopped, successor}},
+		"pinned to one":       {members: []pool.Seen{owner(preset)}},
+		"one replica wanted":  {members: []pool.Seen{owner()}, requests: oneReplica},
+		"down":                {members: []pool.Seen{owner(), owner(down)}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
+		"frozen":              {members: []pool.Seen{owner(), stopped}, want: shortfall{wanted: 2, owners: 1, stored: 2}},
+		"two of three frozen": {members: []pool.Seen{stopped, stopped, successor}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
+		"needs a backfill":    {members: []pool.Seen{owner(), successor}, want: shortfall{wanted: 2, owners: 2, stored: 1}},
+	} {
+		if got := shortfalls(tc.members, 2, tc.requests)["p"]; got != tc.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+		}
+	}
+}
+
+// A steady stream of handoffs always has some publisher that lacks a replica for a moment.
+func TestOnlyLastingShortfallsAreReported(t *testing.T) {
+	var w ReplicaWatch
+	start := time.Now()
+	w.update(map[peer.ID]shortfall{"lasting": {}, "first": {}}, start)
+	got := w.update(map[peer.ID]shortfall{"lasting": {}, "second": {}}, start.Add(underReplicatedAfter))
+	if got.publishers != 1 || got.example != "lasting" {
+		t.Errorf("got %+v, want only the lasting shortfall", got)
+	}
+}

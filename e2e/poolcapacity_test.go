@@ -1,0 +1,75 @@
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestHealthWhileAPoolFills fills a pool with two replicas, one indexer after another. The health report, the alerts,
+// signpost pool list and the pool page must describe each stage.
+func TestHealthWhileAPoolFills(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	p := startPool(t, dir, 3, "--replication", "2", "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"))
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
+	c := newChain(t, "fills the pool")
+	c.add("first", multihashes("fills the pool", 10))
+	c.announce(p.announce)
+
+	// fill restarts an indexer with a reserve that no disk has, so it freezes far below --freeze-at.
+	fill := func(ix *indexer) {
+		ix.kill()
+		ix.extra = append(ix.extra, "--freeze-at", "99.9", "--disk-reserve", "1000TiB")
+		ix.restart()
+	}
+	markup := regexp.MustCompile(`\s*(<[^>]*>\s*)+`)
+	sources := map[string]func() string{
+		"health": func() string { return command(t, "health", p.admin).stdout },
+		"list":   func() string { return command(t, "pool", "list", "--admin", p.admin).stdout },
+		"metrics": func() string {
+			a, _ := get(o.daemons["assigner"]+"/metrics/", "")
+			return string(a.body)
+		},
+		"page": func() string {
+			a, _ := get(p.announce+"/?part=live", "")
+			return markup.ReplaceAllString(strings.ReplaceAll(string(a.body), "<wbr>", ""), " ")
+		},
+	}
+	shows := func(source string, patterns ...string) {
+		t.Helper()
+		eventually(t, source+" describes the pool", func() error {
+			got := sources[source]()
+			for _, pattern := range patterns {
+				if !regexp.MustCompile(pattern).MatchString(got) {
+					return fmt.Errorf("no %q in\n%s", pattern, got)
+				}
+			}
+			return nil
+		})
+	}
+
+	shows("list", `1 publisher: 1 indexed`)
+	o.untilHealthy()
+
+	f := o.after(func() {
+		fill(p.indexers[0])
+		fill(p.indexers[1])
+	}, map[string]string{"assigner": "under-replicated"})
+	f.fires(t, dir, map[string][]string{"SignpostUnderReplicated": {"assigner"}, "SignpostAssignerNoRoom": nil})
+	shows("health", `1 publisher is under-replicated; for example, new content of \S+ has 1 of 2 replicas`, `free, and the reserve is`)
+	shows("metrics", `signpost_assigner_publishers_under_replicated 1\n`)
+	shows("list", `replicas +1 publisher under-replicated`, `full now: 2 indexers`, `frozen .* [TP]iB free +now`)
+	shows("page", `1 publisher is under-replicated`, `Full now 2 of 3 indexers`, `limit 0 % \(.* reserve\)`)
+
+	fill(p.indexers[2])
+	shows("list", `full now: no indexer can ingest`)
+	c.add("second", multihashes("waits for room", 10))
+	c.announce(p.announce)
+	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.id.String())
+	shows("metrics", `signpost_assigner_pool_full_seconds 0\n`)
+	shows("health", `^1 critical\n`, `assigner-no-room`, `under-replicated`)
+	shows("page", `^ 1 critical 3 indexers`, `3 indexers are full`, `Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
+}
