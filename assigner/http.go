@@ -158,7 +158,9 @@ type CoveredMember struct {
 	// HeldSeconds from then, whether it answers or not.
 	Frozen      bool    `json:",omitzero"`
 	HeldSeconds float64 `json:",omitzero"`
-	Publishers  []admin.CoveredPublisher
+	// Replicas is that of admin.Coverage.
+	Replicas   int `json:",omitzero"`
+	Publishers []admin.CoveredPublisher
 }
 
 // coverage is what the assigner knows of the members' parts of chains.
@@ -176,6 +178,9 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
+			if f.Unassigned == nil {
+				m.Replicas = f.Node.Replicas
+			}
 			if !m.AsOf.IsZero() {
 				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
 			}
@@ -189,6 +194,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				p := admin.CoveredPublisher{
 					Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
 					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
+					Above: r.Above, Unsure: r.Unsure,
 				}
 				for _, id := range r.LeansOn {
 					p.Lacks = append(p.Lacks, admin.Lack{Indexer: id})

@@ -45,6 +45,9 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
+			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
+				out[n].Recent = s.ix.recent(st.Time)
+			}
 		}
 		if stages, ok := s.ix.ingester.Stages(c); ok {
 			out[n].Stages = new(adstatus.Stages(stages))

@@ -66,6 +66,7 @@ type copier struct {
 // poolMembers are the other members of the pool.
 type poolMembers struct {
 	version    uint64             // of the pool map
+	replicas   int                // that the pool keeps by default
 	find       map[peer.ID]string // base URLs of their find APIs
 	publishers map[peer.ID]bool   // that some of them had
 	alone      bool               // the pool has this indexer only
@@ -110,7 +111,7 @@ func copyToken(secret []byte) string {
 func (c *copier) setMap(poolMap admin.PoolMap) {
 	mapped := poolMap.Members
 	m := &poolMembers{find: make(map[peer.ID]string), publishers: make(map[peer.ID]bool), alone: len(mapped) == 1}
-	m.version = poolMap.Version
+	m.version, m.replicas = poolMap.Version, poolMap.Replicas
 	for _, one := range mapped {
 		if one.ID == c.ix.id || one.Find == "" || one.Plain {
 			continue

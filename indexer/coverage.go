@@ -43,6 +43,12 @@ func (r local) coverage() (admin.Coverage, error) {
 		return c, err
 	}
 	c.Version, c.Frozen = version, c.Frozen && r.ix.store.Frozen()
+	if r.ix.replicas() > 1 {
+		r.ix.reported.record(states, time.Now())
+		if r.ix.inventory.unassigned(context.Background(), version) == nil {
+			c.Replicas = r.ix.reliableReplicas()
+		}
+	}
 	for _, st := range states {
 		if r.ix.book.isGone(st.Publisher) {
 			continue // what it published was removed, and is not here again yet
@@ -50,7 +56,7 @@ func (r local) coverage() (admin.Coverage, error) {
 		p := admin.CoveredPublisher{
 			Publisher: st.Publisher, Role: roleOf(st.Role), Ranges: rangesOf(st.Ranges),
 			Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
-			OffChain: st.OffChain, OffChainParts: st.OffChainParts,
+			OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
 		}
 		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 			p.Mark = p.Ranges[n-1].To // what came since was left out

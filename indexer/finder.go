@@ -182,7 +182,7 @@ func (f localFinder) Providers(context.Context) ([]find.ProviderInfo, error) {
 	out := make([]find.ProviderInfo, 0, len(all))
 	for _, p := range all {
 		if f.ix.listed(p) {
-			out = append(out, f.ix.providerInfo(p))
+			out = append(out, f.ix.withReplica(f.ix.providerInfo(p)))
 		}
 	}
 	return out, nil
@@ -200,7 +200,7 @@ func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo
 		}
 		return nil, cmp.Or(f.ix.restored.miss(), find.ErrNotFound)
 	}
-	return new(f.ix.providerInfo(p)), nil
+	return new(f.ix.withReplica(f.ix.providerInfo(p))), nil
 }
 
 // extendedFor is how long the extended providers are remembered, since many ask for unknown peers.
@@ -217,7 +217,7 @@ type extendedPeers struct {
 func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
 	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
 	if info, ok := known.all[id]; ok && f.ix.policy.Load().allowed(id) {
-		return &info, nil
+		return new(f.ix.withReplica(info)), nil
 	}
 	return nil, known.err
 }

@@ -186,6 +186,7 @@ type Indexer struct {
 	copier    *copier
 	inventory *inventory
 	covered   memo.Last[struct{}, covered]
+	reported  checkpointHistory
 	// seenProviders are those that lookups met lately.
 	seenProviders *lru.Cache[peer.ID, seenProvider]
 	extendedPeers memo.Last[struct{}, extendedPeers]

@@ -16,6 +16,7 @@ func (n local) Node(context.Context) (admin.NodeStatus, error) {
 	}
 	s.Lookups = (*admin.Lookups)(n.ix.lookups.Look(time.Now()))
 	s.PoolMapVersion = n.ix.copier.members.Load().version
+	s.Replicas = n.ix.reliableReplicas()
 	s.Copies = n.ix.copier.progress()
 	publishers := st.Publishers()
 	s.Publishers = len(publishers)

@@ -48,7 +48,7 @@ func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 		Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
 		LeftOut: int(st.LeftOut), Passed: cidText(st.Passed.Ad), PassedHeight: st.Passed.Height,
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps, Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
-		Awaited: ix.ingester.Awaited(st.Publisher),
+		Awaited: ix.ingester.Awaited(st.Publisher), Above: st.AppliedAbove,
 	}
 	if len(st.Addrs) > 0 {
 		role.Addr = st.Addrs[0]

@@ -76,6 +76,9 @@ type NodeStatus struct {
 	PoolMapVersion uint64 `json:",omitzero"`
 	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words,
 	// with current figures if a disk or the quota is the cause.
+	// Replicas is that of Coverage.
+	Replicas int `json:",omitzero"`
+	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words.
 	// They are empty if the indexer does not know.
 	FrozenSince time.Time `json:",omitzero"`
 	FrozenBy    FrozenBy  `json:",omitempty"`

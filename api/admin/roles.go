@@ -63,6 +63,8 @@ type PublisherRole struct {
 	// Unsure says that it is not known yet.
 	Top    uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
+	// Above is the number of advertisements above Mark that an owner has applied. It is an upper bound if Unsure is set.
+	Above uint64 `json:",omitzero"`
 	// LeftOut is how many ads a frozen owner has passed without taking their content.
 	// Passed is the newest ad that it has passed, and PassedHeight the height of that.
 	LeftOut      int    `json:",omitzero"`
@@ -170,6 +172,8 @@ type PoolMap struct {
 	Members  []MappedMember
 	// Added are the lines by which an operator added members to those of the pool file.
 	Added []string `json:",omitempty"`
+	// Replicas is the number of replicas that the pool keeps of each publisher by default.
+	Replicas int `json:",omitzero"`
 }
 
 // MappedMember is one indexer of a PoolMap.
@@ -211,8 +215,12 @@ type Coverage struct {
 	Frozen  bool
 	// HeldSeconds is how long from AsOf the indexer is sure to stay frozen, whether it
 	// runs or not (Node.Hold).
-	HeldSeconds float64            `json:",omitzero"`
-	Publishers  []CoveredPublisher // by publisher
+	HeldSeconds float64 `json:",omitzero"`
+	// Replicas is the pool's number of replicas, if that is at least 2 and Publishers accounts for all of the indexer's
+	// content. The pool then reports nothing as indexed that is neither replicated nor in a recent Coverage, so a
+	// frontend may rely on this Coverage after the indexer has stopped responding.
+	Replicas   int                `json:",omitzero"`
+	Publishers []CoveredPublisher // by publisher
 }
 
 // CoveredPublisher is the part of one publisher's chain that an indexer has.
@@ -231,6 +239,9 @@ type CoveredPublisher struct {
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
+	// Above and Unsure are those of PublisherRole.
+	Above  uint64 `json:",omitzero"`
+	Unsure bool   `json:",omitzero"`
 	// Passed is the newest ad that the indexer has followed without its content, if that is above Mark.
 	Passed string `json:",omitempty"`
 	// OffChain and OffChainParts are those of PublisherRole.

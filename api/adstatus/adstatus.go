@@ -58,6 +58,18 @@ type Ad struct {
 	// Imported is true if storetheindex processed it and its index was imported. The time and the
 	// outcome are not known.
 	Imported bool `json:",omitempty"`
+	// Recent is set by an indexer of a replicated pool that has just processed the advertisement. Frontends and
+	// assigners use it to decide when the pool reports the advertisement as indexed, and omit it from their answers.
+	Recent *Recent `json:",omitempty"`
+	// Replicating is true if the advertisement is Pending only because too few replicas have it yet.
+	Replicating bool `json:",omitempty"`
+}
+
+// Recent describes an advertisement that an indexer processed less than a minute ago.
+type Recent struct {
+	Indexer    peer.ID
+	Replicas   int     // that the pool keeps
+	AgeSeconds float64 // since the indexer processed it
 }
 
 // Stages are the times of an announced advertisement's steps.

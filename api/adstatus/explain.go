@@ -141,6 +141,8 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 		r.say(refusalRemedy(a.SkipReason))
 	case a.Frozen:
 		r.is(isWaiting, "It came while the indexer took no new content. Another indexer of the pool fetches it, or this one does when it has space again.")
+	case a.Replicating:
+		r.is(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, or in a minute at the latest.")
 	case a.State == Pending:
 		r.is(isWaiting, "It waits to be indexed.")
 		if a.Reason != "" {

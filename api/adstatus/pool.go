@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -24,8 +25,10 @@ import (
 const (
 	// answerWithin is less than the 5 s that Curio waits.
 	answerWithin = 4 * time.Second
-	maxAnswer    = 8 << 20
-	askedAtOnce  = 64
+	// hungWithin replaces answerWithin for an indexer whose previous request timed out.
+	hungWithin  = 250 * time.Millisecond
+	maxAnswer   = 8 << 20
+	askedAtOnce = 64
 	// maxQuestions bounds the questions to the whole pool at once, because the API is public.
 	maxQuestions = 16
 	// probeWithin is more than the 15 s that an indexer takes to try a publisher. With the
@@ -47,6 +50,8 @@ type Pool struct {
 	client    *http.Client
 	within    time.Duration // in which an indexer answers
 	questions chan struct{} // one element for each under way
+	direct    bool          // the only server speaks for itself, whether it is a frontend or an indexer
+	timedOut  sync.Map      // the find URLs of indexers whose last request timed out
 }
 
 var _ Source = (*Pool)(nil)
@@ -57,17 +62,18 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 	if client == nil {
 		client = api.NewHTTPClient()
 	}
-	return &Pool{indexers, client, answerWithin, make(chan struct{}, maxQuestions)}
+	return &Pool{indexers: indexers, client: client, within: answerWithin, questions: make(chan struct{}, maxQuestions)}
 }
 
 // NewClient returns a Source over a frontend, which asks the indexers of its pool, or over one indexer.
 func NewClient(url string, client *http.Client) *Pool {
 	p := NewPool(func() []Indexer { return []Indexer{{Find: url}} }, client)
-	p.within = 2 * answerWithin
+	p.within, p.direct = 2*answerWithin, true
 	return p
 }
 
-// Ads counts an advertisement that is indexed anywhere as indexed.
+// Ads returns the status of advertisements in the pool. With one replica, an advertisement is indexed as soon as any
+// indexer has it. With more, it stays pending until the crash of an indexer can no longer turn it into "not found".
 func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
 	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) {
 		var one [1]Ad
@@ -89,6 +95,9 @@ func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
 			of = append(of, answer[n])
 		}
 		out[n] = merge(ad, of, partial == nil)
+		if !p.direct {
+			out[n] = confirm(out[n], of)
+		}
 	}
 	return out, partial
 }
@@ -151,8 +160,15 @@ func (p *Pool) Provider(ctx context.Context, id peer.ID) (json.RawMessage, error
 	if len(answers) == 0 {
 		return nil, partial
 	}
-	raw, err := json.Marshal(slices.MaxFunc(answers, judge.Newer))
+	raw, err := json.Marshal(p.mergeProvider(answers))
 	return raw, errors.Join(err, partial)
+}
+
+func (p *Pool) mergeProvider(records []*find.ProviderInfo) find.ProviderInfo {
+	if p.direct {
+		return *records[0]
+	}
+	return judge.Provider(records)
 }
 
 // askAll asks all indexers at once, and returns their answers in the order of indexers. If some
@@ -166,7 +182,7 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	select {
 	case p.questions <- struct{}{}:
 		defer func() { <-p.questions }()
-		got, errs = fetch.All(indexers, askedAtOnce, func(ix Indexer) (T, error) { return ask(ctx, ix) })
+		got, errs = fetch.All(indexers, askedAtOnce, func(ix Indexer) (T, error) { return askOne(ctx, p, ix, ask) })
 	case <-ctx.Done(): // too many clients ask: nothing is known
 	}
 	var missing []string
@@ -184,6 +200,43 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	}
 	slices.Sort(missing)
 	return answers, &find.PartialError{Missing: missing}
+}
+
+// askOne asks one indexer. If its previous request timed out, askOne waits only briefly, so that a hung indexer does not
+// delay every answer. The request still runs until its deadline, to find out whether the indexer has recovered.
+func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Context, Indexer) (T, error)) (T, error) {
+	run := func(ctx context.Context) (T, error) {
+		start := time.Now()
+		answer, err := ask(ctx, ix)
+		switch {
+		case ctx.Err() == nil:
+			p.timedOut.Delete(ix.Find)
+		case errors.Is(ctx.Err(), context.DeadlineExceeded) && time.Since(start) > p.within/2:
+			p.timedOut.Store(ix.Find, true)
+		}
+		return answer, err
+	}
+	if _, hung := p.timedOut.Load(ix.Find); !hung || p.direct {
+		return run(ctx)
+	}
+	type result struct {
+		answer T
+		err    error
+	}
+	done := make(chan result, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.within)
+		defer cancel()
+		answer, err := run(ctx)
+		done <- result{answer, err}
+	}()
+	select {
+	case r := <-done:
+		return r.answer, r.err
+	case <-time.After(hungWithin):
+		var none T
+		return none, context.DeadlineExceeded
+	}
 }
 
 // provider returns nil if the indexer does not know the provider.

@@ -1,8 +1,6 @@
 package fanout
 
 import (
-	"cmp"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -15,193 +13,204 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// ConfirmedFor is how long the holdings that a frozen backend reported may replace its
-// answer. Those of a backend that is not frozen never do: it may have indexed
-// something since.
-const ConfirmedFor = holdings.ReliedOn
+// Coverage decides whether an answer is complete although some backends did not respond. Its invariant is that no
+// content that the pool has reported as indexed is ever answered with "not found".
+//
+// The responding backends must have all the content in the unresponsive backend's report. That report is not current, so
+// there must also be a reason why newer content does not matter. There are two:
+//
+//   - The backend is frozen, and has promised to stay so. It has no newer content.
+//   - The backend is replicated (admin.Coverage.Replicas). The pool reports newer content as indexed only when enough
+//     other indexers have it too (holdings.Confirmed). This holds while fewer backends than there are replicas are
+//     unresponsive, and responding backends continue to ingest their publishers.
+//
+// Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from the
+// previous polling round is therefore compared with the current reports of the others. A crash during continuous ingest
+// then costs no lookup.
 
-// Holdings are the parts of chains that one backend has, and when it was asked for
-// them.
-type Holdings struct {
-	Backend string // as in Backend.Name
-	AsOf    time.Time
-	// HeldFor is how long from AsOf the backend is sure to stay frozen. Its holdings
-	// stay valid for this time, or for ConfirmedFor if it is 0.
-	HeldFor  time.Duration
-	Coverage admin.Coverage
-	// Rough is true if the assigner reported the holdings. It knows only the ranges,
-	// so only a whole copy on other backends can replace this one.
-	Rough bool
-
-	known branch.Known // the ends of frozen backends that this one was seen to have
-}
-
-func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
-	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed)
-}
-
-// until is how long what was said may stand for the backend's own answer.
-func (h Holdings) until() time.Time {
-	if h.Coverage.Frozen {
-		return h.AsOf.Add(cmp.Or(h.HeldFor, ConfirmedFor))
-	}
-	return h.AsOf.Add(ConfirmedFor)
-}
-
-func (h Holdings) heldAt(now time.Time) bool {
-	return h.Coverage.Frozen && now.Before(h.AsOf.Add(h.HeldFor))
-}
-
-// coverage tells which backends an answer can do without, because the backends that
-// answered have all that the silent ones hold. It is safe for concurrent use.
+// coverage is an immutable view of the backends' holdings. It is safe for concurrent use.
 type coverage struct {
-	moved map[string]bool      // former addresses: the indexer has answered at another backend since, as in Kubernetes
-	until map[string]time.Time // how long what frozen backends said may stand
-	// versions tell, by backend, whether it holds the same as before.
+	// moved are former addresses: the indexer has since answered at another backend, as happens in Kubernetes.
+	moved map[string]bool
+	// versions identify each backend's roles and ranges.
 	versions map[string]string
-	by       map[peer.ID][]holding
-	decided  sync.Map // from the names of those silent to whether the answer is complete without them
+	// supply is the content of the backends whose reports are recent.
+	supply map[peer.ID][]holding
+	// frozen and replicated are what other backends must have to replace a backend, by its name.
+	frozen, replicated map[string]requirement
+	// verdicts caches a verdict for each set of unresponsive backends.
+	verdicts sync.Map
 }
 
-// holding is what one backend holds of one publisher.
+// requirement is the content of one backend that others must have.
+type requirement struct {
+	content  []holding
+	until    time.Time // after which the backend cannot be replaced
+	replicas int       // 0 for a frozen backend
+}
+
+// verdict says for each of some unresponsive backends which of its requirements the other backends meet.
+type verdict []struct{ frozen, replicated bool }
+
+// holding is what one backend has of one publisher.
 type holding struct {
 	backend string
 	rough   bool
+	frozen  bool
 	part    holdings.Part
 	end     branch.End
 	known   branch.Known
-	admin.CoveredPublisher
+	*admin.CoveredPublisher
 }
 
-func newCoverage(all []Holdings) *coverage {
-	c := &coverage{until: make(map[string]time.Time), by: make(map[peer.ID][]holding), versions: make(map[string]string)}
+// content returns what the backend has of each publisher.
+func (h Holdings) content() []holding {
+	content := make([]holding, len(h.Coverage.Publishers))
+	for i := range content {
+		p := &h.Coverage.Publishers[i]
+		part := holdings.Part{Ranges: p.Ranges, Height: p.Height, Empty: p.Mark == "" && max(p.Height, p.Top) == 0, Leans: len(p.Lacks) > 0}
+		content[i] = holding{h.Backend, h.Rough, h.Coverage.Frozen, part, h.end(p), h.known, p}
+	}
+	return content
+}
+
+// newCoverage returns the coverage of these holdings at a time.
+func newCoverage(all []Holdings, now time.Time) *coverage {
+	c := &coverage{
+		versions: make(map[string]string), supply: make(map[peer.ID][]holding),
+		frozen: make(map[string]requirement), replicated: make(map[string]requirement),
+	}
 	for _, h := range all {
+		if n := h.Coverage.Replicas; n > 1 {
+			// The expiry protects against a polling loop that has stalled, as in a process that was suspended.
+			c.replicated[h.Backend] = requirement{h.baseline().content(), now.Add(ConfirmedFor), n}
+		}
+		if now.After(h.until()) {
+			continue
+		}
+		content := h.content()
 		c.versions[h.Backend] = h.Coverage.Version
 		if h.Coverage.Frozen {
-			c.until[h.Backend] = h.until()
+			c.frozen[h.Backend] = requirement{content: content, until: h.until()}
 		}
-		for _, p := range h.Coverage.Publishers {
-			part := holdings.Part{Ranges: p.Ranges, Height: p.Height, Empty: p.Mark == "" && max(p.Height, p.Top) == 0, Leans: len(p.Lacks) > 0}
-			c.by[p.Publisher] = append(c.by[p.Publisher], holding{h.Backend, h.Rough, part, h.end(&p), h.known, p})
+		for _, p := range content {
+			c.supply[p.Publisher] = append(c.supply[p.Publisher], p)
 		}
 	}
 	return c
 }
 
-// dispensable tells whether the answer is complete without the silent backends, which
-// are sorted. A backend that is not frozen, or did not report its holdings lately, is
-// always needed.
-func (c *coverage) dispensable(silent []string, now time.Time) bool {
-	if silent = slices.DeleteFunc(silent, func(name string) bool { return c.moved[name] }); len(silent) == 0 {
+// dispensable reports whether an answer is complete without the unresponsive backends, which must be sorted.
+func (c *coverage) dispensable(unresponsive []string, now time.Time) bool {
+	unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return c.moved[name] })
+	if len(unresponsive) == 0 {
 		return true
 	}
-	for _, name := range silent {
-		if until, known := c.until[name]; !known || now.After(until) {
+	for _, name := range unresponsive {
+		if now.After(c.frozen[name].until) && now.After(c.replicated[name].until) {
 			return false
 		}
 	}
-	key := strings.Join(silent, "\n")
-	if covered, known := c.decided.Load(key); known {
-		return covered.(bool)
+	var replicas []int // of the backends that may have newer content
+	for i, met := range c.verdictOn(unresponsive) {
+		frozen, replicated := c.frozen[unresponsive[i]], c.replicated[unresponsive[i]]
+		switch {
+		case met.frozen && !now.After(frozen.until):
+		case met.replicated && !now.After(replicated.until):
+			replicas = append(replicas, replicated.replicas)
+		default:
+			return false
+		}
 	}
-	covered := true
-	for _, all := range c.by {
-		covered = covered && coveredWithout(all, silent)
-	}
-	c.decided.Store(key, covered)
-	return covered
+	return len(replicas) == 0 || len(replicas) < slices.Min(replicas)
 }
 
-// coveredWithout tells whether the other backends have all that silent ones hold of a
-// publisher: its whole chain, on their branch and as far as they have come, or else each of their ranges.
-func coveredWithout(all []holding, silent []string) bool {
-	for _, g := range all {
-		if !slices.Contains(silent, g.backend) {
-			continue
-		}
-		var left []holdings.Part
-		var offChain []string
-		for _, h := range all {
-			if h.part.Empty = h.part.Empty || !h.known.Has(h.end, g.end); !slices.Contains(silent, h.backend) {
-				left = append(left, h.part)
-				offChain = append(offChain, h.OffChainParts...)
+// verdictOn compares the requirements of the unresponsive backends with what the others have. Concurrent lookups share
+// the work, which is linear in the number of publishers.
+func (c *coverage) verdictOn(unresponsive []string) verdict {
+	key := strings.Join(unresponsive, "\n")
+	compute, known := c.verdicts.Load(key)
+	if !known {
+		names := slices.Clone(unresponsive)
+		compute, _ = c.verdicts.LoadOrStore(key, sync.OnceValue(func() verdict {
+			v := make(verdict, len(names))
+			for i, name := range names {
+				v[i].frozen = c.meets(c.frozen, name, names, replacesFrozen)
+				v[i].replicated = c.meets(c.replicated, name, names, replacesReplica)
+			}
+			return v
+		}))
+	}
+	return compute.(func() verdict)()
+}
+
+// meets reports whether a backend has a requirement of this kind, and the responding backends meet it.
+func (c *coverage) meets(kind map[string]requirement, name string, unresponsive []string, replaces func([]holding, holding) bool) bool {
+	r, exists := kind[name]
+	var responding []holding
+	for _, needed := range r.content {
+		responding = responding[:0]
+		for _, h := range c.supply[needed.Publisher] {
+			if !slices.Contains(unresponsive, h.backend) {
+				responding = append(responding, h)
 			}
 		}
-		has := func(stretch admin.Range, height uint64) bool { return holdings.Copies(left, stretch, height, 1) > 0 }
-		// What an owner has above its mark cannot be compared: another backend may have only some of it.
-		if g.Role == admin.RoleOwner && (g.More || len(g.Gaps) > 0) {
-			return false
-		}
-		if g.OffChain && !holdings.OffChainCovered(g.OffChainParts, offChain) {
-			return false
-		}
-		if g.Role == admin.RoleOwner && g.part.Empty || has(admin.Range{}, max(g.Height, g.Top)) {
-			continue
-		}
-		if g.rough || len(g.Also) > 0 || g.Top > 0 || slices.ContainsFunc(g.Ranges, func(r admin.Range) bool { return !has(r, g.Height) }) {
+		if !replaces(responding, needed) {
 			return false
 		}
 	}
-	return true
+	return exists
 }
 
-// SetHoldings replaces the known holdings of all backends. From then on an answer is
-// complete without a frozen backend if the backends that answered have all that it
-// holds. Holdings that are too old, or of a backend that the Finder does not ask, do
-// not count.
-func (f *Finder) SetHoldings(all []Holdings) {
-	f.setting.Lock()
-	defer f.setting.Unlock()
-	f.told = all
-	f.cover()
+// replacesFrozen reports whether the responding backends have all that a frozen backend has of a publisher.
+func replacesFrozen(responding []holding, needed holding) bool {
+	// Content above an owner's checkpoint cannot be compared exactly: another backend may have only some of it.
+	if needed.Role == admin.RoleOwner && (needed.More || len(needed.Gaps) > 0) {
+		return false
+	}
+	return contains(responding, needed)
 }
 
-// cover works out what the backends that are asked hold. The caller holds setting.
-func (f *Finder) cover() {
-	links, now := f.links.Load().all, time.Now()
-	all := slices.SortedFunc(slices.Values(f.told), func(a, b Holdings) int { return cmp.Compare(a.Backend, b.Backend) })
-	all = slices.DeleteFunc(all, func(h Holdings) bool {
-		return !slices.ContainsFunc(links, func(l *link) bool { return l.Name == h.Backend })
-	})
-	newest, moved := make(map[peer.ID]time.Time), make(map[string]bool)
-	for _, h := range all {
-		if id := h.Coverage.ID; id != "" && h.AsOf.After(newest[id]) {
-			newest[id] = h.AsOf
+// replacesReplica reports whether the responding backends have what a replicated backend has of a publisher, and, if that
+// backend is an owner, one of them continues to ingest the publisher.
+//
+// In a large pool some owner always has a backlog. Advertisements above the checkpoint are compared by their number,
+// because all owners apply them in the same order.
+func replacesReplica(responding []holding, needed holding) bool {
+	continues := func(h holding) bool {
+		applied := h.Height
+		if !h.Unsure {
+			applied += h.Above
 		}
+		return h.Role == admin.RoleOwner && !h.frozen && applied >= progress(needed.CoveredPublisher)
 	}
-	all = slices.DeleteFunc(all, func(h Holdings) bool {
-		moved[h.Backend] = newest[h.Coverage.ID].Sub(h.AsOf) >= holdingsEvery
-		return moved[h.Backend] || now.After(h.until())
-	})
-	c := newCoverage(append(all, expected(links, f.told, now)...))
-	c.moved = moved
-	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
-		f.forget()
+	if needed.Role == admin.RoleOwner && !slices.ContainsFunc(responding, continues) {
+		return false
 	}
-	f.coverage.Store(c)
-	spare := 0
-	for _, h := range all {
-		if c.dispensable([]string{h.Backend}, time.Now()) {
-			spare++
-		}
-	}
-	f.metrics.spare.Set(float64(spare))
+	return contains(responding, needed)
 }
 
-// expected returns empty holdings for backends that DNS has added and that never answered, while another one is
-// held: in Kubernetes a restarted indexer has a new address before it answers there. What that indexer holds
-// counts at its old address.
-func expected(links []*link, all []Holdings, now time.Time) (empty []Holdings) {
-	var held time.Duration
-	for _, h := range all {
-		if h.heldAt(now) && !h.Rough {
-			held = max(held, h.until().Sub(now))
-		}
+// progress returns an upper bound of the number of a chain's advertisements that an indexer has applied.
+func progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p.Top) }
+
+// contains reports whether the responding backends have a holding's content up to its checkpoint: either the complete
+// chain, on the same branch and at least to the same height, or each of its ranges.
+func contains(responding []holding, needed holding) bool {
+	var parts []holdings.Part
+	var offChain []string
+	for _, h := range responding {
+		h.part.Empty = h.part.Empty || !h.known.Has(h.end, needed.end)
+		parts = append(parts, h.part)
+		offChain = append(offChain, h.OffChainParts...)
 	}
-	for _, l := range links {
-		if held > 0 && l.joined && l.heard.Load() == nil && !slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name }) {
-			empty = append(empty, Holdings{Backend: l.Name, AsOf: now, HeldFor: held, Coverage: admin.Coverage{Frozen: true}})
-		}
+	has := func(stretch admin.Range, height uint64) bool { return holdings.Copies(parts, stretch, height, 1) > 0 }
+	switch {
+	case needed.OffChain && !holdings.OffChainCovered(needed.OffChainParts, offChain):
+		return false
+	case needed.Role == admin.RoleOwner && needed.part.Empty, has(admin.Range{}, max(needed.Height, needed.Top)):
+		return true
+	case needed.rough || len(needed.Also) > 0 || needed.Top > 0:
+		return false
 	}
-	return empty
+	return !slices.ContainsFunc(needed.Ranges, func(r admin.Range) bool { return !has(r, needed.Height) })
 }

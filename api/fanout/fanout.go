@@ -16,8 +16,8 @@
 //   - A backend whose filter says that it lacks the key is not asked, and counts as
 //     one that has answered (Config.Filters). One in a thousand answers that found
 //     nothing is doubted: the Finder then asks such backends too (Doubted).
-//   - An answer is complete without a frozen backend if the backends that answered
-//     have all that it holds (SetHoldings).
+//   - An answer is complete without a frozen or replicated backend if the backends that
+//     answered have all of its content (SetHoldings).
 //   - What the denylist of one backend denies is denied, even if others have results
 //     (find.DeniedError). A denial counts as an answer.
 //   - The answer as a set does not depend on the order in which backends
@@ -249,13 +249,12 @@ func (f *Finder) tripped(backend string, from, to gobreaker.State, failure error
 	}
 }
 
-// Providers is the union of what the backends list, sorted by peer ID. Of
-// several records of one provider it is the newest.
+// Providers returns the providers of all backends, sorted by peer ID, with one merged record each.
 func (f *Finder) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	lists, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) ([]find.ProviderInfo, error) {
 		return l.Finder.Providers(ctx)
 	})
-	return newestOfEach(slices.Concat(lists...)), partial(ctx, missing)
+	return mergeProviders(slices.Concat(lists...)), f.incomplete(ctx, missing)
 }
 
 // partial is the error that ends an answer with those missing.

@@ -1,140 +1,162 @@
 package fanout
 
 import (
-	"context"
-	"errors"
+	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/branch"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// How often the frontend asks backends for their holdings, how long a backend may take to
-// answer, and how many are asked at once.
-const (
-	holdingsEvery  = 3 * time.Second
-	holdingsWithin = 2 * time.Second
-	holdingsAtOnce = 32
-)
+// ConfirmedFor is how long a backend's report counts as current. For this long a frozen backend is assumed to stay
+// frozen, and any backend's content can replace that of another.
+const ConfirmedFor = holdings.ReliedOn
 
-// Teller reports what a backend holds. An admin.Client of the backend's find API is
-// one.
-type Teller interface {
-	Coverage(ctx context.Context) (admin.Coverage, error)
+// Holdings are the parts of chains that one backend has, and when it was asked for them.
+type Holdings struct {
+	Backend string // as in Backend.Name
+	AsOf    time.Time
+	// HeldFor is how long from AsOf the backend is sure to stay frozen. Its holdings stay valid for this time, or for
+	// ConfirmedFor if it is 0.
+	HeldFor  time.Duration
+	Coverage admin.Coverage
+	// Rough is true if the assigner reported the holdings. It knows only the ranges, so only a complete replica on other
+	// backends can replace this backend.
+	Rough bool
+
+	known    branch.Known // the ends of other backends that this one was seen to have
+	previous *Holdings    // of the previous polling round, if that was recent
+	silent   bool         // the backend did not answer in this polling round
 }
 
-// FollowHoldings asks the backends for their holdings every few seconds until ctx
-// ends, and calls SetHoldings. more may be nil; it returns what the assigner knows of
-// the same backends. The newer report of a backend counts. While a backend is sure to
-// stay frozen, its own report does.
-func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) []Holdings) error {
-	tick := time.Tick(holdingsEvery)
-	last := make(map[string]Holdings)
-	var known map[string]branch.Known
+func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
+	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed)
+}
+
+// until returns the time up to which the report counts as current.
+func (h Holdings) until() time.Time {
+	if h.Coverage.Frozen {
+		return h.AsOf.Add(cmp.Or(h.HeldFor, ConfirmedFor))
+	}
+	return h.AsOf.Add(ConfirmedFor)
+}
+
+func (h Holdings) heldAt(now time.Time) bool {
+	return h.Coverage.Frozen && now.Before(h.AsOf.Add(h.HeldFor))
+}
+
+// baseline returns the report that other backends must match to replace this replicated backend.
+func (h Holdings) baseline() Holdings {
+	if h.previous != nil {
+		return *h.previous
+	}
+	return h
+}
+
+// after returns h with the report of the previous polling round as its baseline, if that is recent enough for
+// holdings.ReportedAfter.
+func (h Holdings) after(previous Holdings) Holdings {
+	recent := h.AsOf.Sub(previous.AsOf) <= holdingsEvery+time.Second
+	if recent && previous.Coverage.Replicas > 1 && previous.Coverage.ID == h.Coverage.ID {
+		previous.previous, previous.known = nil, nil
+		h.previous = &previous
+	}
+	return h
+}
+
+// withProgressOf returns the assigner's report h, with the progress from the backend's own report wherever that is
+// further. The assigner notices new roles promptly, but reads the progress of a large indexer less often than frontends do.
+func (h Holdings) withProgressOf(own Holdings) Holdings {
+	if own.Coverage.ID != h.Coverage.ID || len(own.Coverage.Publishers) == 0 {
+		return h
+	}
+	reported := make(map[peer.ID]*admin.CoveredPublisher, len(own.Coverage.Publishers))
+	for i := range own.Coverage.Publishers {
+		p := &own.Coverage.Publishers[i]
+		reported[p.Publisher] = p
+	}
+	h.Coverage.Publishers = slices.Clone(h.Coverage.Publishers)
+	for i := range h.Coverage.Publishers {
+		p := &h.Coverage.Publishers[i]
+		if q := reported[p.Publisher]; q != nil && slices.Equal(p.Ranges, q.Ranges) && progress(q) > progress(p) {
+			*p = *q
+		}
+	}
+	return h
+}
+
+// SetHoldings replaces the known holdings of all backends. From then on, an answer is complete without a frozen or
+// replicated backend if the backends that answered have all of its content. Holdings of a backend that the Finder does not
+// ask are ignored.
+func (f *Finder) SetHoldings(all []Holdings) {
+	f.setting.Lock()
+	defer f.setting.Unlock()
+	f.told = all
+	f.cover()
+}
+
+// cover computes the coverage of the current backends. The caller must hold f.setting.
+func (f *Finder) cover() {
+	links, now := f.links.Load().all, time.Now()
 	var all []Holdings
-	for {
-		began := time.Now()
-		last = f.askHoldings(ctx, last)
-		newest := make(map[string]Holdings)
-		add := func(h Holdings) {
-			if known := newest[h.Backend]; h.AsOf.After(known.AsOf) && !(h.Rough && known.heldAt(time.Now())) {
-				newest[h.Backend] = h
-			}
+	newest := make(map[peer.ID]time.Time)
+	for _, h := range f.told {
+		i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
+		if i < 0 {
+			continue
 		}
-		for _, h := range last {
-			add(h)
+		if heard := links[i].heard.Load(); heard != nil && heard.Sub(h.baseline().AsOf) > ConfirmedFor {
+			// The backend answers lookups but not polls, so the pool may have reported content that is missing from h.
+			h.Coverage.Replicas = 0
 		}
-		if more != nil {
-			for _, h := range more(ctx) {
-				add(h)
-			}
+		if id := h.Coverage.ID; id != "" && h.AsOf.After(newest[id]) {
+			newest[id] = h.AsOf
 		}
-		for _, h := range all { // the assigner may forget a former address first, and which indexer was there
-			if _, asked := last[h.Backend]; asked && h.Coverage.ID != "" && newest[h.Backend].AsOf.IsZero() {
-				add(Holdings{Backend: h.Backend, AsOf: h.AsOf, Coverage: admin.Coverage{ID: h.Coverage.ID}})
-			}
-		}
-		known = f.askBranches(ctx, newest, known, func(name string) bool { return !last[name].AsOf.Before(began) })
-		all = make([]Holdings, 0, len(newest))
-		for name, h := range newest {
-			h.known = known[name]
-			all = append(all, h)
-		}
-		f.SetHoldings(all)
-		for _, l := range f.links.Load().all { // not before: a frontend is ready once it knows what it can do without
-			if !last[l.Name].AsOf.Before(began) {
-				l.noteAnswer()
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick:
-		}
+		all = append(all, h)
 	}
-}
-
-// askAll asks all backends at once, and returns the answers by the backends' names.
-func askAll[A any](f *Finder, ask func(*link) A) map[string]A {
-	links, byName := f.links.Load().all, make(map[string]A)
-	answers, _ := fetch.All(links, holdingsAtOnce, func(l *link) (A, error) { return ask(l), nil })
-	for n, l := range links {
-		byName[l.Name] = answers[n]
-	}
-	return byName
-}
-
-// askHoldings asks all backends at once. Of those that do not answer, what they said last counts.
-func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[string]Holdings {
-	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
-	defer cancel()
-	return askAll(f, func(l *link) Holdings {
-		if l.Teller == nil {
-			return Holdings{}
-		}
-		start := time.Now()
-		c, err := l.Teller.Coverage(ctx)
-		switch {
-		case err == nil:
-			held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
-			return Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c}
-		case !errors.Is(err, admin.ErrNotSupported):
-			return last[l.Name]
-		case l.answersLookups(ctx):
-			l.noteAnswer()
-		}
-		return Holdings{}
+	moved := make(map[string]bool)
+	all = slices.DeleteFunc(all, func(h Holdings) bool {
+		moved[h.Backend] = newest[h.Coverage.ID].Sub(h.AsOf) >= holdingsEvery
+		return moved[h.Backend]
 	})
-}
-
-// askBranches asks the backends that answer whether they are on the branches of the frozen ones. It
-// returns what is known of each backend that can be asked.
-func (f *Finder) askBranches(ctx context.Context, all map[string]Holdings, was map[string]branch.Known, answers func(name string) bool) map[string]branch.Known {
-	frozen := make(map[peer.ID][]branch.End)
+	c := newCoverage(append(all, expected(links, f.told, moved, now)...), now)
+	c.moved = moved
+	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
+		f.forget()
+	}
+	f.coverage.Store(c)
+	spare := 0
 	for _, h := range all {
-		for i := 0; i < len(h.Coverage.Publishers) && h.Coverage.Frozen; i++ {
-			p := &h.Coverage.Publishers[i]
-			frozen[p.Publisher] = append(frozen[p.Publisher], h.end(p))
+		if c.dispensable([]string{h.Backend}, now) {
+			spare++
 		}
 	}
-	return askAll(f, func(l *link) branch.Known {
-		w, ok := l.Teller.(branch.Witness)
-		if !ok {
-			return nil
+	f.metrics.spare.Set(float64(spare))
+}
+
+// expected returns empty holdings for addresses that DNS has added and that have never answered, while another backend is
+// restarting or has crashed. In Kubernetes a restarted indexer has its new address before it answers there. Its content
+// is accounted for at its old address.
+func expected(links []*link, all []Holdings, moved map[string]bool, now time.Time) (empty []Holdings) {
+	var valid time.Duration
+	for _, h := range all {
+		switch {
+		case h.heldAt(now) && !h.Rough:
+			valid = max(valid, h.until().Sub(now))
+		case h.silent && h.Coverage.Replicas > 1 && !moved[h.Backend]:
+			valid = max(valid, ConfirmedFor)
 		}
-		h, silent := all[l.Name], !answers(l.Name)
-		var questions []branch.Question
-		for _, p := range h.Coverage.Publishers {
-			for _, other := range frozen[p.Publisher] {
-				if other.Indexer != h.Coverage.ID {
-					questions = append(questions, branch.Question{Own: h.end(&p), Other: other, Unasked: silent || p.Role != admin.RoleOwner})
-				}
-			}
+	}
+	for _, l := range links {
+		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name })
+		if valid > 0 && l.joined && l.heard.Load() == nil && !reported {
+			empty = append(empty, Holdings{Backend: l.Name, AsOf: now, HeldFor: valid, Coverage: admin.Coverage{Frozen: true}})
 		}
-		known, _ := was[l.Name].Ask(ctx, w, questions) // what is not known counts as another branch
-		return known
-	})
+	}
+	return empty
 }

@@ -5,17 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// Provider returns the newest record of a provider. It is ErrNotFound only if
-// every backend said so, and denied if one denies it.
+// Provider returns the merged record of a provider. It returns ErrNotFound only if the answer is complete, and a
+// denial if any backend denies the provider.
 func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	type known struct {
 		info   *find.ProviderInfo
@@ -28,25 +30,32 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 		}
 		return k, err
 	})
-	var newest *find.ProviderInfo
+	var records []*find.ProviderInfo
 	var first denial
 	for _, k := range found {
 		if k.denied != nil {
-			first.add(k.denied.Reason, k.denied) // in an order, if not that of names
+			first.add(k.denied.Reason, k.denied) // the order of reasons makes the choice deterministic
 		}
-		info := k.info
-		if info != nil && (newest == nil || judge.Newer(info, newest) > 0) {
-			newest = info
+		if k.info != nil {
+			records = append(records, k.info)
 		}
 	}
 	if first.err != nil {
 		return nil, first.err
 	}
-	err := partial(ctx, missing)
-	if newest == nil && err == nil {
-		return nil, find.ErrNotFound
+	err := f.incomplete(ctx, missing)
+	if len(records) == 0 {
+		return nil, cmp.Or(err, find.ErrNotFound)
 	}
-	return newest, err
+	return new(judge.Provider(records)), err
+}
+
+// incomplete returns the error that ends an answer without the missing backends, or nil if the others replace them.
+func (f *Finder) incomplete(ctx context.Context, missing []string) error {
+	if ctx.Err() == nil && f.coverage.Load().dispensable(slices.Sorted(slices.Values(missing)), time.Now()) {
+		return nil
+	}
+	return partial(ctx, missing)
 }
 
 // Stats is the sum over the backends, and their longest time. Multihashes that several
@@ -85,6 +94,13 @@ func scatter[T any](ctx context.Context, f *Finder, links []*link, within time.D
 	for i, l := range links {
 		go func() {
 			a, start := answer{backend: i}, time.Now()
+			ctx := ctx
+			if l.breaker.State() == gobreaker.StateHalfOpen && !l.heardWithin(holdingsEvery+holdingsWithin) {
+				// The backend is probably still hung, so it gets only the time of a lookup.
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, f.wait())
+				defer cancel()
+			}
 			a.err = l.askPlainly(func() (err error) {
 				defer recovered(&err)
 				a.value, err = call(ctx, l)
@@ -115,10 +131,16 @@ func scatter[T any](ctx context.Context, f *Finder, links []*link, within time.D
 	return values, missingOf(links, errs)
 }
 
-// newestOfEach keeps the newest record of each provider, sorted by peer ID.
-func newestOfEach(infos []find.ProviderInfo) []find.ProviderInfo {
-	slices.SortFunc(infos, func(a, b find.ProviderInfo) int {
-		return cmp.Or(cmp.Compare(a.AddrInfo.ID, b.AddrInfo.ID), judge.Newer(&b, &a))
-	})
-	return slices.CompactFunc(infos, func(a, b find.ProviderInfo) bool { return a.AddrInfo.ID == b.AddrInfo.ID })
+// mergeProviders merges the records of each provider into one, and sorts the result by peer ID.
+func mergeProviders(infos []find.ProviderInfo) []find.ProviderInfo {
+	byID := make(map[peer.ID][]*find.ProviderInfo)
+	for i := range infos {
+		id := infos[i].AddrInfo.ID
+		byID[id] = append(byID[id], &infos[i])
+	}
+	var merged []find.ProviderInfo
+	for _, id := range slices.Sorted(maps.Keys(byID)) {
+		merged = append(merged, judge.Provider(byID[id]))
+	}
+	return merged
 }

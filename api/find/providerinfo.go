@@ -41,6 +41,9 @@ type ProviderInfo struct {
 	// LastError is the newest error with the publisher's chain, or empty.
 	LastError     string    `json:",omitempty"`
 	LastErrorTime time.Time `json:",omitzero"`
+	// Replica is set by an indexer that owns the publisher in a replicated pool. It is a Signpost extension, and
+	// absent from the answers of frontends and assigners.
+	Replica *ReplicaProgress `json:",omitempty"`
 }
 
 // ExtendedProviders are the further identities of a provider, for its whole

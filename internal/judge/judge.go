@@ -5,8 +5,6 @@
 package judge
 
 import (
-	"bytes"
-	"encoding/json"
 	"math"
 	"slices"
 
@@ -319,27 +317,4 @@ func (n newest) missing(readings []Reading) int {
 		}
 	}
 	return int(min(n.height-min(most, n.height), math.MaxInt32)) // indexers may say anything
-}
-
-// Newer orders two records of one provider that different indexers have: positive if a is
-// the one to believe. An indexer that takes new content knows more than a frozen one, which
-// passes advertisements without their content. The order is total, down to the bytes, so
-// that the order in which indexers answer does not matter.
-func Newer(a, b *find.ProviderInfo) int {
-	follows := func(p *find.ProviderInfo) bool { return p.FrozenAtTime.IsZero() && p.LastAdvertisement.Defined() }
-	if follows(a) != follows(b) {
-		if follows(a) {
-			return 1
-		}
-		return -1
-	}
-	if c := a.LastAdvertisementTime.Compare(b.LastAdvertisementTime); c != 0 {
-		return c
-	}
-	aJSON, aErr := json.Marshal(a)
-	bJSON, bErr := json.Marshal(b)
-	if aErr != nil || bErr != nil {
-		return 0 // neither can be sent to anyone
-	}
-	return bytes.Compare(aJSON, bJSON)
 }

@@ -220,6 +220,7 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, to []Client) {
 	}
 	p.version = max(p.version+1, uint64(now.UnixMilli()))
 	m.Version, m.Time, m.Assigner = p.version, now, p.cfg.ID
+	m.Replicas = p.cfg.Replication
 	for _, l := range p.requests().Added {
 		m.Added = append(m.Added, l.String())
 	}

@@ -130,6 +130,9 @@ type RoleState struct {
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
+	// AppliedAbove is the number of advertisements above Stand that an owner has applied. It is an upper bound if Behind
+	// or Unsure is set.
+	AppliedAbove uint64
 }
 
 // RoleStates returns the state of all publishers that the store owns or holds, and a version string that
@@ -210,6 +213,9 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			st.Top, st.Unsure = w.Height, w.Pending > 0 || w.Scans > 0
 		}
 		st.LeftOut = known.LeftOut
+	}
+	if a.Role == rows.RoleOwner && (!s.Frozen.Load() || len(a.Above) > 0) {
+		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
 	if w.Scans == 0 {
 		return st, nil

@@ -1,0 +1,221 @@
+package fanout
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// replica is holds for a backend of a pool with two replicas that is not frozen.
+func replica(backend string, at time.Time, words string) Holdings {
+	h := holds(backend, at, words)
+	h.Coverage.Frozen, h.Coverage.Replicas = false, 2
+	return h
+}
+
+func TestWhenReplicasReplaceABackendThatIngests(t *testing.T) {
+	first := func(h *Holdings) *admin.CoveredPublisher { return &h.Coverage.Publishers[0] }
+	for _, c := range []struct {
+		name    string
+		a, b, c string
+		change  func(a, b *Holdings)
+		want    map[string]bool // by unresponsive backends
+	}{
+		{name: "two replicas", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": true, "b": true, "c": true, "a b": false}},
+		{name: "one replica", a: "p[..]@5 q[..]@1", b: "p[..]@5", want: map[string]bool{"a": false, "b": true}},
+		{name: "a replica lags", a: "p[..]@5", b: "p[..]@4", want: map[string]bool{"a": false, "b": true}},
+		{name: "two failures may hide a new publisher", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a c": false}},
+		{name: "three replicas", a: "p[..]@5", b: "p[..]@5", c: "p[..]@5", want: map[string]bool{"a b": true, "a b c": false},
+			change: func(a, b *Holdings) { a.Coverage.Replicas, b.Coverage.Replicas = 3, 3 }},
+		{name: "the pool is not replicated", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": false, "b": true},
+			change: func(a, _ *Holdings) { a.Coverage.Replicas = 0 }},
+		{name: "the other replica is frozen", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": false, "b": true, "b c": true},
+			change: func(_, b *Holdings) { b.Coverage.Frozen = true }},
+		{name: "the other replica is a holder", a: "p[..x][x..]@5", b: "p[..x]", want: map[string]bool{"a": false, "b": true}},
+		{name: "a holder and an owner form a replica", a: "p[..]@5", b: "p[..x]", c: "p[x..]@5", want: map[string]bool{"a": true, "b": true}},
+		{name: "both have a backlog", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": true, "b": true},
+			change: func(a, b *Holdings) {
+				first(a).More, first(a).Above, first(b).More, first(b).Above = true, 70, true, 70
+			}},
+		{name: "one has applied more of its backlog", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": false, "b": true},
+			change: func(a, b *Holdings) { first(a).Above, first(b).Above = 70, 69 }},
+		{name: "one has skipped advertisements", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": false},
+			change: func(a, b *Holdings) { first(a).Above, first(b).Above, first(b).Unsure = 1, 70, true }},
+		{name: "both are in their first sync", a: "p[..]@0", b: "p[..]@0", want: map[string]bool{"a": false, "b": true},
+			change: func(a, _ *Holdings) { first(a).Above = 1 }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			now := time.Now()
+			all := []Holdings{replica("a", now, c.a), replica("b", now, c.b), replica("c", now, c.c)}
+			if c.change != nil {
+				c.change(&all[0], &all[1])
+			}
+			cov := newCoverage(all, now)
+			for names, want := range c.want {
+				if got := cov.dispensable(strings.Fields(names), now); got != want {
+					t.Errorf("dispensable(%s) = %v, want %v", names, got, want)
+				}
+				if cov.dispensable(strings.Fields(names), now.Add(ConfirmedFor+1)) {
+					t.Errorf("dispensable(%s) = true although polling has stalled", names)
+				}
+			}
+		})
+	}
+}
+
+// ingesting is a backend of a replicated pool that owns the publisher p.
+type ingesting struct {
+	name   string
+	height atomic.Uint64
+	down   atomic.Bool
+}
+
+func (b *ingesting) Coverage(context.Context) (admin.Coverage, error) {
+	if b.down.Load() {
+		return admin.Coverage{}, admin.ErrUnavailable
+	}
+	return b.report(b.height.Load()).Coverage, nil
+}
+
+func (b *ingesting) report(height uint64) Holdings {
+	h := replica(b.name, time.Now(), "p[..]@0")
+	h.Coverage.Publishers[0].Height = height
+	return h
+}
+
+// followTwo polls two replicas. The assigner relays the report in relayed, if there is one.
+func followTwo(t *testing.T) (f *Finder, a, b *ingesting, relayed *atomic.Pointer[Holdings]) {
+	a, b, relayed = &ingesting{name: "a"}, &ingesting{name: "b"}, new(atomic.Pointer[Holdings])
+	f = New(Config{Backends: []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}}})
+	go f.FollowHoldings(t.Context(), func(context.Context) []Holdings {
+		if h := relayed.Load(); h != nil {
+			return []Holdings{*h}
+		}
+		return nil
+	})
+	time.Sleep(holdingsEvery / 2)
+	return f, a, b, relayed
+}
+
+func wantDispensable(t *testing.T, f *Finder, want bool, when string) {
+	t.Helper()
+	if got := f.coverage.Load().dispensable([]string{"a"}, time.Now()); got != want {
+		t.Errorf("%s: dispensable = %v, want %v", when, got, want)
+	}
+}
+
+func TestAReplicaHasOneRoundToCatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, b, _ := followTwo(t)
+		for round := range uint64(5) {
+			a.height.Store(round + 1)
+			b.height.Store(round)
+			time.Sleep(holdingsEvery)
+			wantDispensable(t, f, true, "b is slightly behind")
+		}
+		a.down.Store(true)
+		time.Sleep(holdingsEvery)
+		wantDispensable(t, f, false, "b has not reached a's last report")
+		b.height.Store(a.height.Load())
+		time.Sleep(holdingsEvery)
+		wantDispensable(t, f, true, "b has caught up")
+		time.Sleep(time.Hour)
+		wantDispensable(t, f, true, "an hour later")
+	})
+}
+
+func TestTheAssignerRelaysTheProgressOfAnUnreachableReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, b, relayed := followTwo(t)
+		relay := func(height uint64) {
+			h := a.report(height)
+			h.Rough = true
+			relayed.Store(&h)
+			time.Sleep(2 * holdingsEvery)
+		}
+		a.height.Store(5)
+		b.height.Store(4)
+		time.Sleep(2 * holdingsEvery)
+		a.down.Store(true)
+		relay(4)
+		wantDispensable(t, f, false, "the assigner's progress is older than the frontend's")
+		b.height.Store(5)
+		relay(5)
+		wantDispensable(t, f, true, "b has caught up")
+		relay(9)
+		wantDispensable(t, f, false, "a has continued behind the partition")
+		relayed.Store(nil)
+		time.Sleep(2 * holdingsEvery)
+		wantDispensable(t, f, false, "the assigner has gone")
+	})
+}
+
+func TestABackendThatAnswersLookupsButNotPollsIsNeeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, _, _ := followTwo(t)
+		a.down.Store(true)
+		time.Sleep(2 * ConfirmedFor)
+		wantDispensable(t, f, true, "it is down")
+		oneFind(t, f)
+		time.Sleep(holdingsEvery)
+		wantDispensable(t, f, false, "it has answered a lookup")
+	})
+}
+
+func TestANewAddressStandsForACrashedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, b, _ := followTwo(t)
+		f.SetBackends([]Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {"new", &actor{}, inDNS{&teller{err: admin.ErrUnavailable}}}})
+		if f.coverage.Load().dispensable([]string{"new"}, time.Now()) {
+			t.Error("the new address is dispensable although no indexer has crashed")
+		}
+		a.down.Store(true)
+		time.Sleep(holdingsEvery)
+		if !f.coverage.Load().dispensable([]string{"a", "new"}, time.Now()) {
+			t.Error("the new address of a crashed indexer is not dispensable")
+		}
+	})
+}
+
+// BenchmarkCoverageRound measures the CPU of one polling round without I/O, for 100,000 publishers on 100 indexers.
+func BenchmarkCoverageRound(b *testing.B) {
+	const indexers, publishers = 100, 100_000
+	own := make(map[string]Holdings)
+	var backends []Backend
+	for i := range indexers {
+		h := replica(fmt.Sprint("indexer-", i), time.Now().Add(time.Hour), "")
+		for p := range publishers {
+			if p%indexers == i || (p+1)%indexers == i {
+				h.Coverage.Publishers = append(h.Coverage.Publishers, admin.CoveredPublisher{
+					Publisher: peer.ID(fmt.Sprint("publisher-", p)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint(p), Height: 5,
+				})
+			}
+		}
+		own[h.Backend] = h
+		backends = append(backends, Backend{h.Backend, &actor{}, witness{}})
+	}
+	f := New(Config{Backends: backends})
+	var previous map[string]Holdings
+	for b.Loop() {
+		previous = f.apply(b.Context(), combine(own, nil, previous, time.Now()), previous)
+	}
+}
+
+// witness is a backend that has every advertisement.
+type witness struct{ Teller }
+
+func (witness) Done(_ context.Context, ads []string) ([]bool, error) {
+	done := make([]bool, len(ads))
+	for i := range done {
+		done[i] = true
+	}
+	return done, nil
+}

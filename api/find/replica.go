@@ -1,0 +1,28 @@
+package find
+
+import (
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// ReplicaProgress is the recent progress of one indexer's replica of a chain. Frontends and assigners combine the
+// progress of all replicas, so that the LastAdvertisement of a pool survives the crash of any one indexer.
+type ReplicaProgress struct {
+	Indexer peer.ID
+	// Replicas is the number of replicas that the pool keeps.
+	Replicas int
+	// Checkpoints are the current checkpoint and some earlier ones, newest first.
+	Checkpoints []Checkpoint `json:",omitempty"`
+}
+
+// Checkpoint is an advertisement that an indexer has applied, together with all older ones.
+type Checkpoint struct {
+	Ad cid.Cid
+	// Height is the number of advertisements in the chain up to and including Ad.
+	Height uint64
+	// Time is when the indexer reached the checkpoint, by its own clock. AgeSeconds is the time since then.
+	Time       time.Time
+	AgeSeconds float64
+}

@@ -1,0 +1,131 @@
+package indexer
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/store"
+)
+
+// An indexer of a replicated pool adds the age of its progress to advertisement statuses and provider records.
+// Frontends and assigners need it to decide what the pool may report as indexed: see holdings.Confirmed.
+
+// replicas returns the number of replicas that the pool keeps, or 0 if no assigner has said so.
+func (ix *Indexer) replicas() int { return ix.copier.members.Load().replicas }
+
+// reliableReplicas returns the value of admin.Coverage.Replicas. A restored indexer that has not caught up does not know
+// what it had before the restore, so frontends must not rely on its coverage.
+func (ix *Indexer) reliableReplicas() int {
+	if n := ix.replicas(); n > 1 && ix.restored.miss() == nil {
+		return n
+	}
+	return 0
+}
+
+// recent returns the Recent field of an advertisement that was processed at this time.
+func (ix *Indexer) recent(processed time.Time) *adstatus.Recent {
+	age := ageOf(processed)
+	if ix.replicas() < 2 || age >= holdings.RelayedAfter {
+		return nil
+	}
+	return &adstatus.Recent{Indexer: ix.id, Replicas: ix.replicas(), AgeSeconds: age.Seconds()}
+}
+
+// ageOf returns the age of a stored time, up to holdings.RelayedAfter. A time that is further in the future than that
+// was stored before the clock was set back, and counts as old.
+func ageOf(stored time.Time) time.Duration {
+	age := time.Since(stored)
+	if age.Abs() >= holdings.RelayedAfter {
+		return holdings.RelayedAfter
+	}
+	return max(age, 0).Truncate(time.Millisecond)
+}
+
+// withReplica adds the progress of this indexer's replica to a provider record, if the indexer owns the publisher in a
+// replicated pool.
+func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
+	if ix.replicas() < 2 {
+		return info
+	}
+	// An error leaves the record without checkpoints, so that it confirms nothing.
+	st, known, err := ix.store.RoleState(info.Publisher.ID)
+	if err == nil && (!known || st.Role != store.RoleOwner) {
+		return info
+	}
+	info.Replica = &find.ReplicaProgress{Indexer: ix.id, Replicas: ix.replicas()}
+	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
+		return info
+	}
+	// The time is read after the role, so that it is never that of an older checkpoint.
+	reached := ix.store.DurableProgress(st.Publisher).MarkTime
+	age := ageOf(reached)
+	current := find.Checkpoint{Ad: st.Ad, Height: st.Height, Time: reached.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()}
+	info.Replica.Checkpoints = append(info.Replica.Checkpoints, current)
+	if age < holdings.RelayedAfter {
+		info.Replica.Checkpoints = append(info.Replica.Checkpoints, ix.reported.earlier(st.Publisher, st.Height, time.Now())...)
+	}
+	return info
+}
+
+// checkpointHistory remembers the checkpoints that the indexer put into its coverage reports during the last minute. The
+// current checkpoint of a busy publisher is never old enough to be confirmed by its age, but an earlier one is.
+// The zero value is empty. It is safe for concurrent use.
+type checkpointHistory struct {
+	mu          sync.Mutex
+	byPublisher map[peer.ID][]reportedCheckpoint // oldest first, with increasing heights
+}
+
+type reportedCheckpoint struct {
+	store.Stand
+	since time.Time // when it was first reported
+}
+
+// record notes the checkpoints of a coverage report, and forgets the publishers that the report lacks.
+func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	next := make(map[peer.ID][]reportedCheckpoint, len(states))
+	for _, st := range states {
+		if st.Role != store.RoleOwner || !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
+			continue
+		}
+		list := h.byPublisher[st.Publisher]
+		if len(list) == 0 || list[len(list)-1].Ad != st.Ad {
+			// A checkpoint that is not below the new one is on an abandoned branch.
+			list = slices.DeleteFunc(list, func(c reportedCheckpoint) bool { return c.Height >= st.Height })
+			list = append(list, reportedCheckpoint{st.Stand, now})
+		}
+		for len(list) > 1 && now.Sub(list[1].since) >= holdings.RelayedAfter {
+			list = list[1:]
+		}
+		next[st.Publisher] = list
+	}
+	h.byPublisher = next
+}
+
+// earlier returns, for each of the two ages that confirm a checkpoint, the highest checkpoint of that age below a height.
+func (h *checkpointHistory) earlier(publisher peer.ID, below uint64, now time.Time) []find.Checkpoint {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var found []find.Checkpoint
+	wanted := holdings.ReportedAfter
+	for _, c := range slices.Backward(h.byPublisher[publisher]) {
+		age := now.Sub(c.since).Truncate(time.Millisecond)
+		if c.Height >= below || age < wanted {
+			continue
+		}
+		found = append(found, find.Checkpoint{Ad: c.Ad, Height: c.Height, Time: c.since.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()})
+		if age >= holdings.RelayedAfter {
+			break
+		}
+		wanted = holdings.RelayedAfter
+	}
+	return found
+}

@@ -1,0 +1,65 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+)
+
+func adAt(height uint64) cid.Cid {
+	if height == 0 {
+		return cid.Undef
+	}
+	mh, _ := multihash.Sum(fmt.Append(nil, height), multihash.SHA2_256, -1) // the hash function is known
+	return cid.NewCidV1(cid.DagJSON, mh)
+}
+
+// record returns the provider record of one of two replicas. checkpoints are pairs of height and age in seconds.
+func record(indexer peer.ID, lag int, checkpoints ...uint64) *find.ProviderInfo {
+	now := time.Unix(1e9, 0)
+	info := &find.ProviderInfo{Publisher: &peer.AddrInfo{ID: "p"}, Lag: lag, Replica: &find.ReplicaProgress{Indexer: indexer, Replicas: 2}}
+	for pair := range slices.Chunk(checkpoints, 2) {
+		c := find.Checkpoint{Ad: adAt(pair[0]), Height: pair[0], Time: now.Add(-time.Duration(pair[1]) * time.Second), AgeSeconds: float64(pair[1])}
+		if info.Replica.Checkpoints = append(info.Replica.Checkpoints, c); len(info.Replica.Checkpoints) == 1 {
+			info.LastAdvertisement, info.LastAdvertisementTime = c.Ad, c.Time
+		}
+	}
+	return info
+}
+
+func TestLastAdvertisementSurvivesACrash(t *testing.T) {
+	plain := func(info *find.ProviderInfo) *find.ProviderInfo {
+		info.Replica = nil
+		return info
+	}
+	for _, c := range []struct {
+		name    string
+		records []*find.ProviderInfo
+		want    uint64
+	}{
+		{"both replicas are level", []*find.ProviderInfo{record("a", 0, 9, 0), record("b", 0, 9, 0)}, 9},
+		{"one is slightly ahead", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15), record("b", 1, 8, 0, 5, 15)}, 8},
+		{"one responds, and the publisher is busy", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15, 2, 60)}, 5},
+		{"one responds, and the publisher is idle", []*find.ProviderInfo{record("a", 0, 9, 15)}, 9},
+		{"one responds, and the publisher is new", []*find.ProviderInfo{record("a", 0, 1, 0)}, 0},
+		{"one answers at two addresses", []*find.ProviderInfo{record("a", 0, 1, 0), record("a", 0, 1, 0)}, 0},
+		{"the other is far behind", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15, 3, 60), record("b", 8, 1, 0)}, 3},
+		{"a new owner continues from a holder", []*find.ProviderInfo{record("a", 0, 9, 0), plain(record("b", 0, 8, 30))}, 8},
+		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
+	} {
+		for range 2 {
+			got := Provider(c.records)
+			if got.LastAdvertisement != adAt(c.want) || got.Replica != nil {
+				t.Errorf("%s: got %+v, want the advertisement at height %d", c.name, got, c.want)
+			}
+			slices.Reverse(c.records)
+		}
+	}
+}
