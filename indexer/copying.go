@@ -7,11 +7,13 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -61,6 +63,10 @@ type copier struct {
 
 	members atomic.Pointer[poolMembers]
 	now     atomic.Pointer[copies.Progress] // of the copy under way; nil: there is none
+
+	unresponsive   sync.Map // peer IDs of the members whose last query failed
+	heightFailures wait.Streak
+	planFailures   wait.Streak
 }
 
 // poolMembers are the other members of the pool.
@@ -222,10 +228,15 @@ func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.
 	answers, errs := fetch.All(ids, len(ids), func(id peer.ID) (copies.Answer, error) { return c.client.Ask(ctx, find[id], wanted, nil) })
 	for n, id := range ids {
 		if errs[n] != nil {
-			c.ix.log.Warn("an indexer does not say what can be copied from it", "from", id, "err", errs[n])
+			level := slog.LevelWarn
+			if _, known := c.unresponsive.Swap(id, true); known {
+				level = slog.LevelDebug
+			}
+			c.ix.log.Log(ctx, level, "an indexer does not say what can be copied from it", "from", id, "err", errs[n])
 			silent = true
 			continue
 		}
+		c.unresponsive.Delete(id)
 		all = append(all, source{id, answers[n]})
 	}
 	slices.SortFunc(all, func(a, b source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.id, b.id)) })
@@ -260,6 +271,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 			}
 		}
 	}
+	failed := false
 	for _, w := range wanted {
 		var err error
 		switch {
@@ -273,8 +285,12 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 			c.ix.book.sync(peer.AddrInfo{ID: w.Publisher})
 		}
 		if err != nil {
-			c.ix.log.Error("older content is looked for later", "publisher", w.Publisher, "err", err)
+			failed = true
+			c.ix.log.Log(ctx, c.planFailures.Fail(slog.LevelError), "older content is looked for later", "publisher", w.Publisher, "err", err)
 		}
+	}
+	if !failed {
+		c.planFailures.End()
 	}
 	return cp
 }
@@ -296,6 +312,7 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	defer c.now.Store(nil)
 	log.Info("content is copied from another indexer", "publishers", len(cp.Parts))
 	had, moved := uint64(0), time.Now()
+	var failures wait.Streak
 	for tries := 1; ; tries++ {
 		for c.ix.store.Frozen() && wait.For(ctx, lookAgain) {
 			moved = time.Now()
@@ -314,7 +331,7 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 		if err == nil || errors.Is(err, copies.ErrNothing) {
 			break
 		}
-		log.Warn("copy broken off; will be tried again", "err", err)
+		log.Log(ctx, failures.Fail(slog.LevelWarn), "copy broken off; will be tried again", "err", err)
 		if now := p.Now().Multihashes; now > had {
 			had, moved, tries = now, time.Now(), 1
 		}

@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -47,8 +48,10 @@ func (c *copier) alignHeights(ctx context.Context) {
 			if !ok || other.Role != admin.RoleOwner || other.Mark != cidText(own.Ad) || other.Height <= own.Height {
 				continue
 			}
-			if err := bulk.InventoryOf(c.ix.store).RaiseHeight(other.Publisher, own.Ad, other.Height); err != nil {
-				c.ix.log.Warn("the height of an imported chain was not corrected; retrying later", "err", err)
+			err := bulk.InventoryOf(c.ix.store).RaiseHeight(other.Publisher, own.Ad, other.Height)
+			level := c.heightFailures.Level(err, slog.LevelWarn)
+			if err != nil {
+				c.ix.log.Log(ctx, level, "the height of an imported chain was not corrected; retrying later", "err", err)
 				return
 			}
 		}

@@ -57,6 +57,7 @@ import (
 	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -208,6 +209,8 @@ type Indexer struct {
 
 	closers []func() error // of the parts that are open; the last is called first
 	close   func() error   // once
+
+	reindexingFailures wait.Streak // of reading the progress, which every poll of the assigner does
 }
 
 // Open opens the data directory and joins the parts; nothing is served yet.

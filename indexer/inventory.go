@@ -66,6 +66,7 @@ func (v *inventory) sweepSoon() { wait.Wake(v.wake) }
 
 // run does the scheduled work until ctx ends. It begins with a sweep, which a restart may have interrupted.
 func (v *inventory) run(ctx context.Context) error {
+	var failures wait.Streak
 	for {
 		var err error
 		if v.shouldScan.Swap(false) {
@@ -75,8 +76,9 @@ func (v *inventory) run(ctx context.Context) error {
 		}
 		err = errors.Join(err, v.store.SweepReleased(ctx))
 		var retry <-chan time.Time
+		level := failures.Level(err, slog.LevelError)
 		if err != nil && ctx.Err() == nil {
-			v.log.Error("stored content could not be reconciled with the roles; retrying", "in", inventoryRetry, "err", err)
+			v.log.Log(ctx, level, "stored content could not be reconciled with the roles; retrying", "in", inventoryRetry, "err", err)
 			retry = time.After(inventoryRetry)
 		}
 		select {

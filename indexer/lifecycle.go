@@ -3,6 +3,7 @@ package indexer
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -140,9 +141,14 @@ func (b *publisherBook) reindex(id peer.ID, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.entries[id]
-	if e.reindexed = err == nil; err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // whose address is stored in a moment
+	e.reindexed = err == nil
+	if err == nil {
+		b.reindexFailures.End()
+	}
+	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // whose address is stored in a moment
 		e.notBefore = now.Add(reindexRetry)
-		b.log.Warn("reindex of a returned publisher not begun; will be tried again", "publisher", id, "err", err)
+		level := b.reindexFailures.Fail(slog.LevelWarn)
+		b.log.Log(context.Background(), level, "reindex of a returned publisher not begun; will be tried again", "publisher", id, "err", err)
 	}
 }
 
@@ -153,7 +159,7 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 	}
 	byPublisher, err := b.store.ProvidersByPublisher()
 	if err != nil {
-		b.log.Error("silent publishers are not removed; will be tried again", "err", err)
+		b.log.Log(ctx, b.removeFailures.Fail(slog.LevelError), "silent publishers are not removed; will be tried again", "err", err)
 		return
 	}
 	for _, id := range ids {
@@ -166,11 +172,13 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 		}
 		if err := b.removeOne(ctx, id, candidates, gone, now); err != nil {
 			if ctx.Err() == nil {
-				b.log.Error("silent publisher is not removed; will be tried again", "publisher", id, "err", err)
+				level := b.removeFailures.Fail(slog.LevelError)
+				b.log.Log(ctx, level, "silent publisher is not removed; will be tried again", "publisher", id, "err", err)
 			}
 			return
 		}
 	}
+	b.removeFailures.End()
 }
 
 // servedOnlyBy returns those of some providers for which only publishers that are gone have published.

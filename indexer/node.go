@@ -2,13 +2,14 @@ package indexer
 
 import (
 	"context"
+	"log/slog"
 	"math"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-func (n local) Node(context.Context) (admin.NodeStatus, error) {
+func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	st, frozen, r := n.ix.store, n.ix.disk.frozen(), n.ix.disk.last.Load()
 	s := admin.NodeStatus{
 		ID: n.ix.id, Version: n.ix.cfg.Version, Started: n.ix.since, Frozen: frozen.Frozen, FrozenSince: frozen.Since, FrozenBy: frozen.By, FrozenWhy: frozen.Why, HeldSeconds: frozen.Held.Seconds(), FreezePercent: r.limit, NearFreeze: r.near, Usage: r.percent,
@@ -25,10 +26,12 @@ func (n local) Node(context.Context) (admin.NodeStatus, error) {
 	}
 	s.LostShare = st.Condition().LostShare
 	s.Conditions = n.ix.board.Report().Conditions
-	if left, passedOver, err := n.ix.reindexing(); err == nil {
+	left, passedOver, err := n.ix.reindexing()
+	level := n.ix.reindexingFailures.Level(err, slog.LevelError)
+	if err == nil {
 		s.Reindexing, s.ReindexPassedOver = &left, passedOver
 	} else {
-		n.ix.log.Error("how far a reindex is cannot be told", "err", err)
+		n.ix.log.Log(ctx, level, "the progress of reindexing cannot be read", "err", err)
 	}
 	if r.growing {
 		s.FreezeSeconds = new(r.left.Seconds())

@@ -65,6 +65,9 @@ type publisherBook struct {
 	entries map[peer.ID]*publisherEntry
 	changed map[peer.ID]bool // to be saved
 	well    time.Time        // since when half are reached, so that silence counts; zero: they are not
+
+	// These are safe for concurrent use.
+	loadFailures, saveFailures, removeFailures, reindexFailures wait.Streak
 }
 
 // publisherEntry is what is known of one publisher.
@@ -343,8 +346,10 @@ func (b *publisherBook) run(ctx context.Context) error {
 		select {
 		case <-recovered:
 			again := b.store.Recovered()
-			if err := b.load(); err != nil { // what was not durable is lost
-				b.log.Error("publishers are not read after a recovery; will be tried again", "err", err)
+			err := b.load() // what was not durable is lost
+			level := b.loadFailures.Level(err, slog.LevelError)
+			if err != nil {
+				b.log.Log(ctx, level, "publishers are not read after a recovery; will be tried again", "err", err)
 				continue
 			}
 			recovered = again
@@ -379,12 +384,13 @@ func (b *publisherBook) save() {
 				*st = e.st
 			}
 		})
+		level := b.saveFailures.Level(err, slog.LevelError)
 		if err == nil {
 			delete(changed, id)
 			continue
 		}
 		if !errors.Is(err, store.ErrClosed) {
-			b.log.Error("publisher states are not saved; will be tried again", "err", err)
+			b.log.Log(context.Background(), level, "publisher states are not saved; will be tried again", "err", err)
 		}
 		b.mu.Lock()
 		defer b.mu.Unlock()

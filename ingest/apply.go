@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -70,7 +71,8 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 		l.stop(err)
 		return now
 	}
-	l.i.log.Warn("ad will be tried again", "publisher", l.publisher, "ad", j.Ad,
+	level := l.w.contentFailures.Fail(slog.LevelWarn)
+	l.i.log.Log(l.w.ctx, level, "ad will be tried again", "publisher", l.publisher, "ad", j.Ad,
 		"in", time.Until(t.Next), "attempts", t.Attempts, "err", err)
 	return l.delayed(t.Next, err)
 }

@@ -179,10 +179,11 @@ type Ingester struct {
 	buffers         sync.Pool           // of *chunkBuffers
 	stages          *stageBook
 	// allowances is what publishers have had of Config.Allowance.
-	allowances  *allowances
-	limits      *tryLimits
-	uploads     *semaphore.Weighted // mirror files on their way
-	syncShortly func()              // the store's; tests replace it
+	allowances                *allowances
+	limits                    *tryLimits
+	uploads                   *semaphore.Weighted // mirror files on their way
+	mirrorWrites, mirrorReads wait.Streak         // failures; a mirror that is down fails for every advertisement
+	syncShortly               func()              // the store's; tests replace it
 
 	cursorEvery, maxLanes, maxWalk, maxUnverified int // tests lower them
 	tryUnverifiedFor, lagsFor, olderFor           time.Duration

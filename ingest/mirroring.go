@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -102,6 +103,7 @@ func (m *mirrored) keep(ctx context.Context) {
 			m.unwritten(err)
 			return
 		}
+		i.mirrorWrites.End()
 		i.metrics.mirrorFiles.Inc()
 	})
 }
@@ -118,16 +120,21 @@ func (m *mirrored) close() {
 
 func (m *mirrored) unwritten(err error) {
 	m.l.i.metrics.mirrorFailed.Inc()
-	m.l.i.log.Warn("ad not mirrored", "publisher", m.l.publisher, "ad", m.ad, "err", err)
+	level := m.l.i.mirrorWrites.Fail(slog.LevelWarn)
+	m.l.i.log.Log(m.l.i.ctx, level, "ad not mirrored", "publisher", m.l.publisher, "ad", m.ad, "err", err)
 }
 
-// unread notes that a mirror was asked in vain.
+// unread records a failed read from the mirror. A missing file is not a failure.
 func (i *Ingester) unread(c cid.Cid, err error) {
-	if errors.Is(err, mirror.ErrNotFound) || errors.Is(err, context.Canceled) {
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	if errors.Is(err, mirror.ErrNotFound) {
+		i.mirrorReads.End()
 		return
 	}
 	i.metrics.mirrorUnread.Inc()
-	i.log.Warn("mirror not read, the publisher is asked", "cid", c, "err", err)
+	i.log.Log(i.ctx, i.mirrorReads.Fail(slog.LevelWarn), "mirror not read, the publisher is asked", "cid", c, "err", err)
 }
 
 // mirrorAd returns an ad's block from the mirror, if it is there.
@@ -140,6 +147,7 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 		s.i.unread(c, err)
 		return nil, false
 	}
+	s.i.mirrorReads.End()
 	s.i.metrics.mirrorBlocks.Inc()
 	return b, true
 }
@@ -153,7 +161,7 @@ func (s *session) mirrorHead(ctx context.Context) {
 	if err := s.i.cfg.Mirror.SetHead(ctx, s.publisher, mark); err != nil {
 		if ctx.Err() == nil {
 			s.i.metrics.mirrorFailed.Inc()
-			s.i.log.Warn("head not mirrored", "publisher", s.publisher, "head", mark, "err", err)
+			s.i.log.Log(ctx, s.i.mirrorWrites.Fail(slog.LevelWarn), "head not mirrored", "publisher", s.publisher, "head", mark, "err", err)
 		}
 		return
 	}

@@ -122,6 +122,8 @@ func (s *session) pursue(ctx context.Context, t target) error {
 		s.hurry()
 	}
 	if err == nil {
+		s.w.headServed()
+		s.w.laggingHeads.End()
 		s.w.targetDone(t)
 		if t.unchecked {
 			s.w.requeue(target{addrs: t.addrs}, time.Now().Add(checkInterval))

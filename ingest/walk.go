@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -222,7 +223,12 @@ func (w *walk) stuck(ctx context.Context, err error) error {
 	}
 	s.known[w.at.Next], s.hurried = true, 0
 	s.i.metrics.gaps.Inc()
-	s.i.log.Warn("chain has a gap", "publisher", s.publisher, "ad", w.at.Next, "in", time.Until(trouble.Next), "attempts", trouble.Attempts, "err", err)
+	level := slog.LevelWarn
+	if w.at.Trouble.Attempts > 0 { // the gap is known
+		level = slog.LevelDebug
+	}
+	s.i.log.Log(ctx, level, "chain has a gap", "publisher", s.publisher, "ad", w.at.Next,
+		"in", time.Until(trouble.Next), "attempts", trouble.Attempts, "err", err)
 	return s.i.cfg.Store.SetError(s.publisher, "chain has a gap: "+err.Error(), time.Now())
 }
 

@@ -60,6 +60,12 @@ type worker struct {
 	again   time.Time // the next one, unless an announce hastens it
 	revisit *revisit  // under way; what is wished is on disk
 
+	// Only the first failure of each streak is logged as a warning.
+	headFailures    wait.Streak // ends when the publisher serves its head
+	laggingHeads    wait.Streak // ends when the head includes the announced advertisements
+	contentFailures wait.Streak // of advertisements and entries; ends when nothing is left to do
+	overQuota       wait.Streak // ends when nothing is left to do
+
 	// Of the worker's goroutine.
 	mirrored cid.Cid               // head written to the mirror last
 	pub      *source               // that served last, should no address be known; or nil
@@ -177,10 +183,12 @@ func (w *worker) targetFailed(t target, err error) {
 	default:
 		delay = wait.Backoff(w.tries, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
 	}
-	level := slog.LevelWarn
-	if lagging && t.lagging {
-		level = slog.LevelDebug
+	streak := &w.headFailures
+	if lagging {
+		w.headServed()
+		streak = &w.laggingHeads
 	}
+	level := streak.Fail(slog.LevelWarn)
 	w.i.log.Log(w.ctx, level, "sync will be tried again", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
 	t.lagging = lagging
 	w.failed = time.Now()
@@ -190,6 +198,13 @@ func (w *worker) targetFailed(t target, err error) {
 		w.i.mu.Lock()
 		defer w.i.mu.Unlock()
 		w.failures++
+	}
+}
+
+// headServed ends a streak of failures to fetch the head.
+func (w *worker) headServed() {
+	if n := w.headFailures.End(); n > 0 {
+		w.i.log.Info("publisher responds again", "publisher", w.publisher, "failures", n)
 	}
 }
 
@@ -292,6 +307,10 @@ func (w *worker) work() {
 	w.noteOutcome(out)
 	if out.err == nil && !out.left && !out.gaveUp && w.failed.IsZero() {
 		w.clearError()
+		w.overQuota.End()
+		if n := w.contentFailures.End(); n > 0 {
+			w.i.log.Info("publisher has no failing advertisements any more", "publisher", w.publisher, "failures", n)
+		}
 	}
 	if !out.interrupted {
 		w.i.mu.Lock()
@@ -329,7 +348,8 @@ func (w *worker) noteOutcome(out outcome) {
 	}
 	if over, ok := errors.AsType[*overAllowance](out.err); ok {
 		w.over = over.until
-		w.i.log.Warn("publisher has used its allowance", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
+		level := w.overQuota.Fail(slog.LevelWarn)
+		w.i.log.Log(w.ctx, level, "publisher has used its allowance", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
 		return
 	}
 	w.away++
@@ -337,7 +357,8 @@ func (w *worker) noteOutcome(out outcome) {
 	if at := time.Now().Add(delay); at.After(w.later) {
 		w.later = at
 	}
-	w.i.log.Warn("session ended early", "publisher", w.publisher, "in", delay, "tries", w.away, "err", out.err)
+	level := w.contentFailures.Fail(slog.LevelWarn)
+	w.i.log.Log(w.ctx, level, "session ended early", "publisher", w.publisher, "in", delay, "tries", w.away, "err", out.err)
 }
 
 // leave removes the worker from the ingester unless a target came meanwhile.

@@ -3,6 +3,7 @@ package announces
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -42,6 +43,8 @@ type queue struct {
 	ready  []*item       // to be sent now, in this order
 	woken  chan struct{} // has an element for each worker that finds something in ready
 	silent bool          // the receiver did not answer last
+
+	refusals wait.Streak // an indexer that refuses everything causes one warning, not one per publisher
 }
 
 // item is one publisher in a queue. It is ready, being sent, or waits to be tried again.
@@ -52,6 +55,7 @@ type item struct {
 	sending   bool
 	isNew     bool // a newer announce came while one was being sent
 	refusals  int  // answers in a row that were errors
+	logged    bool // a refusal was logged, so further ones are logged at debug level
 	retry     *time.Timer
 }
 
@@ -246,14 +250,19 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 	case gone, it.poll:
 	case err == nil:
 		q.results.WithLabelValues("accepted").Inc()
+		q.refusals.End()
+		it.logged = false
 	default:
 		q.results.WithLabelValues("failed").Inc()
 		log := q.t.log.With("publisher", it.publisher, "to", q.name, "err", err)
 		switch {
 		case responds && q.outside:
 			log.Debug("receiver does not take an announce")
+		case responds && it.logged:
+			log.Debug("indexer does not take an announce")
 		case responds:
-			log.Warn("indexer does not take an announce")
+			it.logged = true
+			log.Log(context.Background(), q.refusals.Fail(slog.LevelWarn), "indexer does not take an announce")
 		case !q.silent:
 			log.Warn("announces do not reach their receiver")
 		}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -354,6 +355,25 @@ func TestBacklogCountsFromTheFirstWaitingAnnounce(t *testing.T) {
 		want = Backlog{Announces: 1, Publisher: announcetest.Publisher(20), Longest: 2 * time.Minute}
 		if got := c.Backlog(time.Now(), time.Second); got != want {
 			t.Errorf("after the indexer recovered: got %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestAnIndexerThatRefusesAnnouncesCausesOneWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTableCase(t, JournalConfig{})
+		var log strings.Builder
+		c.log = slog.New(slog.NewTextHandler(&log, nil))
+		c.pool.set(&message.StatusError{Code: 503})
+		stop := c.run()
+		for publisher := range 5 {
+			c.mustHear(publisher, "refused")
+		}
+		time.Sleep(time.Hour)
+		stop()
+		calls, _ := c.pool.sent()
+		if got := strings.Count(log.String(), "level=WARN"); got != 1 || calls < 50 {
+			t.Errorf("got %d warnings for %d refusals, want 1 for at least 50", got, calls)
 		}
 	})
 }

@@ -45,6 +45,8 @@ type Event struct {
 // Log has the last events. Its methods are safe for concurrent use. Add, Find and LastState do
 // no I/O but for log lines, so that they can be called under any lock.
 type Log struct {
+	failing failingSteps
+
 	log     *slog.Logger
 	files   []*file // none: events are in memory only
 	queue   chan Event
@@ -127,9 +129,13 @@ func (e Event) logged() (level slog.Level, attrs []slog.Attr) {
 	}, func(a slog.Attr) bool { return a.Value.String() == "" })
 }
 
-// Add keeps an event, and logs it. It sets Seq, and Time if that is zero.
+// Add stores an event and logs it; a step that fails again is logged at debug level.
+// It sets Seq, and Time if that is zero.
 func (l *Log) Add(e Event) {
 	level, attrs := e.logged()
+	if l.failing.repeats(e) {
+		level = slog.LevelDebug
+	}
 	l.log.LogAttrs(context.Background(), level, e.Kind, attrs...)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -30,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Config of Operators.
@@ -62,6 +63,8 @@ type Operators struct {
 	taskStore
 	began time.Time         // of this process: no indexer was silent to it before
 	taken map[string]string // lines that pool maps brought, by what became of them; TakeRequests's
+
+	taskFailures wait.Streak // of saving the progress of a task
 }
 
 // Open reads the tasks of earlier processes. Run goes on with them.

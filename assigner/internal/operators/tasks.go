@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -66,10 +67,12 @@ func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 		}
 		return t.with(n, s, now), nil
 	})
+	if errors.Is(err, errChanged) {
+		return
+	}
+	level := o.taskFailures.Level(err, slog.LevelError)
 	if err != nil {
-		if !errors.Is(err, errChanged) {
-			o.Logger.Error("task cannot go on", "task", t.ID, "err", err)
-		}
+		o.Logger.Log(ctx, level, "task cannot go on", "task", t.ID, "err", err)
 		return
 	}
 	if s.State != was.State {

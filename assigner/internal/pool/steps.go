@@ -1,7 +1,9 @@
 package pool
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -204,5 +206,9 @@ func (p *Pool) holdSteps(n *Member, err error, now time.Time) {
 	}
 	n.stepFailures++
 	n.stepsAfter = now.Add(wait.Backoff(n.stepFailures, p.cfg.PollInterval, maxStepBackoff))
-	p.cfg.Logger.Warn("indexer does not answer", "url", n.Admin, "err", err)
+	level := slog.LevelDebug
+	if n.stepFailures == 1 {
+		level = slog.LevelWarn
+	}
+	p.cfg.Logger.Log(context.Background(), level, "indexer does not answer", "url", n.Admin, "err", err)
 }

@@ -1,0 +1,43 @@
+package events
+
+import (
+	"sync"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// maxFailing bounds failingSteps, because a step that is abandoned never succeeds.
+const maxFailing = 100_000
+
+// failingSteps remembers the steps whose last attempt failed. The zero value is empty. It is safe for concurrent use.
+type failingSteps struct {
+	mu    sync.Mutex
+	steps map[step]struct{}
+}
+
+type step struct {
+	kind               string
+	publisher, indexer peer.ID
+}
+
+// repeats records e, and reports whether it is the failure of a step that also failed the last time.
+func (f *failingSteps) repeats(e Event) bool {
+	if e.Publisher == "" || e.Indexer == "" {
+		return false
+	}
+	s := step{e.Kind, e.Publisher, e.Indexer}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if e.Error == "" {
+		delete(f.steps, s)
+		return false
+	}
+	if _, known := f.steps[s]; known {
+		return true
+	}
+	if f.steps == nil || len(f.steps) >= maxFailing {
+		f.steps = make(map[step]struct{})
+	}
+	f.steps[s] = struct{}{}
+	return false
+}
