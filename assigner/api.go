@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/assigners"
 )
 
 // What a plan is made of.
@@ -81,6 +82,8 @@ type (
 	PoolPage = pages.PoolPage
 	// Member is one indexer of the pool.
 	Member = pages.Member
+	// Peer is one assigner of the pool.
+	Peer = assigners.Assigner
 	// Placement is one row of GET /signpost/v1/assignments.
 	Placement = pages.Placement
 	// Explanation says which indexers have a publisher, why, and what the assigner does

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
@@ -49,6 +50,9 @@ type Config struct {
 	// Listener is where announces and the read-only pages are served. Run
 	// closes it.
 	Listener net.Listener
+	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, they use the listener's port at the
+	// address from which the assigner connects to the indexers. Frontends can discover only an assigner that has a Key.
+	AdvertiseURL string
 	// Gossip receives announces in addition to Listener. It may be nil. The caller
 	// closes it after Run has returned.
 	Gossip *gossip.Node
@@ -96,6 +100,9 @@ func (c Config) Validate() error {
 	case c.PollInterval < 0, c.CallTimeout < 0, c.Grace < 0:
 		return errors.New("assigner: negative interval")
 	}
+	if _, err := api.ParseBaseURL(c.AdvertiseURL); err != nil && c.AdvertiseURL != "" {
+		return fmt.Errorf("assigner: advertised URL: %w", err)
+	}
 	if err := c.Announces.validate(c.Gossip != nil); err != nil {
 		return err
 	}
@@ -124,6 +131,7 @@ type Assigner struct {
 	operators       *operators.Operators
 	charts          *charts.Day
 	frontends       frontends.Reports
+	peers           peers
 }
 
 // links are the ways out of the assigner, which tests replace.
@@ -205,7 +213,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 		return a, err
 	}
 	replicas := pages.NewReplicaWatch(a.operators)
-	checks := append(a.announces.Checks(), a.operators.Checks()...)
+	checks := slices.Concat(a.announces.Checks(), a.operators.Checks(), a.peerChecks())
 	checks = append(checks, health.Check{Code: health.UnderReplicated, Look: replicas.Detail})
 	a.board = health.New(health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
@@ -213,7 +221,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 	})
 	a.pages = pages.New(pages.Config{
 		ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
-		Replicas: replicas, Announces: a.announces,
+		Replicas: replicas, Announces: a.announces, Assigners: a.assigners,
 	})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a.pages)
@@ -304,6 +312,7 @@ func (a *Assigner) Run(ctx context.Context) error {
 		return api.ServeDraining(ctx, a.cfg.Draining, a.cfg.Listener, a.handler(), a.cfg.Logger)
 	})
 	start("health", a.board.Run)
+	start("heartbeats", a.runHeartbeats)
 	a.operate(start)
 	a.cfg.Logger.Info("assigner started", "id", a.id, "url", a.URL(), "members", len(a.pool.Members(time.Now())))
 	a.pool.Run(ctx)

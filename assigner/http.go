@@ -81,6 +81,10 @@ func (a *Assigner) servePool(w http.ResponseWriter, r *http.Request, operate boo
 		w.Header().Set("Cache-Control", "no-store")
 		a.frontends.Add(r, time.Now())
 		a.pool.AwaitFirstPlan()
+		if r.URL.Query().Get("brief") == "true" {
+			api.JSON(w, http.StatusOK, a.pages.Brief(time.Now()))
+			return
+		}
 		api.JSON(w, http.StatusOK, a.pages.Summary(time.Now(), operate))
 	}
 }

@@ -310,7 +310,8 @@ func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 	}
 	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--denylist", list, "--listen-p2p", anyPort, "--mirror", filepath.Join(dir, "mirror"))
 	p := &pool{dir: dir, file: writePool(t, dir, ix)}
-	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"), "--standby-for", "http://127.0.0.1:1")
+	primary := spawn(t, dir, "primary", "assigner", "--listen", anyPort, "--pool", p.file, "--listen-p2p", "none", "--listen-admin", "none")
+	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"), "--standby-for", primary.ready().HTTP)
 	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--assigner", p.announce, "--denylist", list,
 		"--index-secret", filepath.Join(ix.dir, "index-secret"), "--listen-metrics", anyPort).ready()
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin, "assigner": p.assigner.ready().Metrics, "frontend": fe.Metrics}}

@@ -54,6 +54,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -178,6 +179,7 @@ type Indexer struct {
 	clients   *api.Limit // of lookup clients
 	lag       *lagWatch
 	board     *health.Board
+	assigners assigners.Registry
 	announces *prometheus.CounterVec // announces by way, result
 	taken     atomic.Uint64          // multihashes a second over the last minute, as math.Float64bits
 	lookups   metrics.Lookups
@@ -345,7 +347,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload, Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(),
-		Snapshots: ix.Snapshots(), Health: ix.board,
+		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(),
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))
 	serve(ix.cfg.Relay, api.Below(relay.Path+meteringPath, metering, relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
@@ -396,6 +398,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 			ix.copier.served.Ended = ctx.Done()
 			h = api.Below(copies.Path, ix.copier.served, h)
 		}
+		h = api.Below(assigners.Path, &ix.assigners, h)
 		h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
 	}
 	if token != "" {

@@ -59,6 +59,8 @@ type HandlerConfig struct {
 	Snapshots Snapshotter
 	// Health, if not nil, is served at /signpost/v1/health.
 	Health http.Handler
+	// Assigners, if not nil, is served at /signpost/v1/assigners, where assigners send their heartbeats.
+	Assigners http.Handler
 	// Metrics is served at /metrics and /metrics/; nil is 404.
 	Metrics http.Handler
 	// Pprof serves Go's profiles at /debug/pprof/.
@@ -161,6 +163,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	}
 	if cfg.Health != nil {
 		mux.Handle("/signpost/v1/health", cfg.Health)
+	}
+	if cfg.Assigners != nil {
+		mux.Handle("/signpost/v1/assigners", cfg.Assigners)
 	}
 	if cfg.Metrics != nil {
 		mux.Handle("/metrics", cfg.Metrics)

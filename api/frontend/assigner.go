@@ -2,96 +2,147 @@ package frontend
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/frontends"
 )
 
 const (
 	poolPath = "/signpost/v1/pool"
-	// poolWithin and holdingsWithin are how long the assigner may take for an answer.
-	poolWithin     = 10 * time.Second
+	// poolWithin and holdingsWithin are the timeouts of requests to an assigner.
+	poolWithin     = 5 * time.Second
 	holdingsWithin = 2 * time.Second
-	// Bounds of the assigner's answers.
+	// Size limits of an assigner's responses.
 	maxPoolBytes     = 16 << 20
 	maxHoldingsBytes = 64 << 20
-	// maxSkew is how far two clocks may be apart.
+	// maxSkew is the largest tolerated difference between two clocks.
 	maxSkew = 30 * time.Second
 )
 
-// assignerLink asks the assigner. It is safe for concurrent use.
+// assignerLink is the connection to one assigner, with the results of the last requests. One goroutine polls the pool,
+// one polls the holdings, and any goroutine may read the results.
 type assignerLink struct {
 	server *fetch.Server
-	last   atomic.Pointer[assignerCall] // for the pool's members; nil: there was none
+	// identity is what a discovered assigner must call itself, because its address may since have been given to an
+	// assigner of another pool. It is empty if any assigner is accepted.
+	identity string
+	named    time.Time          // when a discovered assigner was last named; used by discover only
+	stop     context.CancelFunc // ends the polling; nil until it has started
+
+	last atomic.Pointer[assignerState]
+	held atomic.Pointer[[]fanout.Holdings] // nil if the last request failed
 }
 
-// assignerCall is how a call of the assigner went.
-type assignerCall struct {
-	err  error
-	skew time.Duration // the assigner's clock is ahead by that; only without an error
+// assignerState is the result of polling one assigner. The zero value means that it has not been polled.
+type assignerState struct {
+	err   error         // of the last poll
+	pool  poolAnswer    // the last valid response
+	heard time.Time     // when pool arrived
+	skew  time.Duration // how far the assigner's clock was ahead at that time
 }
 
-// notKnown stands for indexers that the assigner may not know. No server answers there, so what is not
-// found may be at one of them.
-const notKnown = "http://members-that-the-assigner-lost.invalid."
+// poolAnswer is what the frontend needs of assigner.PoolPage.
+type poolAnswer struct {
+	Members    []poolMember
+	Passive    bool
+	Incomplete bool
+	Assigners  []assigners.Assigner // the first is the assigner that responds
+}
 
-// members asks the assigner for the pool's indexers. If it may not know all of them, notKnown and those
-// in known are among them. report tells the assigner of this frontend.
-func (a *assignerLink) members(ctx context.Context, report string, known []adstatus.Indexer) ([]adstatus.Indexer, error) {
+type poolMember struct {
+	Find, Ingest string
+	Publishers   int
+	Error        string
+}
+
+// identity returns the assigners.Assigner.Identity of the assigner that responded, or "" if it reported none.
+func (p poolAnswer) identity() string {
+	if len(p.Assigners) == 0 {
+		return ""
+	}
+	return p.Assigners[0].Identity()
+}
+
+func (s assignerState) responds() bool { return s.err == nil && !s.heard.IsZero() }
+func (s assignerState) active() bool   { return s.responds() && !s.pool.Passive }
+
+func (a *assignerLink) state() assignerState {
+	if last := a.last.Load(); last != nil {
+		return *last
+	}
+	return assignerState{}
+}
+
+// url is the base URL without a password.
+func (a *assignerLink) url() string { return strings.TrimRight(a.server.String(), "/") }
+
+// pollPool sends the frontend's report to the assigner, and stores the response.
+func (a *assignerLink) pollPool(ctx context.Context, report string) {
 	ctx, cancel := context.WithTimeout(ctx, poolWithin)
 	defer cancel()
-	var answer struct {
-		Members    []admin.PoolMember
-		Incomplete bool
+	var answer poolAnswer
+	clock, err := a.get(ctx, poolRequest(report), &answer)
+	switch {
+	case errors.Is(ctx.Err(), context.Canceled):
+		return
+	case err != nil:
+	case len(answer.Members) == 0:
+		err = fmt.Errorf("%s: the pool is empty", a.server.Base.JoinPath(poolPath).Redacted())
+	case a.identity != "" && answer.identity() != a.identity:
+		err = fmt.Errorf("%s is not the pool's %s", a.url(), a.identity)
 	}
-	clock, err := a.get(ctx, poolPath, report, maxPoolBytes, &answer)
-	a.note(clock, time.Now(), err)
-	if err != nil {
-		return nil, err
-	}
-	if len(answer.Members) == 0 {
-		return nil, fmt.Errorf("%s: the pool is empty", a.server.Base.JoinPath(poolPath).Redacted())
-	}
-	indexers := indexersOf(answer.Members)
-	if answer.Incomplete {
-		indexers = eachOnce(indexers, known, []adstatus.Indexer{{Find: notKnown}})
-	}
-	return indexers, nil
+	a.note(answer, clock, time.Now(), err)
 }
 
-// note takes what both clocks said, the assigner's cut to seconds, and how the call went.
-func (a *assignerLink) note(clock, ours time.Time, err error) {
-	a.last.Store(&assignerCall{err, clock.Sub(ours)})
+// poolRequest asks for the members without the statistics that only people need. An empty report is not sent.
+func poolRequest(report string) fetch.Ask {
+	ask := fetch.Ask{Path: poolPath, Query: url.Values{"brief": {"true"}}, Limit: maxPoolBytes}
+	if report != "" {
+		ask.Header = http.Header{frontends.Header: {report}}
+	}
+	return ask
 }
 
-// trouble says why the assigner did not answer the last call; empty if it did.
+// note stores the result of a poll. clock is the assigner's time, truncated to seconds.
+func (a *assignerLink) note(answer poolAnswer, clock, now time.Time, err error) {
+	s := a.state()
+	s.err = err
+	if err == nil {
+		s.pool, s.heard, s.skew = answer, now, clock.Sub(now)
+	}
+	a.last.Store(&s)
+}
+
+// trouble returns why the last poll failed, or "" if it did not.
 func (a *assignerLink) trouble() string {
-	if last := a.last.Load(); last != nil && last.err != nil {
-		return last.err.Error()
+	if err := a.state().err; err != nil {
+		return err.Error()
 	}
 	return ""
 }
 
-// skewed says how far the clocks are apart, if that is too much.
+// skewed describes the difference between the clocks if it exceeds maxSkew.
 func (a *assignerLink) skewed() string {
-	last := a.last.Load()
-	if last == nil || last.err != nil || last.skew.Abs() <= maxSkew {
+	s := a.state()
+	if !s.responds() || s.skew.Abs() <= maxSkew {
 		return ""
 	}
-	return fmt.Sprintf("the assigner's clock is at %s of this machine's", last.skew.Round(time.Second))
+	return fmt.Sprintf("the assigner's clock is at %s of this machine's", s.skew.Round(time.Second))
 }
 
-// holdings asks the assigner what the indexers hold, and returns the indexers' find URLs as well.
-// The assigner's clock says when the assigner read each indexer, so its offset is taken off.
-func (a *assignerLink) holdings(ctx context.Context, report string) (held []fanout.Holdings, members []string, err error) {
+// pollHoldings asks the assigner what the indexers hold, and stores the result. It converts the times at which the
+// assigner read each indexer to this machine's clock.
+func (a *assignerLink) pollHoldings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
 	defer cancel()
 	var c struct { // what the frontend needs of assigner.PoolCoverage
@@ -102,14 +153,15 @@ func (a *assignerLink) holdings(ctx context.Context, report string) (held []fano
 		}
 	}
 	asked := time.Now()
-	clock, err := a.get(ctx, admin.CoveragePath, report, maxHoldingsBytes, &c)
+	clock, err := a.get(ctx, fetch.Ask{Path: admin.CoveragePath, Limit: maxHoldingsBytes}, &c)
 	if err != nil {
-		return nil, nil, err
+		a.held.Store(nil)
+		return err
 	}
+	var held []fanout.Holdings
 	for _, m := range c.Members {
-		members = append(members, m.Find)
 		if m.Known && !m.Plain && !m.AsOf.IsZero() {
-			age := max(clock.Add(time.Second).Sub(m.AsOf), 0) // the clock is cut to seconds
+			age := max(clock.Add(time.Second).Sub(m.AsOf), 0) // the clock is truncated to seconds
 			held = append(held, fanout.Holdings{
 				Backend: strings.TrimRight(m.Find, "/"), AsOf: asked.Add(-age), Rough: true,
 				HeldFor:  time.Duration(min(m.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second)),
@@ -117,30 +169,19 @@ func (a *assignerLink) holdings(ctx context.Context, report string) (held []fano
 			})
 		}
 	}
-	return held, members, nil
+	a.held.Store(&held)
+	return nil
 }
 
-// get reads an answer of the assigner, and the time by its clock.
-func (a *assignerLink) get(ctx context.Context, path, report string, limit int64, v any) (clock time.Time, err error) {
-	ask := fetch.Ask{Path: path, Limit: limit}
-	if report != "" {
-		ask.Header = http.Header{frontends.Header: {report}}
-	}
+// get reads a response into v, and returns the time by the assigner's clock.
+func (a *assignerLink) get(ctx context.Context, ask fetch.Ask, v any) (time.Time, error) {
 	header, err := a.server.Do(ctx, ask, v)
 	if err != nil {
-		return clock, err
+		return time.Time{}, err
 	}
-	if clock, err = http.ParseTime(header.Get("Date")); err != nil {
-		clock = time.Now()
+	clock, err := http.ParseTime(header.Get("Date"))
+	if err != nil {
+		return time.Now(), nil
 	}
 	return clock, nil
-}
-
-// indexersOf are pool members as the frontend asks them.
-func indexersOf(members []admin.PoolMember) []adstatus.Indexer {
-	indexers := make([]adstatus.Indexer, len(members))
-	for n, m := range members {
-		indexers[n] = adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest}
-	}
-	return indexers
 }

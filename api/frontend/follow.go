@@ -21,8 +21,7 @@ import (
 )
 
 const (
-	// refresh is how often a frontend asks the assigner for the pool, and the other frontends for
-	// their IDs.
+	// refresh is how often a frontend asks the other frontends for their IDs.
 	refresh = 10 * time.Second
 	// vanishedFor is as long as an assigner waits for an indexer that is down.
 	vanishedFor = 5 * time.Minute
@@ -33,7 +32,8 @@ const (
 	addedAtOnce = 32
 )
 
-// findMembers asks for the indexers when the frontend starts.
+// findMembers determines the indexers when the frontend starts. An unreachable assigner is not an error: a frontend
+// without any other source of members answers 503 until an assigner responds.
 func (f *Frontend) findMembers(ctx context.Context) error {
 	if f.file != nil {
 		f.file.Use = func(lines []admin.PoolLine) error {
@@ -45,25 +45,22 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 			return fmt.Errorf("--pool: %w", err)
 		}
 	}
-	if f.assigner != nil {
-		indexers, err := f.assigner.members(ctx, "", nil)
-		switch {
-		case err == nil:
-			f.assigned = indexers
-		case len(f.cfg.Members) == 0 && f.file == nil:
-			return fmt.Errorf("--assigner: %w; start the assigner first, or name the indexers with --pool too", err)
-		default:
-			f.log.Warn("assigner not reached; the pool file is used until it is", "err", err)
+	if f.assigners != nil {
+		if len(f.cfg.Members) == 0 && f.file == nil {
+			f.assigned = []adstatus.Indexer{{Find: notKnown}}
 		}
+		fromFile := f.members()
+		f.asked.Store(&fromFile) // these indexers may know an assigner that responds
+		f.assigners.open(ctx)
+		f.useAssigners()
 	}
 	f.ask(f.members())
 	return nil
 }
 
-// followMembers keeps the indexers up to date until ctx ends. After a failure they stay as
-// they were.
+// followMembers keeps the list of indexers up to date until ctx ends. A source that fails keeps its last members.
 func (f *Frontend) followMembers(ctx context.Context) error {
-	tick, look := time.Tick(refresh), time.Tick(fileEvery)
+	look := time.Tick(fileEvery)
 	if f.file != nil {
 		f.file.Use = func(lines []admin.PoolLine) error { return f.useLines(ctx, lines) }
 	}
@@ -82,10 +79,8 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 				f.file.Look(false)
 			}
 			f.names.LookUp(ctx, f.lines)
-		case <-tick:
-			f.askAssigner(ctx)
-		case <-f.joined:
-			f.askAssigner(ctx)
+		case <-f.polled:
+			f.useAssigners()
 		}
 		if now := f.members(); ctx.Err() == nil && !slices.Equal(now, *f.asked.Load()) {
 			f.ask(now)
@@ -127,18 +122,9 @@ func (f *Frontend) vanishedFor() time.Duration {
 	return vanishedFor
 }
 
-// askAssigner asks for the pool's indexers, and logs when that begins to fail.
-func (f *Frontend) askAssigner(ctx context.Context) {
-	if f.assigner == nil {
-		return
-	}
-	before := f.assigner.trouble()
-	indexers, err := f.assigner.members(ctx, f.report(), f.assigned)
-	if err == nil {
-		f.assigned = indexers
-	} else if before == "" && ctx.Err() == nil {
-		f.log.Warn("assigner not reached; the pool known before is used", "err", err)
-	}
+// useAssigners updates f.assigned from the last responses of the assigners.
+func (f *Frontend) useAssigners() {
+	f.assigned = assignedIndexers(statesOf(f.assigners.links()), f.assigned, time.Now())
 }
 
 // members are all indexers that the settings, the pool file and the assigner name, each once.
@@ -222,23 +208,12 @@ type teller struct {
 // FromDNS reports whether the indexer's address is one of a name in the pool file.
 func (t teller) FromDNS() bool { return t.fromDNS }
 
-// holdings is what the assigner says of what indexers hold; nothing if there is no assigner, or
-// it does not answer. One goroutine calls it.
-func (f *Frontend) holdings(ctx context.Context) []fanout.Holdings {
-	if f.assigner == nil {
+// holdings returns what the assigners last reported about the indexers' holdings. It never blocks.
+func (f *Frontend) holdings(context.Context) []fanout.Holdings {
+	if f.assigners == nil {
 		return nil
 	}
-	held, members, err := f.assigner.holdings(ctx, f.report())
-	if err != nil {
-		f.log.Debug("assigner did not tell what indexers hold", "err", err)
-		return nil
-	}
-	// A new indexer may soon be the only one that has what moves there. Misses are 503 while notKnown is asked.
-	if !slices.Equal(f.covered, members) || slices.Contains(*f.asked.Load(), adstatus.Indexer{Find: notKnown}) {
-		f.covered = members
-		wait.Wake(f.joined)
-	}
-	return held
+	return f.assigners.holdings()
 }
 
 // followFrontends divides the keys among the frontends that are there, until ctx ends.

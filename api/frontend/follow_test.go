@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/multiformats/go-multihash"
@@ -25,14 +24,15 @@ import (
 )
 
 // TestAMemberThatJoinsIsAskedBeforeOthersLetGo: an indexer may remove what a new one has after
-// six seconds. A frontend learns of the new one with what the others hold. It tells the assigner
-// its port and its conditions with each request.
+// six seconds. The frontend reports its port to the assigner with each poll.
 func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
 	members := make(chan string, 1)
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"}]}`
 	reports := make(chan string, 100)
 	asn := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		reports <- r.Header.Get(frontends.Header)
+		if report := r.Header.Get(frontends.Header); report != "" {
+			reports <- report
+		}
 		now := <-members
 		members <- now
 		fmt.Fprint(w, now)
@@ -49,7 +49,6 @@ func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
 	if n := len(*f.asked.Load()); n != 1 {
 		t.Fatalf("%d indexers at the start, want 1", n)
 	}
-	<-reports // nothing is wrong yet
 	<-members
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"},{"Find":"http://127.0.0.1:2"}]}`
 	ctx, cancel := context.WithCancel(t.Context())
@@ -117,7 +116,8 @@ func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 		{`{"Members":[{"Find":"http://a"}]}`, []string{"http://a"}, true},
 	} {
 		pool.assigner = c.says
-		f.askAssigner(t.Context())
+		f.assigners.configured[0].pollPool(t.Context(), "")
+		f.useAssigners()
 		f.ask(f.members())
 		if got := *f.asked.Load(); !slices.EqualFunc(got, c.asked, func(ix adstatus.Indexer, u string) bool { return ix.Find == u }) {
 			t.Errorf("%s: it asks %v, want %v", c.says, got, c.asked)
@@ -200,32 +200,4 @@ func TestAllWrongURLsOfAPoolFileAreNamed(t *testing.T) {
 	if err := f.useLines(t.Context(), lines); err == nil || !strings.Contains(err.Error(), "http://b:") || !strings.Contains(err.Error(), "http://c:") {
 		t.Errorf("got %v", err)
 	}
-}
-
-// TestAnAssignerThatMayLackMembersIsAskedAgainSoon, as misses are 503 until it knows all. A standby says so
-// for a moment whenever it begins or ceases to act.
-func TestAnAssignerThatMayLackMembersIsAskedAgainSoon(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	synctest.Test(t, func(t *testing.T) {
-		pool := &emptyPool{assigner: `{"Members":[{"Find":"http://a"}],"Incomplete":true}`}
-		f, err := open(t.Context(), Config{Listener: ln, Assigner: "http://assigner"}, &http.Client{Transport: pool})
-		if err != nil {
-			t.Fatal(err)
-		}
-		go f.followMembers(t.Context())
-		for _, c := range []struct {
-			says  string
-			asked int
-		}{{pool.assigner, 2}, {`{"Members":[{"Find":"http://a"}]}`, 1}} {
-			pool.assigner = c.says
-			f.holdings(t.Context()) // as every three seconds
-			if synctest.Wait(); len(*f.asked.Load()) != c.asked {
-				t.Errorf("%s: the frontend asks %v", c.says, *f.asked.Load())
-			}
-		}
-	})
 }

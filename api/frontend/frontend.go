@@ -3,15 +3,13 @@
 //
 //	clients ──► frontend ──► indexers
 //	               │ └─────► other frontends, if they share the keys
-//	               └───────► assigner: which indexers there are, and what they hold
+//	               └───────► assigners: which indexers there are, and what they hold
 //
-// Its parts, the lowest first: the pool file (package members), the assigner (assigner.go) and
-// the other frontends (frontends.go) say what there is; package fanout asks the indexers,
-// and package filter follows their keys. A Frontend joins them, and its loops in follow.go
-// hand on what has changed.
+// The pool file (package members), the assigners (assignerset.go) and the other frontends (frontends.go) determine
+// which servers exist. Package fanout asks the indexers, and package filter follows their fingerprints. A Frontend
+// connects these components, and its loops in follow.go propagate changes.
 //
-// A frontend keeps nothing on disk that it cannot read again from the indexers, so a pool
-// may have any number of frontends.
+// A frontend keeps only caches on disk, so a pool may have any number of frontends.
 package frontend
 
 import (
@@ -24,6 +22,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -47,7 +46,6 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/clients"
-	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/members"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/reach"
@@ -55,8 +53,8 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// Config of a frontend. Listener is required, and at least one of Members, PoolFile and
-// Assigner: the frontend asks all indexers that they name.
+// Config of a frontend. Listener is required, and at least one of Members, PoolFile,
+// Assigner and Assigners: the frontend asks all indexers that they name.
 type Config struct {
 	Listener net.Listener // for lookups
 	Metrics  net.Listener // for metrics and health conditions; nil: not served
@@ -64,7 +62,9 @@ type Config struct {
 	Members  []admin.PoolMember // of which Find is required, and Ingest is used
 	PoolFile string             // read again when it changes
 	Assigner string             // base URL
-	Resolver string             // host:port of the DNS server for names in PoolFile and Frontends; "": the system's
+	// Assigners are the base URLs of further assigners. The frontend also discovers those that are not listed.
+	Assigners []string
+	Resolver  string // host:port of the DNS server for names in PoolFile and Frontends; "": the system's
 
 	// IndexSecret is the pool's. With it the frontend follows which keys each indexer has,
 	// and asks only those that may have a key.
@@ -72,7 +72,7 @@ type Config struct {
 	// FilterMemory bounds the keys in memory, in bytes. 0 is filter.DefaultMemory; negative:
 	// no keys are followed.
 	FilterMemory int64
-	FilterDir    string // keeps the keys over a restart; "": they are in memory only
+	FilterDir    string // keeps fingerprints and discovered assigners across restarts; "": memory only
 	// Frontends are the base URLs of all frontends that share the keys, this one included.
 	Frontends []string
 
@@ -97,13 +97,13 @@ type Config struct {
 // the listeners. Errors name settings as the flags of signpost frontend.
 func (c Config) Validate() error {
 	switch {
-	case len(c.Members) == 0 && c.PoolFile == "" && c.Assigner == "":
+	case len(c.Members) == 0 && c.PoolFile == "" && len(c.assignerURLs()) == 0:
 		return errors.New("--pool or --assigner is required: the frontend must know its indexers")
 	case len(c.Frontends) > 0 && (len(c.IndexSecret) == 0 || c.FilterMemory < 0):
 		return errors.New("--frontends needs --index-secret, and --filter-memory above 0: frontends share what they know of keys")
 	}
-	if c.Assigner != "" {
-		if _, err := api.ParseBaseURL(c.Assigner); err != nil {
+	for _, u := range c.assignerURLs() {
+		if _, err := api.ParseBaseURL(u); err != nil {
 			return fmt.Errorf("--assigner: %w", err)
 		}
 	}
@@ -115,24 +115,29 @@ func (c Config) Validate() error {
 	return nil
 }
 
+// assignerURLs returns the non-empty URLs in Assigner and Assigners.
+func (c Config) assignerURLs() []string {
+	return slices.DeleteFunc(append([]string{c.Assigner}, c.Assigners...), func(u string) bool { return u == "" })
+}
+
 // Frontend is one frontend. It is safe for concurrent use.
 type Frontend struct {
-	cfg      Config
-	log      *slog.Logger
-	id       peer.ID
-	http     *http.Client // for indexers, the assigner and other frontends
-	registry *prometheus.Registry
-	lookups  metrics.Lookups
-	file     *members.File // nil: there is none
-	names    *members.Names
-	assigner *assignerLink // nil: there is none
-	others   *sharers      // nil: there are none
-	filters  *filter.Pool  // nil: every indexer is asked for every key
-	finder   *fanout.Finder
-	shared   *fanout.Shared // finder and the other frontends
-	clients  *api.Limit
-	visitors *api.Limit // of checks of providers
-	board    *health.Board
+	cfg       Config
+	log       *slog.Logger
+	id        peer.ID
+	http      *http.Client // for indexers, the assigner and other frontends
+	registry  *prometheus.Registry
+	lookups   metrics.Lookups
+	file      *members.File // nil: there is none
+	names     *members.Names
+	assigners *assignerSet // nil: none is configured
+	others    *sharers     // nil: there are none
+	filters   *filter.Pool // nil: every indexer is asked for every key
+	finder    *fanout.Finder
+	shared    *fanout.Shared // finder and the other frontends
+	clients   *api.Limit
+	visitors  *api.Limit // of checks of providers
+	board     *health.Board
 
 	indexers  backendSet // connections to the indexers
 	frontends backendSet // connections to the other frontends
@@ -140,15 +145,13 @@ type Frontend struct {
 
 	asked    atomic.Pointer[[]adstatus.Indexer] // the indexers
 	lines    []admin.PoolLine                   // of the pool file; followMembers uses them, and assigned
-	assigned []adstatus.Indexer                 // that the assigner named last
-	covered  []string                           // find URLs that the assigner named last with holdings; holdings uses it
+	assigned []adstatus.Indexer                 // named by the assigners
 	reload   chan struct{}                      // Reload was called; has room for one
-	joined   chan struct{}                      // holdings wants the assigner asked for the pool; has room for one
+	polled   chan struct{}                      // an assigner was polled; has room for one
 }
 
-// Open joins the parts of a frontend. It reads the pool file, and asks DNS and the assigner
-// for the indexers; nothing is served yet. The listeners belong to the Frontend once Open
-// has returned without error.
+// Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing yet.
+// It succeeds even if no assigner responds. The Frontend owns the listeners once Open has returned without error.
 func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
@@ -165,7 +168,9 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &Frontend{cfg: cfg, log: cfg.Logger, http: hc, registry: prometheus.NewRegistry(), reload: make(chan struct{}, 1), joined: make(chan struct{}, 1)}
+	f := &Frontend{cfg: cfg, log: cfg.Logger, http: hc, registry: prometheus.NewRegistry()}
+	f.reload = make(chan struct{}, 1)
+	f.polled = make(chan struct{}, 1)
 	f.lookups.From = f.registry
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
@@ -191,12 +196,8 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 			cfg.note(text, err)
 		}}
 	}
-	if cfg.Assigner != "" {
-		server, err := fetch.At(cfg.Assigner, hc, "")
-		if err != nil {
-			return nil, err
-		}
-		f.assigner = &assignerLink{server: server}
+	if f.assigners, err = f.newAssignerSet(); err != nil {
+		return nil, err
 	}
 	if len(cfg.Frontends) > 0 {
 		if f.others, err = newSharers(cfg, f.id.String(), hc); err != nil {
@@ -250,6 +251,9 @@ func (f *Frontend) Run(ctx context.Context) error {
 	g.Go(func() error { return f.board.Run(ctx) })
 	g.Go(func() error { return f.followMembers(ctx) })
 	g.Go(func() error { return f.finder.FollowHoldings(ctx, f.holdings) })
+	if f.assigners != nil {
+		g.Go(func() error { return f.assigners.run(ctx) })
+	}
 	if f.filters != nil {
 		g.Go(func() error { return f.filters.Run(ctx) })
 	}
@@ -282,7 +286,7 @@ func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
 	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, nil)
 	status := adstatus.NewHandler(indexers, f.log)
-	h := find.NewHandler(answers, find.Config{Frontend: true, Health: f.finder.Ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version})
+	h := find.NewHandler(answers, find.Config{Frontend: true, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version})
 	h = api.Below("/routing/", routing.NewHandler(answers, routing.Config{Logger: f.log, Registerer: f.registry}), h)
 	h = api.Below(reach.Path, f.visitors.Handler(reach.NewHandler(answers, f.cfg.AllowPrivate)), h)
 	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)

@@ -62,10 +62,10 @@ func (f *Frontend) newBoard() *health.Board {
 	if f.file != nil {
 		checks = append(checks, health.Check{Code: health.PoolFileStale, Look: func(time.Time) string { return f.file.Stale() }})
 	}
-	if f.assigner != nil {
+	if f.assigners != nil {
 		checks = append(checks,
-			health.Check{Code: health.AssignerSilent, Look: func(time.Time) string { return f.assigner.trouble() }},
-			health.Check{Code: health.ClockSkew, Look: func(time.Time) string { return f.assigner.skewed() }})
+			health.Check{Code: health.AssignerSilent, Look: func(time.Time) string { return f.assigners.describe((*assignerLink).trouble) }},
+			health.Check{Code: health.ClockSkew, Look: func(time.Time) string { return f.assigners.describe((*assignerLink).skewed) }})
 	}
 	if list := f.cfg.Denylist; list != nil {
 		checks = append(checks,
@@ -73,6 +73,14 @@ func (f *Frontend) newBoard() *health.Board {
 			health.Check{Code: health.DenylistShrunk, Look: func(time.Time) string { return list.Shrunk() }})
 	}
 	return health.New(health.Config{Checks: checks, Logger: f.log, Registerer: f.registry})
+}
+
+// ready reports whether a load balancer should send lookups to this frontend, and if not, why.
+func (f *Frontend) ready() (bool, string) {
+	if len(withoutNotKnown(*f.asked.Load())) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).trouble) != "" {
+		return false, "no assigner has named the pool's indexers yet"
+	}
+	return f.finder.Ready()
 }
 
 // filterTrouble names the indexers of the failures that count, each with its cause.

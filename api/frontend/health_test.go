@@ -23,7 +23,7 @@ func TestClocksMayBeHalfAMinuteApart(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	for ahead, skewed := range map[time.Duration]bool{0: false, maxSkew: false, -maxSkew: false, maxSkew + time.Second: true, -time.Hour: true} {
 		var a assignerLink
-		a.note(now.Add(ahead), now, nil)
+		a.note(poolAnswer{}, now.Add(ahead), now, nil)
 		if got := a.skewed(); (got != "") != skewed {
 			t.Errorf("%s ahead: %q", ahead, got)
 		}
@@ -32,11 +32,11 @@ func TestClocksMayBeHalfAMinuteApart(t *testing.T) {
 
 func TestAnAssignerThatIsSilentSaysNothingOfClocks(t *testing.T) {
 	var a assignerLink
-	a.note(time.Time{}, time.Now(), errors.New("connection refused"))
+	a.note(poolAnswer{}, time.Time{}, time.Now(), errors.New("connection refused"))
 	if a.skewed() != "" || !strings.Contains(a.trouble(), "refused") {
 		t.Errorf("skew %q, trouble %q", a.skewed(), a.trouble())
 	}
-	a.note(time.Now(), time.Now(), nil)
+	a.note(poolAnswer{}, time.Now(), time.Now(), nil)
 	if a.trouble() != "" {
 		t.Errorf("it answers, and is said to be silent: %q", a.trouble())
 	}

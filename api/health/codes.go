@@ -61,6 +61,7 @@ const (
 // The conditions of an assigner.
 const (
 	PoolNodeSilent  Code = "pool-node-silent"
+	AssignerDown    Code = "assigner-down"
 	PoolFileStale   Code = "pool-file-stale"
 	AssignerNoRoom  Code = "assigner-no-room"
 	UnderReplicated Code = "under-replicated"
@@ -122,12 +123,14 @@ var definitions = []Definition{
 		"follow the detail; the usual causes are --index-secret, --tls-ca, and too little --filter-memory without --filter-dir"},
 	{FilterBehind, Info, "frontend", "every lookup queries some indexers, because their fingerprints are not up to date",
 		"start indexers that are down and wait for their fingerprints; storetheindex and --no-filter indexers are always queried"},
-	{AssignerSilent, Warning, "frontend", "the assigner is not responding, so the frontend uses the last known member list",
-		"check the assigner and the URL in --assigner"},
+	{AssignerSilent, Warning, "frontend", "an assigner is not responding, so the frontend uses the other one or the last known member list",
+		"check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url"},
 	{ClockSkew, Warning, "frontend", "the clocks of this machine and the assigner differ by more than 30 seconds",
 		"synchronize both clocks with NTP"},
 	{PoolNodeSilent, Warning, "assigner", "the assigner cannot use some indexers",
 		"follow the detail for each indexer, or restart it; if it is permanently gone, run signpost pool remove"},
+	{AssignerDown, Warning, "assigner", "the pool's other assigner is down, so there is no standby",
+		"restart it, or check its network; until then another failure stops announces and repairs"},
 	{PoolFileStale, Warning, "assigner, frontend", "the pool file has an error, so the previous member list is still in effect",
 		"correct the line that the detail names; the file is reloaded automatically"},
 	{AssignerNoRoom, Critical, "assigner", "no indexer can ingest the new content of some publishers",

@@ -23,13 +23,14 @@ import (
 )
 
 const (
-	flagReplication = "replication"
-	flagGrace       = "grace"
-	flagMoves       = "rebalance-moves"
-	flagIdentity    = "identity"
-	flagIntents     = "intents"
-	flagEvents      = "events"
-	flagResolver    = "resolver"
+	flagReplication  = "replication"
+	flagGrace        = "grace"
+	flagMoves        = "rebalance-moves"
+	flagIdentity     = "identity"
+	flagIntents      = "intents"
+	flagEvents       = "events"
+	flagResolver     = "resolver"
+	flagAdvertiseURL = "advertise-url"
 
 	defaultPoll = 2 * time.Second
 )
@@ -47,6 +48,8 @@ func assignerCommand() *cli.Command {
 			"address of --listen shows the same page, read-only.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagListen, ":3001", "`ADDR` for announces"),
+			stringFlag(flagAdvertiseURL, "",
+				"base `URL` at which frontends reach --listen; needed behind NAT or with TLS (default: the address that indexers see)"),
 			stringFlag(flagPool, "", "pool `FILE` with a line for each indexer (required)"),
 			resolverFlag(),
 			stringFlag(flagIntents, "", "`FILE` for the requests of signpost pool, made if missing; without it they end with the process"),
@@ -79,6 +82,10 @@ func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 			PoolFile: c.String(flagPool), Resolver: c.String(flagResolver),
 			IntentsFile: c.String(flagIntents), EventsFile: c.String(flagEvents), SecondApproval: c.Bool(flagSecondApproval),
 		},
+	}
+	cfg.AdvertiseURL = c.String(flagAdvertiseURL)
+	if _, err := api.ParseBaseURL(cfg.AdvertiseURL); err != nil && cfg.AdvertiseURL != "" {
+		return cfg, misused("--%s: %v", flagAdvertiseURL, err)
 	}
 	switch {
 	case cfg.Replication < 1:

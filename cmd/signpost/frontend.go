@@ -29,14 +29,15 @@ func frontendCommand() *cli.Command {
 		Description: "For operators of a pool. Example:\n" +
 			"  signpost frontend --assigner http://ASSIGNER:3001 --index-secret /etc/signpost/index-secret\n" +
 			"  curl http://localhost:3000/cid/bafy...\n\n" +
-			"The frontend learns its indexers from the assigner, from a pool file or from both. It\n" +
-			"keeps nothing on disk but what it can read from them again, so you may start as many as\n" +
-			"you need. doc/manual/clients.md says how programs ask it.",
+			"The frontend learns its indexers from the active assigner, from a pool file or from both. It\n" +
+			"keeps only caches on disk, so you may start as many as you need. doc/manual/clients.md\n" +
+			"describes how programs query it.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` for lookups"),
 			stringFlag(flagPool, "",
 				"pool `FILE` with a line find=URL for each indexer, read again when it changes (this or --assigner is required)"),
-			stringFlag(flagAssigner, "", "`URL` of the assigner that names the pool's indexers; they add to those of --pool"),
+			settings.ListFlag(flagAssigner,
+				"`URL` of an assigner, whose indexers add to those of --pool; repeatable; the other assigner is also discovered"),
 			resolverFlag(),
 			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret: with it the frontend asks only indexers that may have a key; made if missing"),
 			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the keys that indexers have, about 1.3 bytes a key, or 0.2 with --filter-dir; 0 to ask every indexer in every lookup"),
@@ -68,7 +69,7 @@ func cacheFor(c *cli.Context) (time.Duration, error) {
 // frontendValues reads the flags and makes nothing. Its error names all that is wrong.
 func frontendValues(c *cli.Context) (frontend.Config, error) {
 	cfg := frontend.Config{
-		PoolFile: c.String(flagPool), Assigner: c.String(flagAssigner), Resolver: c.String(flagResolver),
+		PoolFile: c.String(flagPool), Assigners: settings.ListOf(c, flagAssigner), Resolver: c.String(flagResolver),
 		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends), AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
 	}
 	errs := [5]error{checkResolver(cfg.Resolver)}

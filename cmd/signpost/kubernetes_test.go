@@ -338,8 +338,10 @@ func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
 			t.Errorf("%s has ports that no flag opens", w.name)
 		}
 		for _, of := range []string{flagAssigner, flagStandbyFor} {
-			if u := flags[of]; u != "" && !m.serves(u) {
-				t.Errorf("%s: --%s %s is no service", w.name, of, u)
+			for u := range strings.SplitSeq(flags[of], ",") {
+				if u != "" && !m.serves(u) {
+					t.Errorf("%s: --%s %s is no service", w.name, of, u)
+				}
 			}
 		}
 	}
@@ -366,7 +368,9 @@ func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
 // serves reports whether a URL is a port of a service, or of the first pod of one.
 func (m *manifests) serves(u string) bool {
 	for _, w := range m.workloads() {
-		u = strings.Replace(u, "//"+w.name+"-0."+w.service+":", "//"+w.service+":", 1)
+		for _, pod := range []string{"-0.", "-1."} {
+			u = strings.Replace(u, "//"+w.name+pod+w.service+":", "//"+w.service+":", 1)
+		}
 	}
 	return slices.ContainsFunc(m.services, func(s *corev1.Service) bool {
 		return slices.ContainsFunc(s.Spec.Ports, func(p corev1.ServicePort) bool {

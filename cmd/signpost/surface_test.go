@@ -34,8 +34,11 @@ const (
 )
 
 // better is what a line may become without breaking a program: an answer always has
-// the field, a method needs no pointer, a struct has a promoted field itself.
+// the field, a method needs no pointer, a struct has a promoted field itself, a string setting accepts a list.
 func better(line string) string {
+	if strings.HasSuffix(line, " string") && (strings.HasPrefix(line, "signpost ") || strings.HasPrefix(line, "setting ")) {
+		return line + "slice"
+	}
 	line = strings.TrimSuffix(line, optionalMark)
 	return strings.NewReplacer(", method (*", ", method (", " struct, promoted ", " struct, ").Replace(line)
 }

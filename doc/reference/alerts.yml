@@ -185,8 +185,8 @@ groups:
         annotations:
           code: assigner-silent
           doc: doc/reference/health.md#assigner-silent
-          summary: "the assigner is not responding, so the frontend uses the last known member list"
-          remedy: "check the assigner and the URL in --assigner"
+          summary: "an assigner is not responding, so the frontend uses the other one or the last known member list"
+          remedy: "check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url"
       - alert: SignpostClockSkew
         expr: signpost_health_condition{code="clock-skew"} == 1
         for: 2m
@@ -205,6 +205,15 @@ groups:
           doc: doc/reference/health.md#pool-node-silent
           summary: "the assigner cannot use some indexers"
           remedy: "follow the detail for each indexer, or restart it; if it is permanently gone, run signpost pool remove"
+      - alert: SignpostAssignerDown
+        expr: signpost_health_condition{code="assigner-down"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: assigner-down
+          doc: doc/reference/health.md#assigner-down
+          summary: "the pool's other assigner is down, so there is no standby"
+          remedy: "restart it, or check its network; until then another failure stops announces and repairs"
       - alert: SignpostPoolFileStale
         expr: signpost_health_condition{code="pool-file-stale"} == 1
         for: 2m

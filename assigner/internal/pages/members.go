@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
@@ -26,6 +27,8 @@ type PoolPage struct {
 	// clients cannot find, then the slowest.
 	Vitals page.Vitals
 	Worst  []page.Publisher `json:",omitempty"`
+	// Assigners lists the assigner that responds, followed by the other assigners of the pool.
+	Assigners []assigners.Assigner `json:",omitempty"`
 	// Passive is true while the assigner is a standby, and the other assigner answers.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing: the assigner has lost the operators' requests,
@@ -110,19 +113,24 @@ func MemberOf(s pool.Seen) Member {
 	return m
 }
 
-// Summary is the pool as GET /signpost/v1/pool has it. Only operators see what frontends report.
-func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
+// Brief returns the part of Summary that frontends poll. It omits the vital signs and standings, which are expensive to compute.
+func (ps *Pages) Brief(now time.Time) PoolPage {
 	d := ps.Pool.Outcome()
-	seen := ps.Page(false)
-	p := PoolPage{
-		ID: ps.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !ps.Active(), Incomplete: !ps.Pool.Complete(),
-		Standings: seen.Standings, Vitals: seen.Vitals, Worst: seen.Worst,
-	}
-	if operate {
-		p.Vitals.Asked, p.Vitals.AskedSeconds = ps.Frontends.Lookups(now)
-	}
+	p := PoolPage{ID: ps.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !ps.Active(), Incomplete: !ps.Pool.Complete()}
+	p.Assigners = ps.Assigners()
 	for _, s := range ps.Pool.Members(now) {
 		p.Members = append(p.Members, MemberOf(s))
+	}
+	return p
+}
+
+// Summary returns the response to GET /signpost/v1/pool. Only operators see what frontends report.
+func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
+	seen := ps.Page(false)
+	p := ps.Brief(now)
+	p.Standings, p.Vitals, p.Worst = seen.Standings, seen.Vitals, seen.Worst
+	if operate {
+		p.Vitals.Asked, p.Vitals.AskedSeconds = ps.Frontends.Lookups(now)
 	}
 	return p
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/memo"
 )
@@ -28,6 +29,7 @@ type Config struct {
 	*operators.Operators
 	Charts    *charts.Day
 	Frontends *frontends.Reports
+	Assigners func() []assigners.Assigner // returns this assigner, followed by the others
 	Board     *health.Board
 	Replicas  *ReplicaWatch
 	Announces *announces.Table

@@ -58,7 +58,7 @@ spec:
             - frontend
             - --listen=:3000
             - --pool=/etc/signpost/pool/pool.txt
-            - --assigner=http://signpost-assigners:3001
+            - --assigner=http://signpost-assigner-0.signpost-assigners:3001,http://signpost-assigner-1.signpost-assigners:3001
             - --index-secret=/etc/signpost/secret/index-secret
             - --filter-memory=1GiB
             - --filter-dir=/var/cache/signpost

@@ -1,0 +1,180 @@
+package frontend
+
+import (
+	"context"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/fetch"
+)
+
+// This file finds the assigners that the configuration does not name. The frontend accepts them only from servers that
+// it already relies on: its assigners and its indexers. Package assigners explains how those authenticate them.
+
+// witnesses is the number of indexers that are asked for the assigners in one round.
+const witnesses = 8
+
+// discover updates the discovered assigners, and reports whether there are new ones. One goroutine calls it.
+func (s *assignerSet) discover(ctx context.Context) bool {
+	// Discovered assigners cannot vouch for themselves while a configured one responds. Otherwise the frontend would
+	// keep following an assigner that has moved to another pool.
+	links := s.configured
+	if !slices.ContainsFunc(statesOf(links), assignerState.responds) {
+		links = s.links()
+	}
+	var named []assigners.Assigner
+	for _, a := range links {
+		if state := a.state(); state.responds() && len(state.pool.Assigners) > 0 {
+			self := state.pool.Assigners[0]
+			self.URL = a.url() // this URL is known to work
+			named = slices.Concat([]assigners.Assigner{self}, named, state.pool.Assigners[1:])
+		}
+	}
+	if !slices.ContainsFunc(statesOf(s.links()), assignerState.active) {
+		named = slices.Concat(named, s.askIndexers(ctx), s.saved)
+	}
+	named = distinct(named)
+	s.save(named)
+	return s.setDiscovered(named)
+}
+
+// distinct returns the first valid entry for each identity and URL, without stopped assigners. It clears the fields
+// that change all the time.
+func distinct(named []assigners.Assigner) []assigners.Assigner {
+	var all []assigners.Assigner
+	for _, a := range named {
+		repeated := slices.ContainsFunc(all, func(b assigners.Assigner) bool {
+			return b.URL == a.URL || a.ID != "" && b.Identity() == a.Identity()
+		})
+		if a.Valid() && !repeated && len(all) < assigners.Max {
+			all = append(all, a)
+		}
+	}
+	all = slices.DeleteFunc(all, func(a assigners.Assigner) bool { return a.State == assigners.Stopped })
+	for n := range all {
+		all[n].State, all[n].SilentSeconds = assigners.Active, 0
+	}
+	return all
+}
+
+// askIndexers returns the assigners that a random sample of the indexers knows.
+func (s *assignerSet) askIndexers(ctx context.Context) []assigners.Assigner {
+	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
+	defer cancel()
+	indexers := withoutNotKnown(s.indexers())
+	rand.Shuffle(len(indexers), func(i, j int) { indexers[i], indexers[j] = indexers[j], indexers[i] })
+	lists, _ := fetch.All(indexers[:min(len(indexers), witnesses)], witnesses, func(ix adstatus.Indexer) ([]assigners.Assigner, error) {
+		server, err := fetch.At(ix.Find, s.http, "")
+		if err != nil {
+			return nil, err
+		}
+		return assigners.List(ctx, server)
+	})
+	return assigners.Merge(lists...)
+}
+
+// setDiscovered replaces the discovered assigners by those in named that are not configured, and reports whether
+// there are new ones.
+func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var links []*assignerLink
+	for _, want := range named {
+		configured := slices.ContainsFunc(s.configured, func(a *assignerLink) bool {
+			state := a.state()
+			return a.url() == want.URL || want.ID != "" && state.responds() && state.pool.identity() == want.Identity()
+		})
+		if configured {
+			continue
+		}
+		n := slices.IndexFunc(s.discovered, func(a *assignerLink) bool { return a.url() == want.URL && a.identity == want.Identity() })
+		if n >= 0 {
+			s.discovered[n].named = time.Now()
+			links = append(links, s.discovered[n])
+			continue
+		}
+		server, err := fetch.At(want.URL, s.http, "")
+		if err != nil {
+			continue
+		}
+		a := &assignerLink{server: server, identity: want.Identity(), named: time.Now()}
+		if a.url() != want.URL { // not in canonical form, so the next round would not recognize it
+			continue
+		}
+		s.log.Info("assigner discovered", "assigner", want.URL, "role", want.Role)
+		links, added = append(links, a), true
+	}
+	for _, a := range s.discovered {
+		switch {
+		case slices.Contains(links, a):
+		case a.state().responds() && time.Since(a.named) < handover: // a restarted assigner needs a moment to learn of the other
+			links = append(links, a)
+		case a.stop != nil:
+			a.stop()
+		}
+	}
+	s.discovered = links
+	return added
+}
+
+// savedAssigners is the content of the file that remembers assigners across restarts.
+type savedAssigners struct {
+	// Configured are the URLs of --assigner. If they have changed, the frontend may now belong to another pool.
+	Configured []string
+	Assigners  []assigners.Assigner
+}
+
+func assignersFile(dir string) string {
+	if dir == "" {
+		return ""
+	}
+	return filepath.Join(dir, "assigners.json")
+}
+
+func (s *assignerSet) configuredURLs() []string {
+	var urls []string
+	for _, a := range s.configured {
+		urls = append(urls, a.url())
+	}
+	return urls
+}
+
+// load returns the assigners that the frontend knew before its restart.
+func (s *assignerSet) load() []assigners.Assigner {
+	if s.file == "" {
+		return nil
+	}
+	var saved savedAssigners
+	if err := durable.ReadJSON(s.file, &saved); err != nil {
+		s.log.Warn("ignoring the saved list of assigners", "err", err)
+		return nil
+	}
+	if slices.Equal(saved.Configured, s.configuredURLs()) {
+		s.saved = distinct(saved.Assigners)
+	}
+	return s.saved
+}
+
+// save remembers the assigners, and writes them to disk if they have changed.
+func (s *assignerSet) save(named []assigners.Assigner) {
+	if slices.Equal(named, s.saved) {
+		return
+	}
+	s.saved = named
+	if s.file == "" {
+		return
+	}
+	err := os.MkdirAll(filepath.Dir(s.file), 0o700)
+	if err == nil {
+		err = durable.ReplaceJSON(s.file, savedAssigners{Configured: s.configuredURLs(), Assigners: named})
+	}
+	if err != nil {
+		s.log.Warn("cannot save the list of assigners; after a restart the frontend needs --assigner or --pool to find them", "err", err)
+	}
+}

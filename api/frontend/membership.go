@@ -1,0 +1,68 @@
+package frontend
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/adstatus"
+)
+
+// This file decides which indexers a frontend asks when its assigners disagree. Asking one indexer too many costs
+// at most a 503, but asking one too few gives a wrong 404, so every doubt is resolved in favour of asking.
+
+// handover is how long the members of an unresponsive assigner are still asked. It gives the other assigner time to
+// learn of a member that was added just before the failure.
+const handover = 10 * time.Second
+
+// notKnown stands for indexers that the frontend or its assigners may not know. No server responds there, so a miss
+// is a 503 while it is among the members.
+const notKnown = "http://members-that-the-assigner-lost.invalid."
+
+// followed reports whether the frontend relies on the assigner with state s. It relies on all active assigners, and on
+// passive ones while no active assigner knows the complete pool.
+func followed(s assignerState, all []assignerState) bool {
+	if s.active() {
+		return true
+	}
+	return s.responds() && !slices.ContainsFunc(all, func(o assignerState) bool { return o.active() && !o.pool.Incomplete })
+}
+
+// assignedIndexers returns the indexers to ask, given the states of all assigners and the previous result.
+func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time.Time) []adstatus.Indexer {
+	if !slices.ContainsFunc(all, assignerState.responds) {
+		return previous
+	}
+	var named []adstatus.Indexer
+	complete := false
+	for _, s := range all {
+		trusted := followed(s, all)
+		complete = complete || trusted && !s.pool.Incomplete
+		justFailed := !s.responds() && !s.pool.Passive && now.Sub(s.heard) < handover
+		for _, m := range s.pool.Members {
+			// A passive assigner may still list a member that was removed, so only those that serve content are added.
+			serving := s.responds() && m.Error == "" && m.Publishers > 0
+			if trusted || justFailed || serving {
+				named = append(named, adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest})
+			}
+		}
+	}
+	if !complete {
+		return eachOnce(named, withoutNotKnown(previous), []adstatus.Indexer{{Find: notKnown}})
+	}
+	return eachOnce(named)
+}
+
+func withoutNotKnown(indexers []adstatus.Indexer) []adstatus.Indexer {
+	return slices.DeleteFunc(slices.Clone(indexers), func(ix adstatus.Indexer) bool { return ix.Find == notKnown })
+}
+
+// indexersOf converts pool members to the form in which the frontend asks them.
+func indexersOf(members []admin.PoolMember) []adstatus.Indexer {
+	indexers := make([]adstatus.Indexer, len(members))
+	for n, m := range members {
+		indexers[n] = adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest}
+	}
+	return indexers
+}

@@ -1,0 +1,166 @@
+package assigner
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// heartbeatTimeout bounds one round of heartbeats, so that a hung indexer does not delay the next one.
+	heartbeatTimeout = assigners.HeartbeatInterval
+	// goodbyeTimeout bounds the last round, which delays the shutdown.
+	goodbyeTimeout = 500 * time.Millisecond
+)
+
+// peers holds what the indexers have reported about the pool's assigners.
+type peers struct {
+	mu    sync.Mutex
+	known []assigners.Assigner
+}
+
+// self describes this assigner as its heartbeats do.
+func (a *Assigner) self() assigners.Assigner {
+	self := assigners.Assigner{ID: a.id, URL: a.advertisedURL(), Role: assigners.Primary, State: assigners.Active}
+	if a.cfg.Announces.StandbyFor != "" {
+		self.Role = assigners.Standby
+	}
+	if !a.active() {
+		self.State = assigners.Passive
+	}
+	return self
+}
+
+// advertisedURL returns the URL for heartbeats. Its host may be an unspecified address, which indexers replace.
+func (a *Assigner) advertisedURL() string {
+	listener := a.URL()
+	if api.IsTLS(a.cfg.Listener) {
+		listener = "https://" + a.cfg.Listener.Addr().String()
+	}
+	return publicURL(cmp.Or(a.cfg.AdvertiseURL, listener))
+}
+
+// publicURL returns a validated base URL without credentials.
+func publicURL(base string) string {
+	u, err := api.ParseBaseURL(base)
+	if err != nil {
+		return ""
+	}
+	u.User = nil
+	return strings.TrimRight(u.String(), "/")
+}
+
+// runHeartbeats registers this assigner at the indexers until ctx ends, and then reports a clean shutdown.
+func (a *Assigner) runHeartbeats(ctx context.Context) error {
+	if a.id == "" || a.http == nil {
+		return nil
+	}
+	a.pool.AwaitFirstPlan()
+	for range wait.Ticks(ctx, assigners.HeartbeatInterval) {
+		a.peers.update(a.sendHeartbeats(ctx, a.self(), heartbeatTimeout))
+	}
+	last := a.self()
+	last.State = assigners.Stopped
+	a.sendHeartbeats(context.WithoutCancel(ctx), last, goodbyeTimeout)
+	return nil
+}
+
+// sendHeartbeats returns the lists of the indexers that responded. Failures are not logged, because the pool's own
+// polling reports unresponsive indexers.
+func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, timeout time.Duration) [][]assigners.Assigner {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	members := slices.DeleteFunc(a.pool.Members(time.Now()), func(m pool.Seen) bool { return !m.Up || m.Facts.Plain })
+	tokens := make(map[string]string) // by file
+	for _, m := range members {
+		if _, read := tokens[m.TokenFile]; !read && m.TokenFile != "" {
+			tokens[m.TokenFile], _ = a.cfg.ReadToken(m.TokenFile) // without a token the indexer refuses the heartbeat
+		}
+	}
+	lists, _ := fetch.All(members, len(members), func(m pool.Seen) ([]assigners.Assigner, error) {
+		indexer, err := fetch.At(m.Admin, a.http, tokens[m.TokenFile])
+		if err != nil {
+			return nil, err
+		}
+		return assigners.Heartbeat(ctx, indexer, self)
+	})
+	return slices.DeleteFunc(lists, func(list []assigners.Assigner) bool { return len(list) == 0 })
+}
+
+// update merges the lists of one round. An assigner that no list names is kept and ages, because an indexer forgets
+// it on restart. A round without any list is no evidence, and changes nothing.
+func (p *peers) update(lists [][]assigners.Assigner) {
+	if len(lists) == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	reported := slices.Concat(lists...)
+	for _, old := range p.known {
+		if !slices.ContainsFunc(reported, func(r assigners.Assigner) bool { return r.Identity() == old.Identity() || r.URL == old.URL }) {
+			old.SilentSeconds += assigners.HeartbeatInterval.Seconds()
+			reported = append(reported, old)
+		}
+	}
+	p.known = assigners.Merge(reported)
+}
+
+// assigners returns this assigner, followed by the other assigners of the pool.
+func (a *Assigner) assigners() []assigners.Assigner {
+	a.peers.mu.Lock()
+	known := a.peers.known
+	a.peers.mu.Unlock()
+	all := []assigners.Assigner{a.self()}
+	for _, other := range known {
+		if other.Identity() == all[0].Identity() {
+			all[0].URL = other.URL // the indexers have filled in the host
+		} else {
+			all = append(all, other)
+		}
+	}
+	if all[0].Role == assigners.Standby && !slices.ContainsFunc(all, isPrimary) {
+		primary := assigners.Assigner{URL: publicURL(a.cfg.Announces.StandbyFor), Role: assigners.Primary, State: assigners.Active}
+		if all[0].State == assigners.Active {
+			primary.State = assigners.Down
+		}
+		all = append(all, primary)
+	}
+	return all
+}
+
+func isPrimary(a assigners.Assigner) bool { return a.Role == assigners.Primary }
+
+func (a *Assigner) peerChecks() []health.Check {
+	return []health.Check{{Code: health.AssignerDown, Look: a.peerTrouble}}
+}
+
+// peerTrouble names the other assigners that have failed.
+func (a *Assigner) peerTrouble(time.Time) string {
+	all := a.assigners()
+	tookOver := all[0].Role == assigners.Standby && all[0].State == assigners.Active
+	var details []string
+	for _, other := range all[1:] {
+		name := "the " + other.Role + " at " + other.URL
+		switch {
+		case tookOver && isPrimary(other) && other.State == assigners.Stopped:
+			details = append(details, name+" was stopped, and this standby has taken over")
+		case tookOver && isPrimary(other):
+			details = append(details, name+" does not respond, and this standby has taken over")
+		case other.State == assigners.Down:
+			silent := time.Duration(other.SilentSeconds) * time.Second
+			details = append(details, fmt.Sprintf("%s has not contacted any indexer for %s", name, silent))
+		}
+	}
+	return strings.Join(details, "; ")
+}
