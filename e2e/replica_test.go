@@ -173,3 +173,21 @@ func miss(base string, mh multihash.Multihash, status int, missing string) error
 	}
 	return err
 }
+
+// TestContentOfANewMemberIsFoundWhenItIsReported gives a publisher to an indexer that has just joined. Frontends learn of
+// the indexer by polling, and must have done so before the assigner reports the content as indexed.
+func TestContentOfANewMemberIsFoundWhenItIsReported(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	p := startPool(t, dir, 1)
+	joining := startIndexer(t, dir, "joining", "--assigned-only")
+	frontend := spawn(t, dir, "follower", "frontend", "--listen", anyPort, "--assigner", p.announce).ready().HTTP
+	settled(t, []string{frontend})
+	commandOK(t, "freeze", "--admin", p.indexers[0].Admin)
+	b := newLedger(t, "on a new member")
+	b.publish(4)
+	commandOK(t, append([]string{"pool", "add", "--admin", p.admin}, strings.Fields(poolLine(joining))...)...)
+	b.announce(p.announce)
+	untilIndexed(t, p.announce, b.head)
+	b.want.mustFind(t, frontend, "directly after the report")
+}

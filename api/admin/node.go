@@ -74,11 +74,10 @@ type NodeStatus struct {
 	HeldSeconds float64 `json:",omitzero"`
 	// PoolMapVersion is the version of the pool map that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
-	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words,
-	// with current figures if a disk or the quota is the cause.
 	// Replicas is that of Coverage.
 	Replicas int `json:",omitzero"`
-	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words.
+	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words,
+	// with current figures if a disk or the quota is the cause.
 	// They are empty if the indexer does not know.
 	FrozenSince time.Time `json:",omitzero"`
 	FrozenBy    FrozenBy  `json:",omitempty"`

@@ -83,6 +83,8 @@ type Pool struct {
 	mu      sync.Mutex
 	members []*Member // in the order of the configuration
 
+	firstPlanned time.Time // members that join later are new to frontends
+
 	mostLost int  // roles of lost members; maxLostRoles, less in tests
 	forgot   bool // a lost member, as there were more
 

@@ -143,6 +143,9 @@ func (p *Pool) carryOut(ctx context.Context, n *Member) {
 		case <-ctx.Done():
 			return
 		case t := <-n.calls:
+			if !wait.For(ctx, p.untilIntroduced(n, time.Now())) {
+				return
+			}
 			active, _ := p.cfg.Active()
 			ix, steps := p.startCall(n, t, active, time.Now())
 			if len(steps) == 0 {

@@ -18,6 +18,9 @@ func (p *Pool) view(now time.Time) plan.View {
 	for _, n := range p.members {
 		n.expire(now)
 	}
+	if p.firstPlanned.IsZero() {
+		p.firstPlanned = now
+	}
 	v := p.viewNow(now)
 	if p.cfg.Moves > 0 && !p.requests().NoRebalance && len(v.Busy) == 0 {
 		v.Moves = int(p.moves.TokensAt(now))

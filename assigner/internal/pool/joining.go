@@ -1,0 +1,25 @@
+package pool
+
+import (
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// introduction is how long frontends can take to learn of a new member: they poll the assigner every 3 seconds, a
+// polling round can take 2, and the assigner caches its answer for 1.
+const introduction = 7 * time.Second
+
+// untilIntroduced returns how long the steps of a member must still wait. A frontend that does not ask a new member yet
+// would answer "not found" for whatever that member indexes.
+func (p *Pool) untilIntroduced(n *Member, now time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// A member is new if it has joined the running pool, or if it was added while no assigner ran.
+	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.Admin }
+	if n.since.After(p.firstPlanned) || p.hint != nil && !slices.ContainsFunc(p.hint.Members, isMapped) {
+		return max(introduction-now.Sub(n.since), 0)
+	}
+	return 0
+}
