@@ -1,16 +1,14 @@
-// Package api has what all HTTP servers and clients of Signpost share. Servers: error
-// bodies, JSON, methods, the Accept header, protection of loopback listeners from web
-// pages, start and stop. Clients: connections, and the error for an answer other than
-// success.
+// Package api contains the code that all HTTP servers and clients in Signpost share. For servers, it provides error and
+// JSON responses, method and Accept header checks, rate limits, TLS, protection of loopback listeners from web pages,
+// and graceful shutdown. For clients, it provides connection pools and an error type for unsuccessful responses.
 //
-// What it promises:
+// The package guarantees that:
 //
-//   - an error body is one line of plain text that no browser will take for
-//     something else;
-//   - a server started with [Serve] bounds the time, size and number of requests,
-//     and has ended when Serve returns;
-//   - a client error keeps the URL, the status and the start of the body, as
-//     a [*StatusError].
+//   - an error body is one line of plain text that browsers do not interpret as any other type;
+//   - a server started with [Serve] limits the duration, size and number of requests, and has stopped when Serve
+//     returns;
+//   - a client reports an unsuccessful response as a [*StatusError], which holds the URL, the status and the start of
+//     the body.
 package api
 
 import (
@@ -21,8 +19,8 @@ import (
 	"strings"
 )
 
-// Media types of the ecosystem's answers. MediaJSON is what Accept headers
-// name; answers add the charset, as the reference does.
+// Media types of IPNI responses. MediaJSON is the form used in Accept headers. JSON responses add a charset, as in the
+// reference implementation.
 const (
 	MediaJSON   = "application/json"
 	MediaNDJSON = "application/x-ndjson"
@@ -30,14 +28,14 @@ const (
 	contentTypeJSON = "application/json; charset=utf-8"
 )
 
-// typeJSON is shared by all answers, so no handler may add to it.
+// typeJSON is shared by all responses, so handlers must not modify it.
 var typeJSON = []string{contentTypeJSON}
 
-// Error writes status with text and a newline as text/plain, with the header
-// that keeps browsers from guessing another type. An empty text gives a body
-// of one newline, as the reference does where it has nothing to say.
+// Error writes a text/plain response with the given status, whose body is text and a newline. It sets the header that
+// disables content sniffing in browsers. If text is empty, the body is a single newline, as in the reference
+// implementation.
 func Error(w http.ResponseWriter, status int, text string) {
-	// As http.Error does, for less: nearly all lookups find nothing, and end here.
+	// This is a cheaper version of http.Error. The cost matters because most lookups are misses, which end here.
 	h := w.Header()
 	delete(h, "Content-Length")
 	h["Content-Type"], h["X-Content-Type-Options"] = typeText, noSniff
@@ -54,9 +52,8 @@ var (
 	noSniff  = []string{"nosniff"}
 )
 
-// JSON writes v as the whole answer, without a trailing newline, as the
-// reference does. A v that cannot be marshalled is a 500; nothing of it has
-// been sent then.
+// JSON writes v as the complete response. Like the reference implementation, it adds no trailing newline. If v cannot
+// be marshaled, JSON responds with 500 and sends no part of v.
 func JSON(w http.ResponseWriter, status int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -66,21 +63,21 @@ func JSON(w http.ResponseWriter, status int, v any) {
 	JSONBytes(w, status, body)
 }
 
-// JSONBytes writes body, which is JSON already, as the whole answer. A status
-// that allows no body (204) is sent without one.
+// JSONBytes writes body, which is already encoded as JSON, as the complete response. With status 204, it omits the
+// body.
 func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 	w.Header()["Content-Type"] = typeJSON
 	w.WriteHeader(status)
 	if status == http.StatusNoContent {
 		return
 	}
-	// An error here means that the client has gone; there is no one to tell.
+	// A write error means that the client has disconnected, so there is no one to report it to.
 	_, _ = w.Write(body)
 }
 
-// Below gives what is at path, or below it if it ends in a slash, to under, and
-// everything else to rest. It costs less than a ServeMux in front of another, which
-// each lookup would pass; under and rest have their own.
+// Below returns a handler that routes requests for path to under, and all other requests to rest. If path ends in a
+// slash, it also matches everything below it. Below is cheaper than an outer ServeMux, which every lookup would pass
+// through in addition to the one in under or rest.
 func Below(path string, under, rest http.Handler) http.Handler {
 	tree := strings.HasSuffix(path, "/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,12 +89,11 @@ func Below(path string, under, rest http.Handler) http.Handler {
 	})
 }
 
-// Method reports whether the request's method is one of allowed. If it is not,
-// the answer has been written: OPTIONS is 200 and anything else 405, both with
-// an Allow header and a body of one newline. HEAD is allowed where GET is: the
-// handler answers as to GET, and the server leaves out the body. So a handler of
-// several methods asks whether a request is one that changes something, and not
-// whether it is a GET.
+// Method reports whether the request's method is one of allowed. If not, it responds with 200 to OPTIONS and with 405
+// to any other method. Both responses have an Allow header and a body of one newline.
+//
+// HEAD is allowed wherever GET is: the handler responds as it would to GET, and the server omits the body. A handler
+// that serves several methods must therefore test for the methods that modify state, not for GET.
 func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 	method := r.Method
 	if method == http.MethodHead {
@@ -115,18 +111,15 @@ func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 	return false
 }
 
-// ParseAccept reads the Accept headers of r. json is true if the client takes
-// application/json, a wildcard that covers it, or said nothing at all; ndjson
-// is true if it names application/x-ndjson. Where both are true NDJSON is
-// what the ecosystem's servers send. Both false with a nil error means that
-// the client named only types we do not have.
+// ParseAccept parses the Accept headers of r. json is true if the client accepts application/json, explicitly or
+// through a wildcard, or if it lists no type at all. ndjson is true if the client lists application/x-ndjson. If both
+// are true, IPNI servers send NDJSON. If both are false and err is nil, the client listed only unsupported types.
 //
-// Quality values are ignored, because the reference ignores them and clients
-// have come to rely on it (q=0 included). err is set if an element is not a
-// media type; its text is that of package mime.
+// Quality values, including q=0, are ignored, because the reference implementation ignores them and clients rely on
+// that. If an element is not a media type, ParseAccept returns the error from package mime.
 func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 	if values := r.Header["Accept"]; len(values) == 1 {
-		switch values[0] { // what nearly all clients send
+		switch values[0] { // fast path for the values that nearly all clients send
 		case MediaJSON, "*/*":
 			return true, false, nil
 		case MediaNDJSON:

@@ -18,23 +18,23 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Limits of the clients made by [NewHTTPClient].
+// Limits of the clients that [NewHTTPClient] returns.
 const (
 	dialTimeout    = 10 * time.Second
-	headerTimeout  = 30 * time.Second // the reference's server gives up after as long
-	requestTimeout = time.Minute      // the whole exchange, if the context sets no earlier end
-	idlePerHost    = 256              // a frontend asks few hosts, each very often
+	headerTimeout  = 30 * time.Second // matches the server timeout of the reference implementation
+	requestTimeout = time.Minute      // for the entire exchange, unless the context expires earlier
+	idlePerHost    = 256              // a frontend sends many requests to few hosts
 )
 
-// ErrTooLarge is returned by [ReadBody] for a body over its limit.
+// ErrTooLarge is returned by [ReadBody] if a body exceeds the limit.
 var ErrTooLarge = errors.New("answer too large")
 
-// NewHTTPClient returns an HTTP/1.1 client for the members of a pool. It has its own connection pool, sized for many requests to
-// few hosts, which CloseIdleConnections releases. After a request has timed out, the client does not reuse the connections to
-// that host that were idle, because they may have been dropped silently.
+// NewHTTPClient returns an HTTP/1.1 client for requests to the members of a pool. The client has its own connection
+// pool, which is sized for many requests to few hosts and is released by CloseIdleConnections. After a request times
+// out, the client does not reuse the idle connections to that host, because they may have been dropped silently.
 //
-// The client trusts the certificate authorities that UseTLS names, whenever that is called. It ignores the proxy settings of the
-// environment, because a proxy may be unable to reach the pool.
+// The client trusts the certificate authorities set by [UseTLS], even if UseTLS is called later. It ignores the proxy
+// settings in the environment, because a proxy may be unable to reach the pool.
 func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
 
 func init() {
@@ -58,7 +58,7 @@ func newTransport(proxy func(*http.Request) (*url.URL, error)) *http.Transport {
 		Proxy:                 proxy,
 		DialContext:           dialer.DialContext,
 		DialTLSContext:        dialTLS(dialer),
-		TLSClientConfig:       clientTLS.Load().client(), // through a proxy
+		TLSClientConfig:       clientTLS.Load().client(), // used only for connections through a proxy
 		MaxIdleConns:          4 * idlePerHost,
 		MaxIdleConnsPerHost:   idlePerHost,
 		IdleConnTimeout:       90 * time.Second,
@@ -67,9 +67,9 @@ func newTransport(proxy func(*http.Request) (*url.URL, error)) *http.Transport {
 	}
 }
 
-// plainHost sends the name of a host without the dot that makes it absolute: many servers and
-// proxies do not know their hosts with the dot. It does not ask DNS for names in .invalid (RFC
-// 6761), which the assigner gives to lost indexers.
+// plainHost is a RoundTripper that removes the trailing dot of a fully qualified name from the Host header, because
+// many servers and proxies do not recognize their name with the dot. Requests to names under .invalid (RFC 6761), which
+// the assigner gives to lost indexers, fail without a DNS query.
 type plainHost struct {
 	*http.Transport
 	guard *deadconn.Guard // sends requests through Transport
@@ -79,12 +79,12 @@ func (p plainHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	name := r.URL.Hostname()
 	if strings.HasSuffix(name, ".invalid.") {
 		if r.Body != nil {
-			_ = r.Body.Close() // as a RoundTripper has to
+			_ = r.Body.Close() // required of a RoundTripper
 		}
 		return nil, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 	}
 	if strings.HasSuffix(name, ".") && (r.Host == "" || r.Host == r.URL.Host) {
-		r = r.WithContext(r.Context()) // a copy: a RoundTripper changes no request
+		r = r.WithContext(r.Context()) // copy r, because a RoundTripper must not modify the request
 		r.Host = strings.TrimSuffix(name, ".")
 		if port := r.URL.Port(); port != "" {
 			r.Host += ":" + port
@@ -93,9 +93,8 @@ func (p plainHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	return p.guard.RoundTrip(r)
 }
 
-// ParseBaseURL checks the address of a server as a user writes it: an http or
-// https URL with a host, perhaps with a path under which the server lives, and
-// without query or fragment. Without a scheme it is http.
+// ParseBaseURL parses a server address supplied by a user. It must be an http or https URL with a host, an optional
+// path prefix, and no query or fragment. The scheme defaults to http.
 func ParseBaseURL(s string) (*url.URL, error) {
 	u, err := url.Parse(userinput.URL(s))
 	if err != nil {
@@ -112,8 +111,7 @@ func ParseBaseURL(s string) (*url.URL, error) {
 	return u, nil
 }
 
-// ReadBody reads a body that may hold at most limit bytes; a longer one is
-// ErrTooLarge.
+// ReadBody reads all of r. It returns an error that matches ErrTooLarge if there are more than limit bytes.
 func ReadBody(r io.Reader, limit int64) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
@@ -125,20 +123,19 @@ func ReadBody(r io.Reader, limit int64) ([]byte, error) {
 	return body, nil
 }
 
-// maxStatusBody is how much a StatusError keeps of an answer's body: enough for a sentence, too
-// little to fill a log.
+// maxStatusBody is the number of body bytes that a StatusError retains. It is enough for a sentence, but too small to
+// flood a log.
 const maxStatusBody = 1 << 10
 
-// StatusError is what our clients return for an answer whose status is not a
-// success: the request's URL, the status, and the start of the body as text
-// without control characters.
+// StatusError is the error that Signpost's clients return for an unsuccessful HTTP status. It holds the request URL,
+// the status, and the start of the response body with control characters removed.
 type StatusError struct {
 	URL    string
 	Status int
 	Body   string
 }
 
-// Error says URL, status and body in one line.
+// Error returns the URL, status and body on one line.
 func (e *StatusError) Error() string {
 	text := fmt.Sprintf("%s: %d %s", e.URL, e.Status, http.StatusText(e.Status))
 	if e.Body != "" {
@@ -147,8 +144,7 @@ func (e *StatusError) Error() string {
 	return text
 }
 
-// ReadStatusError makes the error for resp. It reads up to 1 KiB of the body, which the caller has
-// to close.
+// ReadStatusError returns the StatusError for resp. It reads up to 1 KiB of the body. The caller must close the body.
 func ReadStatusError(resp *http.Response) *StatusError {
 	e := &StatusError{Status: resp.StatusCode}
 	if resp.Request != nil {
@@ -159,9 +155,9 @@ func ReadStatusError(resp *http.Response) *StatusError {
 	return e
 }
 
-// PlainText returns a text that others wrote in a form that is safe on a terminal and in a log: one
-// line, with a space for each character that does not print, such as control characters. If the
-// text has more than limit characters, an ellipsis ends it there; 0 is no limit.
+// PlainText sanitizes untrusted text for terminals and logs. It returns a single line in which every non-printing
+// character is replaced by a space. Longer text is truncated to limit characters, the last of which is an ellipsis. A
+// limit of 0 means no limit.
 func PlainText(s string, limit int) string {
 	s = strings.TrimSpace(strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) || r == unicode.ReplacementChar {

@@ -20,43 +20,43 @@ import (
 )
 
 const (
-	// maxClients bounds the table of clients, some 20 MiB when it is full. The
-	// client that asked longest ago goes first, and begins anew if it comes back.
+	// maxClients is the capacity of the client table, which uses about 20 MiB when full. The least recently seen client
+	// is evicted first, and gets a full token bucket if it returns.
 	maxClients = 1 << 16
-	// What a client may ask for at once: this many seconds' worth, or at least a
-	// page's worth.
+	// A client's burst size is burstSeconds times its rate, but at least leastBurst, which is enough to load a web
+	// page.
 	burstSeconds = 2
 	leastBurst   = 10
-	// clientBits is how much of an IPv6 address tells clients apart: a host has
-	// all of the last 64 bits to itself.
+	// clientBits is the length of the IPv6 prefix that identifies a client. A single host usually controls an entire
+	// /64.
 	clientBits = 64
 )
 
-// LimitConfig is how much each client may ask for. The zero value is no limit.
+// LimitConfig configures a per-client rate limit. The zero value means no limit.
 type LimitConfig struct {
-	// Rate is in lookups a second, for each IPv4 address and each /64 of IPv6. Two
-	// seconds' worth, but at least ten, may come at once. 0 for no limit.
+	// Rate is the number of lookups per second allowed for each IPv4 address and each IPv6 /64. The burst size is twice
+	// the rate, but at least ten. A Rate of 0 means no limit.
 	Rate float64
-	// TrustedProxies are the proxies whose X-Forwarded-For header counts. The client
-	// is its last address that is not a trusted proxy.
+	// TrustedProxies lists the proxies whose X-Forwarded-For header is honored. The client is the last address in that
+	// header that is not a trusted proxy.
 	TrustedProxies []netip.Prefix
 	// Registerer may be nil.
 	Registerer prometheus.Registerer
 }
 
-// LimitClients is NewLimit(cfg).Handler(h).
+// LimitClients is shorthand for NewLimit(cfg).Handler(h).
 func LimitClients(h http.Handler, cfg LimitConfig) http.Handler {
 	return NewLimit(cfg).Handler(h)
 }
 
-// Limit is how much each client may ask for at the moment. It is safe for
-// concurrent use.
+// Limit is a per-client rate limiter that can be reconfigured while in use. It keeps one token bucket per client, in
+// which a token pays for one lookup. It is safe for concurrent use.
 type Limit struct {
-	now     atomic.Pointer[clientLimit] // nil: no limit
+	now     atomic.Pointer[clientLimit] // nil if there is no limit
 	refused prometheus.Counter
 }
 
-// NewLimit registers the limit's metric with cfg.Registerer.
+// NewLimit returns a Limit and registers its metric with cfg.Registerer.
 func NewLimit(cfg LimitConfig) *Limit {
 	l := &Limit{refused: promauto.With(cfg.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "signpost_client_refused_total",
@@ -66,7 +66,7 @@ func NewLimit(cfg LimitConfig) *Limit {
 	return l
 }
 
-// Set replaces the limit, but for the Registerer. All clients begin anew.
+// Set replaces the configuration and resets the token buckets of all clients. It ignores cfg.Registerer.
 func (l *Limit) Set(cfg LimitConfig) {
 	if cfg.Rate <= 0 {
 		l.now.Store(nil)
@@ -77,10 +77,9 @@ func (l *Limit) Set(cfg LimitConfig) {
 	l.now.Store(&clientLimit{cfg: cfg, buckets: buckets, refused: l.refused, burst: burst})
 }
 
-// Handler answers 429 in place of h to clients that ask for more than they
-// may. A request costs one lookup, and what its handler takes with [Charge]
-// besides. GET /health and preflights cost nothing, nor does what is under
-// /signpost/v1/, which has its own token or is for nodes of the pool.
+// Handler wraps h and responds with 429 to clients that exceed the limit. Each request counts as one lookup, and h can
+// charge more with [Charge]. Requests for /health and CORS preflights are exempt. So are paths under /signpost/v1/,
+// which either require a token or are meant for members of the pool.
 func (l *Limit) Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if now := l.now.Load(); now != nil {
@@ -91,7 +90,7 @@ func (l *Limit) Handler(h http.Handler) http.Handler {
 	})
 }
 
-// clientLimit is a limit and what its clients have asked for under it.
+// clientLimit holds one configuration of a Limit and the token buckets created under it.
 type clientLimit struct {
 	cfg     LimitConfig
 	burst   int
@@ -99,8 +98,7 @@ type clientLimit struct {
 	refused prometheus.Counter
 }
 
-// account is what the client of a request may still ask for. It goes with the
-// request's context.
+// account links a request to its client's token bucket. It is stored in the request's context.
 type account struct {
 	limit  *clientLimit
 	client netip.Addr
@@ -121,17 +119,16 @@ func (l *clientLimit) serve(w http.ResponseWriter, r *http.Request, next http.Ha
 	}
 }
 
-// Charge takes what a request for n lookups costs besides the one it was let in
-// for: together n, but no more than a client may ask for at once, so that every
-// request is possible. It is false if that is too much, and has answered 429
-// then. Without a limit it is true.
+// Charge charges the client for a request that contains n lookups, one of which [Limit.Handler] has already charged.
+// The total is capped at the burst size, so that every request can eventually succeed. If the client has exceeded its
+// limit, Charge responds with 429 and returns false. If no limit is set, it returns true.
 func Charge(w http.ResponseWriter, r *http.Request, n int) bool {
 	a, limited := r.Context().Value(accountKey{}).(*account)
 	return !limited || a.take(w, min(n, a.limit.burst)-1, 1)
 }
 
-// take takes n lookups, or answers 429. again is what the request has cost
-// already, and costs once more when it is repeated.
+// take consumes n tokens, or responds with 429 and returns false. again is the number of tokens that the request has
+// already consumed. A retry must pay them again, so Retry-After accounts for them.
 func (a *account) take(w http.ResponseWriter, n, again int) bool {
 	now := time.Now()
 	if n <= 0 || a.bucket.AllowN(now, n) {
@@ -150,8 +147,8 @@ func (a *account) take(w http.ResponseWriter, n, again int) bool {
 	return false
 }
 
-// client is the address that a request counts for: an IPv4 address, or the first of a /64.
-// All that come over something without addresses are one.
+// client returns the address to which r is charged: an IPv4 address, or the first address of an IPv6 /64. All requests
+// that arrive over a transport without IP addresses share the zero address.
 func (l *clientLimit) client(r *http.Request) netip.Addr {
 	from, _ := hop(r.RemoteAddr)
 	if l.trusted(from) {
@@ -165,9 +162,9 @@ func (l *clientLimit) client(r *http.Request) netip.Addr {
 	return from
 }
 
-// forwarded goes back along the hops of a trusted proxy to the first that is not
-// trusted. What stands before that hop is its own claim; if a hop is not an
-// address, the proxy that wrote it is as far as is known.
+// forwarded scans the X-Forwarded-For headers from right to left and returns the first address that is not a trusted
+// proxy. Entries further left are ignored, because that client could have forged them. If an entry is not an address,
+// forwarded returns the address of the proxy that added it.
 func (l *clientLimit) forwarded(from netip.Addr, headers []string) netip.Addr {
 	for hops := strings.Join(headers, ","); ; {
 		at := strings.LastIndexByte(hops, ',')
@@ -186,7 +183,7 @@ func (l *clientLimit) trusted(addr netip.Addr) bool {
 	return slices.ContainsFunc(l.cfg.TrustedProxies, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// hop reads an address, with a port or without, in brackets or without.
+// hop parses an IP address with an optional port and optional brackets.
 func hop(text string) (netip.Addr, bool) {
 	if ap, err := netip.ParseAddrPort(text); err == nil {
 		return ap.Addr().Unmap().WithZone(""), true

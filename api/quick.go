@@ -13,20 +13,24 @@ import (
 	"github.com/signpost-index/signpost/internal/rawio"
 )
 
-// quickListener serves plain lookups itself, with the server's handler, and hands every
-// other connection to the server with what was read of it. For a lookup, net/http costs more
-// than the handler: a goroutine that waits for the client to leave, a parser, buffers.
+// quickListener implements the HTTP fast path. For a typical lookup, net/http costs more than the handler does, because
+// of its general parser, its buffers, and the goroutine that detects client disconnects.
+//
+// quickListener therefore reads each new non-TLS connection itself. As long as the requests are simple lookups (see
+// quickRequest.parse), it calls the server's handler directly. At the first other request, it hands the connection and
+// the unprocessed bytes to net/http, which receives them through Accept and keeps the connection from then on. A
+// connection holds one slot of the gate, whichever path serves it.
 type quickListener struct {
 	*gate
 	handler http.Handler
-	ctx     context.Context // of requests
+	ctx     context.Context // base context for requests
 
-	others chan net.Conn // for net/http
-	failed chan error    // the listener's own, for net/http: it tries again after those that pass
-	ending chan struct{} // closed when no more requests are read
+	others chan net.Conn // connections handed to net/http
+	failed chan error    // accept errors, passed to net/http, which retries temporary ones
+	ending chan struct{} // closed at shutdown, to stop reading requests
 
 	mu    sync.Mutex
-	conns map[net.Conn]struct{} // nil once no more are taken
+	conns map[net.Conn]struct{} // connections on the fast path; nil after shutdown
 	wg    sync.WaitGroup
 }
 
@@ -65,7 +69,7 @@ func (l *quickListener) accept() {
 	}
 }
 
-// rereadConn is a connection whose first bytes were read already.
+// rereadConn is a connection that replays bytes that were already read before it reads new ones.
 type rereadConn struct {
 	net.Conn
 	first []byte
@@ -98,7 +102,7 @@ func (l *quickListener) remove(conn net.Conn) {
 	l.wg.Done()
 }
 
-// hand gives a connection to net/http, or ends it if that takes no more.
+// hand passes conn to net/http, or closes it if the listener is closed.
 func (l *quickListener) hand(conn net.Conn) {
 	select {
 	case l.others <- conn:
@@ -108,7 +112,7 @@ func (l *quickListener) hand(conn net.Conn) {
 	}
 }
 
-// Accept returns connections that are not served quickly.
+// Accept returns the next connection that the fast path does not serve.
 func (l *quickListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.others:
@@ -120,8 +124,8 @@ func (l *quickListener) Accept() (net.Conn, error) {
 	}
 }
 
-// shutdown lets lookups that are running finish, and ends all connections. It reports
-// whether that was possible until ctx ended; then it cuts them off.
+// shutdown waits for running lookups to finish and closes all fast-path connections. If ctx is done first, it closes
+// the connections immediately and returns false.
 func (l *quickListener) shutdown(ctx context.Context) bool {
 	l.mu.Lock()
 	conns := l.conns
@@ -142,30 +146,29 @@ func (l *quickListener) shutdown(ctx context.Context) bool {
 }
 
 const (
-	// quickBuffer is what is read of a connection at once: longer requests are left to
-	// net/http.
+	// quickBuffer is the size of a connection's read buffer. Longer requests are left to net/http.
 	quickBuffer = 4 << 10
-	// watchAfter is how long a request runs until it is noticed that its client leaves.
+	// watchAfter is how long a request runs before the server starts to watch for a client disconnect.
 	watchAfter = 20 * time.Millisecond
-	// deadlineSlack is how much longer than promised a deadline may be: so most requests
-	// need not move it.
+	// deadlineSlack is how far a connection's deadline may deviate from the nominal timeout. The tolerance saves most
+	// requests the cost of updating the deadline.
 	deadlineSlack = 5 * time.Second
 )
 
-// quickConn serves lookups of one connection, one after the other.
+// quickConn serves the lookups of one connection sequentially.
 type quickConn struct {
 	l       *quickListener
 	conn    net.Conn
 	request quickRequest
 	w       quickResponse
 	in      [quickBuffer]byte
-	have    int // bytes in in
+	have    int // number of unprocessed bytes at the start of in
 
 	readUntil, writeUntil time.Time
 
-	timer   *time.Timer        // starts watch
-	cancel  context.CancelFunc // ends the context of all requests
-	watched chan int           // bytes that watch has read, behind those in in
+	timer   *time.Timer        // runs watch after watchAfter
+	cancel  context.CancelFunc // cancels the context that all requests on the connection share
+	watched chan int           // receives the number of bytes that watch read into in
 }
 
 func newQuickConn(l *quickListener, conn net.Conn) *quickConn {
@@ -177,14 +180,15 @@ func newQuickConn(l *quickListener, conn net.Conn) *quickConn {
 	return c
 }
 
-// serve returns what was read of a request that is none of ours, and true; or false if the
-// connection is to be closed.
+// serve handles requests until it reads one that the fast path does not support. It then returns the unprocessed bytes
+// and true. It returns false if the connection must be closed.
 func (c *quickConn) serve() (rest []byte, ok bool) {
 	defer c.cancel()
 	within, least := readHeaderTimeout, 1
-	for ; ; within, least = idleTimeout, 4 { // a lone line break after a request is none
+	// After the first request, wait for 4 bytes, so that a stray line break does not start a new request.
+	for ; ; within, least = idleTimeout, 4 {
 		for c.have < least {
-			if c.have > 0 { // more is on its way
+			if c.have > 0 { // a request has started to arrive
 				within = readHeaderTimeout
 			}
 			if !c.read(within) {
@@ -202,13 +206,14 @@ func (c *quickConn) serve() (rest []byte, ok bool) {
 	}
 }
 
-// read waits for the next request.
+// read waits up to about within for more input and appends it to c.in. It returns false if the connection has failed or
+// the server is shutting down.
 func (c *quickConn) read(within time.Duration) bool {
 	if until := time.Now().Add(within); until.Sub(c.readUntil).Abs() > deadlineSlack {
 		c.readUntil = until.Add(deadlineSlack / 2)
 		_ = c.conn.SetReadDeadline(c.readUntil)
 	}
-	if closed(c.l.ending) { // whose deadline the one above may have replaced
+	if closed(c.l.ending) { // check now, because the call above may have overwritten the shutdown deadline
 		return false
 	}
 	n, err := c.conn.Read(c.in[c.have:])
@@ -216,7 +221,7 @@ func (c *quickConn) read(within time.Duration) bool {
 	return n > 0 || err == nil
 }
 
-// answer serves a request of size bytes, and tells whether the connection is still of use.
+// answer serves r, which occupies the first size bytes of c.in, and reports whether the connection can be reused.
 func (c *quickConn) answer(r *http.Request, size int) bool {
 	if until := time.Now().Add(WriteTimeout); until.After(c.writeUntil) {
 		c.writeUntil = until.Add(deadlineSlack)
@@ -238,18 +243,19 @@ func (c *quickConn) answer(r *http.Request, size int) bool {
 	return ok
 }
 
-// handle is false if the handler gave up its answer.
+// handle calls the handler. It returns false if the handler panicked.
 func (c *quickConn) handle(r *http.Request) (ok bool) {
 	defer func() {
 		if !ok {
-			_ = recover() // the handler's wrapper has logged it
+			_ = recover() // logPanics has already logged the panic
 		}
 	}()
 	c.l.handler.ServeHTTP(&c.w, r)
 	return true
 }
 
-// watch cancels the request under way when its client leaves: it is the connection's last.
+// watch reads from the connection while a slow request runs, and cancels the request's context if the client
+// disconnects. All requests on the connection share that context, which is safe because no further request can follow.
 func (c *quickConn) watch() {
 	n, err := c.conn.Read(c.in[:1])
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -258,7 +264,7 @@ func (c *quickConn) watch() {
 	c.watched <- n
 }
 
-// unwatch ends watch, if that has begun.
+// unwatch prevents watch from starting, or interrupts it and waits for it to return.
 func (c *quickConn) unwatch() {
 	if c.timer.Stop() {
 		return

@@ -12,17 +12,17 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// quickPaths are those of lookups: nearly all requests of a busy server.
+// quickPaths lists the path prefixes of lookups, which make up nearly all requests on a busy server.
 var quickPaths = []string{"/cid/", "/multihash/", "/routing/v1/providers/"}
 
-// maxQuickHeaders bounds the header lines of a request that is served quickly.
+// maxQuickHeaders is the maximum number of header lines in a request on the fast path.
 const maxQuickHeaders = 32
 
-// quickRequest is a request as its connection repeats it: header lines of a client are
-// mostly the same as before, and are read once. Handlers neither keep a request nor change its header.
+// quickRequest parses the requests of one connection. A client usually sends identical headers with every request, so
+// the parsed headers are cached and reused. Handlers must not retain a request or modify its headers.
 type quickRequest struct {
-	lines []byte       // of the last header
-	plain http.Request // has what those lines say, and what all requests have in common
+	lines []byte       // raw header lines of the previous request
+	plain http.Request // template with the parsed headers and the fields that all requests share
 	now   http.Request
 	url   url.URL
 }
@@ -31,9 +31,9 @@ func newQuickRequest(ctx context.Context, remote string) quickRequest {
 	return quickRequest{plain: *(&http.Request{Method: http.MethodGet, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, RemoteAddr: remote}).WithContext(ctx)}
 }
 
-// parse reads a plain lookup from the beginning of b: a GET of a path in quickPaths, without
-// body, upgrade or anything unusual. size is how long it is, 0 if b begins with something
-// else, which is left to net/http. r is valid until the next call.
+// parse parses a simple lookup at the start of b: an HTTP/1.1 GET of a path in quickPaths, with no body, upgrade or
+// other unusual feature. size is the length of the request in bytes. It is 0 if b starts with anything else, including
+// an incomplete request, which must then be left to net/http. r is valid until the next call.
 func (q *quickRequest) parse(b []byte) (r *http.Request, size int) {
 	rest, ok := bytes.CutPrefix(b, []byte("GET "))
 	if !ok {
@@ -56,7 +56,7 @@ func (q *quickRequest) parse(b []byte) (r *http.Request, size int) {
 			q.lines = q.lines[:0]
 			return r, 0
 		}
-		q.lines = append(q.lines[:0], lines...) // b is used again
+		q.lines = append(q.lines[:0], lines...) // copy, because the caller reuses b
 	}
 	uri := string(target)
 	path, query, _ := strings.Cut(uri, "?")
@@ -66,8 +66,8 @@ func (q *quickRequest) parse(b []byte) (r *http.Request, size int) {
 	return &q.now, len(b) - len(rest) + end + 4
 }
 
-// quickTarget tells whether a request's target is a lookup whose path means what it says:
-// without escapes, dots and empty elements.
+// quickTarget reports whether a request target is a lookup whose path needs no decoding or cleaning. Such a path
+// contains only letters, digits and single slashes.
 func quickTarget(target []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte("?"))
 	if !slices.ContainsFunc(quickPaths, func(p string) bool { return bytes.HasPrefix(path, []byte(p)) }) {
@@ -90,7 +90,7 @@ func alphanumeric(c byte) bool {
 	return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 }
 
-// read reads header lines.
+// read parses header lines into q.plain. It returns false if they are invalid or unsupported on the fast path.
 func (q *quickRequest) read(lines []byte) bool {
 	header, host := make(http.Header), ""
 	for n := 0; len(lines) > 0; n++ {

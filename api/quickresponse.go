@@ -11,25 +11,26 @@ import (
 	"time"
 )
 
-// maxQuickBody is how much of an answer waits for its end, so that one write sends all of
-// it, with its length.
+// maxQuickBody is the largest body that is buffered until the handler returns, so that the response can be sent in a
+// single write with a Content-Length.
 const maxQuickBody = 32 << 10
 
-// quickResponse writes an answer as net/http would, and in one piece if it is short.
+// quickResponse is the http.ResponseWriter of the fast path. It produces the same responses as net/http, and sends
+// short ones in a single write.
 type quickResponse struct {
 	conn   net.Conn
 	header http.Header
 
-	status  int    // 0: the header is not written
-	out     []byte // what is to be sent
-	typed   bool   // the header has a Content-Type
-	length  int    // that the header declares; -1: none
-	body    int    // where it begins in out, as long as nothing is sent
+	status  int    // 0 until WriteHeader is called
+	out     []byte // buffered output
+	typed   bool   // the handler set a Content-Type
+	length  int    // Content-Length set by the handler, or -1
+	body    int    // offset of the body in out; valid until began is set
 	written int
-	began   bool // the header's end is in out, or sent
+	began   bool // the header is complete, and is either in out or already sent
 	chunked bool
-	last    bool // the connection ends with this answer
-	timed   bool // the handler has set deadlines
+	last    bool // close the connection after this response
+	timed   bool // the handler changed the write deadline
 	failed  error
 }
 
@@ -81,14 +82,14 @@ func appendHeader(b []byte, key, value string) []byte {
 	return append(append(append(append(b, key...), ": "...), value...), "\r\n"...)
 }
 
-// isTrailer tells whether the header announces key as a trailer.
+// isTrailer reports whether the Trailer header declares key.
 func (w *quickResponse) isTrailer(key string) bool {
 	return slices.ContainsFunc(w.header["Trailer"], func(names string) bool {
 		return slices.ContainsFunc(strings.Split(names, ","), func(n string) bool { return strings.EqualFold(strings.TrimSpace(n), key) })
 	})
 }
 
-// hasBody tells whether answers of this status have one.
+// hasBody reports whether the response's status permits a body.
 func (w *quickResponse) hasBody() bool {
 	return w.status >= 200 && w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
@@ -115,10 +116,11 @@ func (w *quickResponse) Write(b []byte) (int, error) {
 	return len(b), w.send()
 }
 
-// AvailableBuffer is an empty slice for the next Write, which then need not copy it.
+// AvailableBuffer returns an empty slice backed by the unused part of the output buffer. The caller can append to it
+// and pass it to the next Write, which avoids an allocation.
 func (w *quickResponse) AvailableBuffer() []byte { return w.out[len(w.out):] }
 
-// piece adds a part of the body behind the header.
+// piece appends part of the body to the output buffer, as a chunk if the response is chunked.
 func (w *quickResponse) piece(b []byte) {
 	switch {
 	case len(b) == 0:
@@ -130,11 +132,11 @@ func (w *quickResponse) piece(b []byte) {
 	}
 }
 
-// begin ends the header, and puts what there is of the body behind it. all: that is the whole.
+// begin completes the header and frames the body that is buffered so far. all is true if that is the entire body.
 func (w *quickResponse) begin(all bool) {
 	w.began = true
 	body := w.out[w.body:]
-	b := make([]byte, 0, 128) // what stands between the header so far and the body
+	b := make([]byte, 0, 128) // the remaining header lines, to be inserted before the body
 	if w.hasBody() {
 		if !w.typed && len(body) > 0 && w.header.Get("Content-Encoding") == "" {
 			b = appendHeader(b, "Content-Type", http.DetectContentType(body))
@@ -168,12 +170,12 @@ func (w *quickResponse) send() error {
 		_, w.failed = w.conn.Write(w.out)
 	}
 	if w.out = w.out[:0]; cap(w.out) > 2*maxQuickBody {
-		w.out = nil // an idle connection does not keep what a long answer took
+		w.out = nil // do not retain a large buffer on an idle connection
 	}
 	return w.failed
 }
 
-// FlushError sends what there is. It is for http.ResponseController.
+// FlushError sends the buffered output. It is called by http.ResponseController.
 func (w *quickResponse) FlushError() error {
 	w.WriteHeader(http.StatusOK)
 	if !w.began {
@@ -182,7 +184,7 @@ func (w *quickResponse) FlushError() error {
 	return w.send()
 }
 
-// Flush is FlushError for callers that know http.Flusher only.
+// Flush implements http.Flusher.
 func (w *quickResponse) Flush() { _ = w.FlushError() }
 
 func (w *quickResponse) SetWriteDeadline(t time.Time) error {
@@ -190,7 +192,7 @@ func (w *quickResponse) SetWriteDeadline(t time.Time) error {
 	return w.conn.SetWriteDeadline(t)
 }
 
-// end sends the rest, and tells whether the connection can serve another request.
+// end sends the rest of the response and reports whether the connection can serve another request.
 func (w *quickResponse) end() bool {
 	w.WriteHeader(http.StatusOK)
 	if !w.began {
@@ -212,7 +214,7 @@ func (w *quickResponse) end() bool {
 	return w.send() == nil && !w.last && (w.length < 0 || w.written == w.length || !w.hasBody())
 }
 
-// dated is the value of Date for one second.
+// dated caches the value of the Date header for one second.
 type dated struct {
 	second int64
 	text   string

@@ -10,11 +10,11 @@ import (
 	"github.com/signpost-index/signpost/internal/filestamp"
 )
 
-// reloadEvery is how often files are looked at for a change, at most.
+// reloadEvery is the minimum interval between checks for changed files.
 const reloadEvery = 2 * time.Second
 
-// Reloaded is what files say, read again when one of them changes. It is safe for
-// concurrent use.
+// Reloaded holds a value that is loaded from files and reloaded when one of them changes. It is safe for concurrent
+// use.
 type Reloaded[T any] struct {
 	files []string
 	load  func() (T, error)
@@ -28,18 +28,19 @@ type Reloaded[T any] struct {
 	looked time.Time
 }
 
-// Reload reads files with load, which fails if they are wrong. If that happens after
-// the first time, the former content stays in force, and the error is logged.
+// Reload calls load, which reads the given files and returns an error if they are invalid. If a later reload fails, the
+// error is logged and the previous value stays in effect. what describes the files in log messages.
 func Reload[T any](what string, log *slog.Logger, load func() (T, error), files ...string) (*Reloaded[T], error) {
 	r := &Reloaded[T]{files: files, load: load, what: what, log: cmp.Or(log, slog.New(slog.DiscardHandler)), looked: time.Now()}
-	r.stamp = filestamp.Stamp{}.And(files...) // before they are read
+	r.stamp = filestamp.Stamp{}.And(files...) // stat before reading, so that a concurrent change is not missed
 	now, err := load()
 	r.now.Store(&now)
 	return r, err
 }
 
-// Get returns the content of the files. A change is seen after two seconds. One call at a time checks the files; concurrent calls
-// return the previous content without waiting, so a hung file system blocks only that one call.
+// Get returns the current value. It checks the files for changes at most every two seconds. Only one call at a time
+// does so, and concurrent calls return the previous value without waiting, so a hung file system blocks only that one
+// call.
 func (r *Reloaded[T]) Get() T {
 	if r.mu.TryLock() {
 		defer r.mu.Unlock()
@@ -53,7 +54,7 @@ func (r *Reloaded[T]) Get() T {
 	return *r.now.Load()
 }
 
-// Now reads the files again, changed or not.
+// Now reloads the files, whether or not they have changed.
 func (r *Reloaded[T]) Now() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,52 +16,47 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Limits of every server. The times and the number of connections are those of
-// the reference indexer, except where noted.
+// Limits of every server. Unless noted otherwise, the timeouts and the connection limit match those of storetheindex.
 const (
-	readHeaderTimeout = 10 * time.Second // ours: a slow header is an attack
-	readTimeout       = 30 * time.Second // of a request with a body
-	// WriteTimeout is how long an answer may take from the end of the
-	// request's header. A handler that streams extends it for each piece it
-	// sends, with [http.ResponseController.SetWriteDeadline].
+	readHeaderTimeout = 10 * time.Second // specific to Signpost; defends against slow-header attacks
+	readTimeout       = 30 * time.Second // for requests with a body
+	// WriteTimeout is the time allowed for a response, measured from the end of the request header. A streaming handler
+	// extends it before each write with [http.ResponseController.SetWriteDeadline].
 	WriteTimeout    = 30 * time.Second
 	idleTimeout     = 2 * time.Minute
 	maxHeaderBytes  = 64 << 10
 	maxConns        = 8000
 	shutdownTimeout = 5 * time.Second
-	// stragglerTimeout is how long handlers may take to notice that their
-	// connection was closed under them.
+	// stragglerTimeout is how long shutdown waits for handlers to return after it has closed their connections.
 	stragglerTimeout = time.Second
 )
 
-// Serve answers requests on ln with h until ctx ends, and closes ln. It then
-// lets running requests finish for up to five seconds, closes what is left and
-// cancels their contexts. When it returns, no handler is running, but for one
-// that ignores its context, which is logged.
+// Serve serves requests on ln with h until ctx is done, and then closes ln. It gives running requests up to five
+// seconds to finish, then closes the remaining connections and cancels their contexts. When Serve returns, all handlers
+// have returned, unless one ignores its context, in which case Serve logs an error.
 //
-// Connections beyond 8000 wait in the kernel's queue until one closes. A
-// handler that panics costs its own connection only. The result is nil if ctx
-// ended, and the listener's error otherwise.
+// At most 8000 connections are served concurrently; further ones wait in the kernel's accept queue. A panic in a
+// handler closes only that handler's connection. Serve returns nil if it stopped because ctx was done, and the
+// listener's error otherwise.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	return ServeDraining(ctx, nil, ln, h, log)
 }
 
-// ServeDraining is Serve for a listener that clients are to leave before it closes.
-// From when draining is closed until ctx ends, requests are answered as before,
-// with Connection: close, and [Draining] is true for them. A nil draining never
-// is.
+// ServeDraining is like [Serve], but encourages clients to move to another server before it stops. Once draining is
+// closed, requests are still served until ctx is done, but responses carry "Connection: close" and [Draining] returns
+// true for their contexts. If draining is nil, the server never drains.
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	// Requests outlive ctx by the grace period, so theirs is another context.
+	// Requests outlive ctx by the grace period, so they need a separate context.
 	requests, cancelRequests := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), drainKey{}, draining))
 	defer cancelRequests()
 	gate := newGate(ln, maxConns)
-	var running sync.WaitGroup // handlers, also of connections that were hijacked
+	var running sync.WaitGroup // running handlers, including those of hijacked connections
 	handler := counted(logPanics(lettingGo(h, draining), log), &running)
 	srv := &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: readHeaderTimeout,
-		ReadTimeout:       readHeaderTimeout, // a body gets more: see counted
+		ReadTimeout:       readHeaderTimeout, // counted extends this for requests with a body
 		WriteTimeout:      WriteTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -93,8 +88,8 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	return err
 }
 
-// counted counts requests while they are handled, and gives those with a body the time
-// it may take. The others, nearly all, are spared a deadline of their own.
+// counted tracks running handlers in running, and extends the read deadline of requests with a body to readTimeout.
+// Most requests have no body and so avoid the cost of setting a deadline.
 func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		running.Add(1)
@@ -106,7 +101,7 @@ func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
 	})
 }
 
-// waitFor reports whether all have ended before until gives something.
+// waitFor waits for running. It returns false if a receive from until completes first.
 func waitFor[T any](running *sync.WaitGroup, until <-chan T) bool {
 	ended := make(chan struct{})
 	go func() { running.Wait(); close(ended) }()
@@ -118,8 +113,8 @@ func waitFor[T any](running *sync.WaitGroup, until <-chan T) bool {
 	}
 }
 
-// logPanics tells a person about a panic in h and aborts that answer, so that
-// the client sees a broken connection and not a short success.
+// logPanics logs a panic in h and aborts the response, so that the client sees a broken connection instead of a
+// truncated success.
 func logPanics(h http.Handler, log *slog.Logger) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
@@ -137,10 +132,9 @@ func logPanics(h http.Handler, log *slog.Logger) http.Handler {
 	})
 }
 
-// gate is a listener that lets in only as many connections as it has slots.
-// A slot is taken before a connection is accepted and given back by connState
-// when the server has done with it, handler included. The connections are
-// handed on as they are, so that the server still recognises TLS.
+// gate is a listener that limits the number of open connections. It acquires a slot before it accepts a connection, and
+// connState releases the slot when the server has finished with the connection and its handler. Connections are not
+// wrapped, so that net/http still recognizes TLS connections.
 type gate struct {
 	net.Listener
 	slots  chan struct{} // one element per open connection
@@ -170,8 +164,8 @@ func (g *gate) Close() error {
 	return g.Listener.Close()
 }
 
-// connState gives a slot back when a connection reaches one of its two last
-// states, of which the server reports exactly one.
+// connState releases a connection's slot when it is closed or hijacked. net/http reports exactly one of these two
+// states for each connection.
 func (g *gate) connState(_ net.Conn, state http.ConnState) {
 	if state == http.StateClosed || state == http.StateHijacked {
 		g.release()
@@ -180,8 +174,8 @@ func (g *gate) connState(_ net.Conn, state http.ConnState) {
 
 func (g *gate) release() { <-g.slots }
 
-// drain takes all slots of a closed gate and reports whether that was possible
-// within d, that is, whether every connection has ended.
+// drain waits up to d for all connections of a closed gate to end, by acquiring every slot. It reports whether they
+// did.
 func (g *gate) drain(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -197,8 +191,8 @@ func (g *gate) drain(d time.Duration) bool {
 
 type drainKey struct{}
 
-// Draining reports whether the server is about to close, so that clients with another
-// server should use that. ctx is the context of a request. Health checks report it.
+// Draining reports whether the server is about to stop, so that clients should switch to another server. ctx must be a
+// request's context. Health checks use it.
 func Draining(ctx context.Context) bool {
 	draining, _ := ctx.Value(drainKey{}).(<-chan struct{})
 	return closed(draining)
@@ -213,9 +207,8 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// lettingGo has clients come with a new connection each time while the server is
-// draining, so that they find another. Idle connections stay as they are: to
-// close one might meet a request that is on its way.
+// lettingGo adds "Connection: close" to responses while the server is draining, so that clients reconnect and can reach
+// another server. Idle connections stay open, because closing one could race with a request in flight.
 func lettingGo(h http.Handler, draining <-chan struct{}) http.Handler {
 	if draining == nil {
 		return h
@@ -228,14 +221,13 @@ func lettingGo(h http.Handler, draining <-chan struct{}) http.Handler {
 	})
 }
 
-// GuardLocal wraps the handler of a listener that is open to everything on
-// this machine, so that a web page in a browser on this machine is not let in
-// with it. A request passes only if its Host names this machine ("localhost"
-// or a loopback address, with any port), which DNS rebinding cannot fake, and
-// if its Origin, when there is one, does too, which a page from elsewhere
-// cannot fake. Everything else is 403.
+// GuardLocal protects the handler of an unauthenticated loopback listener from web pages in a local browser. It
+// responds with 403 unless both of these conditions hold:
 //
-// It is no authentication: any local process passes.
+//   - The Host header is "localhost" or a loopback address, with any port. This defeats DNS rebinding.
+//   - The Origin header, if present, also names the local machine. This rejects cross-origin requests.
+//
+// GuardLocal is not authentication: it admits any local process.
 func GuardLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !localHost(r.Host) {
@@ -252,8 +244,7 @@ func GuardLocal(h http.Handler) http.Handler {
 	})
 }
 
-// localHost reports whether a Host header, with or without port, names this
-// machine.
+// localHost reports whether a Host header, with or without a port, names the local machine.
 func localHost(host string) bool {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
@@ -263,8 +254,8 @@ func localHost(host string) bool {
 	return userinput.LocalHost(host)
 }
 
-// localOrigin reports whether an Origin header is that of a page served from
-// this machine. "null", the origin of sandboxed and local files, is not.
+// localOrigin reports whether an Origin header belongs to a page served from the local machine. It returns false for
+// "null", the origin of sandboxed pages and local files.
 func localOrigin(origin string) bool {
 	u, err := url.Parse(origin)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") {

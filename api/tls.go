@@ -15,34 +15,34 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// maxPEM bounds a file with certificates or a key, far beyond what all public authorities take.
+// maxPEM is the maximum size of a certificate or key file. It is far larger than a bundle of all public certificate
+// authorities.
 const maxPEM = 16 << 20
 
-// TLSConfig names the files of a daemon's TLS. All are read again when they change.
+// TLSConfig names a daemon's TLS files. Each file is reloaded when it changes.
 type TLSConfig struct {
-	// Cert and Key are the certificate chain and its key, PEM: shown to clients by
-	// listeners, and to servers that ask for one. Empty: none is.
+	// Cert and Key are PEM files with the certificate chain and its private key. The certificate is presented to
+	// clients, and to servers that request a client certificate. If both are empty, none is presented.
 	Cert, Key string
-	// Roots are certificates, PEM, of authorities trusted besides the system's when
-	// this process asks others.
+	// Roots is a PEM file of certificate authorities to trust for outgoing connections, in addition to the system's.
 	Roots string
-	// Clients has certificates of authorities, in PEM. Listeners that ask for client
-	// certificates accept those that these authorities signed. Empty: none are
-	// accepted.
+	// Clients is a PEM file of the certificate authorities that sign client certificates. If it is empty, listeners
+	// accept no client certificates.
 	Clients string
 	// Logger may be nil.
 	Logger *slog.Logger
 }
 
-// TLS is what a TLSConfig's files say. A nil *TLS is none.
+// TLS holds the certificates loaded from the files of a TLSConfig. A nil *TLS is valid and means that no files are
+// configured.
 type TLS struct {
-	cert    *Reloaded[*tls.Certificate] // nil: there is none
+	cert    *Reloaded[*tls.Certificate] // nil if no certificate is configured
 	roots   *Reloaded[*x509.CertPool]
 	clients *Reloaded[*x509.CertPool]
 }
 
-// OpenTLS reads the files, and returns nil if none is named. If other users can read the key, it removes that permission and logs
-// a warning.
+// OpenTLS loads the files named in cfg. It returns nil if cfg names none. If other users can read the key file, OpenTLS
+// removes that permission and logs a warning.
 func OpenTLS(cfg TLSConfig) (*TLS, error) {
 	t := &TLS{}
 	var err error
@@ -86,13 +86,13 @@ func OpenTLS(cfg TLSConfig) (*TLS, error) {
 	return t, nil
 }
 
-// HasCert tells whether listeners can speak TLS.
+// HasCert reports whether a certificate is configured, which listeners need to serve TLS.
 func (t *TLS) HasCert() bool { return t != nil && t.cert != nil }
 
-// KnowsClients tells whether clients can be known by certificates.
+// KnowsClients reports whether certificate authorities for client certificates are configured.
 func (t *TLS) KnowsClients() bool { return t != nil && t.clients != nil }
 
-// Roots are the authorities to trust, nil for those of the system alone.
+// Roots returns the certificate authorities to trust, or nil if only the system's are trusted.
 func (t *TLS) Roots() *x509.CertPool {
 	if t == nil || t.roots == nil {
 		return nil
@@ -100,12 +100,13 @@ func (t *TLS) Roots() *x509.CertPool {
 	return t.roots.Get()
 }
 
-// ListenHTTP2 is Listen for a server that has no lines, and offers HTTP/2 too. Clients
-// such as Kubo fetch content over HTTP/2 only.
+// ListenHTTP2 is like [TLS.Listen], but also offers HTTP/2 and does not request client certificates. Some clients, such
+// as Kubo, fetch content only over HTTP/2. It is not suitable for servers that accept multiplexed lookup connections.
 func (t *TLS) ListenHTTP2(ln net.Listener) net.Listener { return t.listen(ln, false, "h2", "http/1.1") }
 
-// Listen is ln with TLS, if there is a certificate. With clients, those that show one are
-// known by it; none has to. HTTP/1.1 only: lines are taken out of HTTP.
+// Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If clients is true, clients may
+// authenticate with a certificate, but are not required to. The listener offers only HTTP/1.1, because multiplexed
+// lookup connections need the HTTP/1.1 Upgrade mechanism.
 func (t *TLS) Listen(ln net.Listener, clients bool) net.Listener {
 	return t.listen(ln, clients, "http/1.1")
 }
@@ -129,16 +130,16 @@ func (t *TLS) listen(ln net.Listener, clients bool, protocols ...string) net.Lis
 	return secure{tls.NewListener(ln, cfg)}
 }
 
-// secure is a listener of ours that speaks TLS.
+// secure marks a TLS listener created by this package.
 type secure struct{ net.Listener }
 
-// IsTLS tells whether a listener is one that Listen has made.
+// IsTLS reports whether ln is a TLS listener returned by [TLS.Listen] or [TLS.ListenHTTP2].
 func IsTLS(ln net.Listener) bool {
 	_, ok := ln.(secure)
 	return ok
 }
 
-// client is the part of t that counts when others are asked, as it is now.
+// client returns the current configuration for outgoing connections.
 func (t *TLS) client() *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: t.Roots()}
 	if t.HasCert() {
@@ -147,8 +148,8 @@ func (t *TLS) client() *tls.Config {
 	return cfg
 }
 
-// dialTLS connects over TLS, and trusts the authorities that UseTLS names at that moment. Connection
-// and handshake share the timeout of dialer.
+// dialTLS returns a dial function that uses the TLS configuration in effect at the time of each dial. The dialer's
+// timeout covers both the connection and the handshake.
 func dialTLS(dialer *net.Dialer) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		d := tls.Dialer{NetDialer: dialer, Config: clientTLS.Load().client()}
@@ -156,14 +157,15 @@ func dialTLS(dialer *net.Dialer) func(context.Context, string, string) (net.Conn
 	}
 }
 
-// clientTLS is that of all clients made by NewHTTPClient.
+// clientTLS is the TLS configuration of all clients that NewHTTPClient returns.
 var clientTLS atomic.Pointer[TLS]
 
-// UseTLS has all clients of NewHTTPClient trust t's authorities, and show its certificate,
-// also those made before. A process calls it once, when it starts.
+// UseTLS makes all clients from [NewHTTPClient], including existing ones, trust t's certificate authorities and present
+// its certificate. Call it once, at startup.
 func UseTLS(t *TLS) { clientTLS.Store(t) }
 
-// reloadPool adds the certificates of a file to a pool that begin makes.
+// reloadPool returns a reloading certificate pool that consists of the pool returned by begin and the certificates in
+// file.
 func reloadPool(what string, log *slog.Logger, file string, begin func() *x509.CertPool) (*Reloaded[*x509.CertPool], error) {
 	return Reload(what, log, func() (*x509.CertPool, error) {
 		pool := begin()
