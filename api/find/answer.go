@@ -11,25 +11,24 @@ import (
 	"github.com/signpost-index/signpost/api/internal/answer"
 )
 
-// maxLine bounds a line of NDJSON, newline included: the reference frontend
-// and Lassie read with a scanner of 64 KiB and lose the rest of the stream
-// after a longer one.
+// maxLine is the maximum length of an NDJSON line, including the newline. Both indexstar and Lassie read with a 64 KiB
+// scanner, and lose the rest of the stream after a longer line.
 const maxLine = 64 << 10
 
-// How long caches may keep a frontend's answers. Short, because content is
-// found minutes after it was published; a miss shorter still.
+// Cache-Control values for a frontend's responses. The lifetimes are short so that content can be found within minutes
+// of its publication. Misses expire sooner than hits.
 const (
 	cacheFound  = "public, max-age=60"
 	cacheMissed = "public, max-age=5"
 )
 
-// answerFind answers when the finder has finished, or has more than fits in one
-// answer; then the answer says so. It is JSON, or the lines of a stream.
+// answerFind collects all results before it responds, in JSON or NDJSON. If the results exceed the size limit, it
+// truncates them and sets HeaderLeftOut.
 func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, ndjson bool) {
 	var partial *PartialError
 	results, full, err := answer.Gather(h.finder.Find(r.Context(), mh), new(Budget).Take)
-	// Results found before any other error are worth nothing: the client could not tell that
-	// they are not all.
+	// After any error other than a PartialError, discard the results, because the client could not tell that they are
+	// incomplete.
 	if err != nil && (!errors.As(err, &partial) || len(results) == 0) {
 		h.fail(w, r, err)
 		return
@@ -65,16 +64,16 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 	s.begin(false)
 	for i := range results {
 		if !s.send(&results[i]) {
-			return // the client has gone
+			return // the client has disconnected
 		}
 	}
 }
 
-// pieceBytes is about how long the pieces are in which an answer is sent: a long one would take
-// as much memory again as its results.
+// pieceBytes is the approximate size of each write of a JSON response. Encoding a large response in one buffer would
+// double the memory that its results use.
 const pieceBytes = 256 << 10
 
-// sendJSON sends results as JSON.
+// sendJSON writes results as a JSON response.
 func sendJSON(w http.ResponseWriter, mh multihash.Multihash, results []ProviderResult) {
 	api.JSONBytes(w, http.StatusOK, nil)
 	b := appendBase64(append(answer.Buffer(w), `{"MultihashResults":[{"Multihash":`...), mh)
@@ -87,14 +86,14 @@ func sendJSON(w http.ResponseWriter, mh multihash.Multihash, results []ProviderR
 			continue
 		}
 		if _, err := w.Write(b); err != nil {
-			return // the client has gone
+			return // the client has disconnected
 		}
 		b = b[:0]
 	}
 	_, _ = w.Write(append(b, "]}]}"...))
 }
 
-// missed writes the 404: every node that may have the key said that it does not.
+// missed responds with 404, which means that every node that could have the key reported a miss.
 func (h *handler) missed(w http.ResponseWriter) {
 	h.metrics.missed.Inc()
 	if h.cfg.Frontend {
@@ -103,8 +102,8 @@ func (h *handler) missed(w http.ResponseWriter) {
 	api.Error(w, http.StatusNotFound, "no results for query")
 }
 
-// streamFind gives NDJSON, each result as it comes. The status waits for the
-// first result or the end.
+// streamFind streams results as NDJSON as they arrive. It delays the status line until the first result arrives or the
+// lookup ends.
 func (h *handler) streamFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash) {
 	s := h.newStream(w, r)
 	var end error
@@ -114,7 +113,7 @@ func (h *handler) streamFind(w http.ResponseWriter, r *http.Request, mh multihas
 		}
 		s.begin(h.cfg.Frontend)
 		if !s.send(&result) {
-			return // the client has gone
+			return // the client has disconnected
 		}
 	}
 	if !s.Begun && end == nil {
@@ -125,16 +124,16 @@ func (h *handler) streamFind(w http.ResponseWriter, r *http.Request, mh multihas
 	s.End(end)
 }
 
-// stream writes the results of one NDJSON answer.
+// stream writes the results of one NDJSON response.
 type stream struct {
 	*answer.Lines
 	h    *handler
 	line []byte
 	sent int
-	seen map[string]struct{} // identities sent by a frontend; nil at an indexer
+	seen map[string]struct{} // identities of the results already sent; nil on an indexer
 
-	newest    Newest // of a frontend
-	positions bool   // are wanted
+	newest    Newest // detects outdated results; nil on an indexer
+	positions bool   // the client requested positions
 }
 
 func (h *handler) newStream(w http.ResponseWriter, r *http.Request) *stream {
@@ -147,14 +146,15 @@ func (h *handler) newStream(w http.ResponseWriter, r *http.Request) *stream {
 }
 
 func (s *stream) begin(trailers bool) {
-	if header := s.Header(); !s.Begun && !s.h.cfg.Frontend && header.Get("Connection") == "" { // the server is not draining
+	// Do not overwrite the "Connection: close" that a draining server sets.
+	if header := s.Header(); !s.Begun && !s.h.cfg.Frontend && header.Get("Connection") == "" {
 		header.Set("Connection", "Keep-Alive")
 	}
 	s.Begin("no-store", trailers)
 }
 
-// send sends one result, unless a frontend has sent the same
-// record before, or one known to be newer. It is false if the client has gone.
+// send writes one result. A frontend skips the result if it has already sent the same record or a newer version of it.
+// send returns false if the client has disconnected.
 func (s *stream) send(r *ProviderResult) bool {
 	if s.seen != nil {
 		if s.newest.Outdated(r) {
@@ -182,30 +182,29 @@ func (s *stream) send(r *ProviderResult) bool {
 	return s.Send(line)
 }
 
-// maxAnswerBytes bounds an answer that is put together before it is sent, about
-// as long as it will be: all 16,384 records that a store follows, at 2 KiB each.
-// A publisher that lists one multihash with thousands of extended providers under
-// thousands of context IDs could have every indexer make one of gigabytes.
-// Streams are not bounded: they hold nothing.
+// maxAnswerBytes limits the estimated size of a buffered response. It allows 2 KiB for each of the 16,384 records that
+// a store returns at most. Without a limit, a publisher could force every indexer to build a response of several
+// gigabytes, by listing one multihash under thousands of context IDs with thousands of extended providers. Streamed
+// responses are not limited, because they are not buffered.
 const maxAnswerBytes = 32 << 20
 
-// HeaderLeftOut is the header of an answer in one piece that says how many of
-// the things it lists were left out, or LeftUncounted.
+// HeaderLeftOut is set on a non-streamed response that was truncated. Its value is the number of omitted items, or
+// LeftUncounted.
 const HeaderLeftOut = "X-Signpost-Left-Out"
 
-// LeftUncounted is the value of HeaderLeftOut if the number is not known.
+// LeftUncounted is the value of HeaderLeftOut if the number of omitted items is unknown.
 const LeftUncounted = "uncounted"
 
-// Budget bounds the results of an answer that is not streamed. The zero value is the
-// whole budget. It is safe for concurrent use.
+// Budget limits the total size of the results in a non-streamed response. The zero value is an unused budget. It is
+// safe for concurrent use.
 type Budget struct{ used atomic.Int64 }
 
-// Take is false if there is no room for r, nor for what comes after it.
+// Take charges r to the budget and reports whether it fits. Once Take has returned false, all later calls return false.
 func (b *Budget) Take(r *ProviderResult) bool {
 	return b.used.Add(int64(sizeOf(r))) <= maxAnswerBytes
 }
 
-// sizeOf is about how long r is as JSON, and not below what it takes in memory.
+// sizeOf estimates the size of r as JSON. The estimate is at least the size of r in memory.
 func sizeOf(r *ProviderResult) int {
 	size := 128 + 4*(len(r.ContextID)+len(r.Metadata))/3
 	if r.Provider != nil {

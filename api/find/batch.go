@@ -17,47 +17,44 @@ import (
 	"github.com/signpost-index/signpost/api/internal/answer"
 )
 
-// MaxBatch is the most keys in one batch.
+// MaxBatch is the maximum number of keys in a batch.
 const MaxBatch = 1000
 
-// batchAtOnce is how many keys of a batch are looked up at once where that is
-// done one by one.
+// batchAtOnce is the number of concurrent lookups when the keys of a batch are looked up individually.
 const batchAtOnce = 16
 
-// tooMuch stands among the missing if a key is left open as too much is known.
+// tooMuch is listed in Batch.Missing when a key's results exceed the size limit.
 const tooMuch = "too-many-results"
 
-// Batch is the answer about several keys.
+// Batch is the result of looking up several keys.
 type Batch struct {
-	// Results are those of the keys that were found, in the order asked for.
+	// Results holds the results of the keys that were found, in request order.
 	Results []MultihashResult
-	// Unknown are keys without results for which a backend that may have some did not
-	// answer, in the order asked for. All other keys that are neither in Results nor
-	// in Denied were not found.
+	// Unknown lists, in request order, the keys whose lookup was inconclusive: there were no results, but a backend
+	// that might have some did not respond. A key that is not in Results, Unknown or Denied was not found.
 	Unknown []multihash.Multihash
-	// Denied are keys of which a denylist forbids the answer, in the order asked
-	// for. They are neither in Results nor in Unknown.
+	// Denied lists the keys that a denylist blocks, in request order. They appear in neither Results nor Unknown.
 	Denied []Denied
-	// Missing names the backends that did not answer, sorted. If there are any,
-	// Results may be incomplete even if Unknown is empty.
+	// Missing is the sorted list of backends that did not respond. If it is not empty, Results may be incomplete even
+	// if Unknown is empty.
 	Missing []string
 }
 
-// Denied is a key that is denied, and why.
+// Denied is a key that a denylist blocks, with the reason.
 type Denied struct {
 	Multihash multihash.Multihash
 	Err       *DeniedError
 }
 
-// Batcher is a Finder that looks up several keys at once: at most MaxBatch, without
-// repetitions. After an error nothing is known of any of them. The answer may have any order, and
-// a key in several lists: the function FindBatch puts that right.
+// Batcher is implemented by Finders that can look up several keys in one operation. The caller passes at most MaxBatch
+// distinct keys. An error applies to all of them. The returned lists may be in any order, and a key may appear in more
+// than one; the function [FindBatch] normalizes them.
 type Batcher interface {
 	FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error)
 }
 
-// FindBatch asks f about several keys, at once if it is a Batcher, one by one if
-// not. keys may repeat.
+// FindBatch looks up several keys in f, in one call if f is a [Batcher] and individually otherwise. keys may contain
+// duplicates.
 func FindBatch(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
 	keys = unique(keys)
 	b, ok := f.(Batcher)
@@ -80,8 +77,8 @@ func unique(keys []multihash.Multihash) []multihash.Multihash {
 	return once
 }
 
-// oneByOne is FindBatch of a Finder that knows no batches. Keys of which more is
-// known than fits in one answer stay open: they can be asked about alone.
+// oneByOne implements FindBatch with one lookup per key. Keys whose results do not fit in the shared size budget are
+// reported as unknown, so that the client can look them up separately.
 func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
 	found, open, denied := make([][]ProviderResult, len(keys)), make([]bool, len(keys)), make([]*DeniedError, len(keys))
 	missing := make([][]string, len(keys))
@@ -110,7 +107,7 @@ func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch,
 	return NewBatch(keys, found, open, denied, slices.Concat(missing...)), nil
 }
 
-// inOrder is b with one answer about each of keys, in their order. keys do not repeat.
+// inOrder returns b with at most one entry per key, in the order of keys. The keys must be distinct.
 func (b Batch) inOrder(keys []multihash.Multihash) Batch {
 	place := make(map[string]int, len(keys))
 	for n, mh := range keys {
@@ -135,9 +132,9 @@ func (b Batch) inOrder(keys []multihash.Multihash) Batch {
 	return NewBatch(keys, found, open, denied, b.Missing)
 }
 
-// NewBatch puts an answer together from what is known of each key: its results, whether a
-// backend that may have more did not answer, and its denial, or nil. A denial that is not of
-// the key itself counts only if there is nothing else.
+// NewBatch assembles a Batch from slices that are parallel to keys. found holds each key's results, open is true if a
+// backend that may have more results did not respond, and denied holds the key's denial or nil. A denial of a provider
+// or context, as opposed to the key itself, is reported only if the key has no results and is not open.
 func NewBatch(keys []multihash.Multihash, found [][]ProviderResult, open []bool, denied []*DeniedError, missing []string) Batch {
 	b := Batch{}
 	for n, mh := range keys {
@@ -155,18 +152,17 @@ func NewBatch(keys []multihash.Multihash, found [][]ProviderResult, open []bool,
 	return b
 }
 
-// maxBatchBody bounds the request of a batch: MaxBatch keys of the longest text.
+// maxBatchBody is the maximum size of a batch request. It allows MaxBatch keys of the maximum length.
 const maxBatchBody = MaxBatch*(maxBatchKey+4) + 1<<10
 
-// headerBatch is on every answer to a batch: a 404 without it is of a server
-// that knows no batches.
+// headerBatch is set on every response to a batch request. A 404 without it comes from a server that does not support
+// batches.
 const headerBatch = "X-Signpost-Batch"
 
-// maxBatchKey is how long the text of one key may be: a multihash of 512 bits in
-// any base, and more.
+// maxBatchKey is the maximum length of a key's text. It is enough for a 512-bit multihash in any common base.
 const maxBatchKey = 256
 
-// serveMultihashBatch answers POST /multihash {"Multihashes":[base64,...]}.
+// serveMultihashBatch handles POST /multihash {"Multihashes":[base64,...]}.
 func (h *handler) serveMultihashBatch(w http.ResponseWriter, r *http.Request) {
 	var q struct{ Multihashes [][]byte }
 	if !h.readBatch(w, r, &q) {
@@ -178,7 +174,7 @@ func (h *handler) serveMultihashBatch(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// serveCIDBatch answers POST /cid {"Cids":[text,...]}.
+// serveCIDBatch handles POST /cid {"Cids":[text,...]}.
 func (h *handler) serveCIDBatch(w http.ResponseWriter, r *http.Request) {
 	var q struct{ Cids []string }
 	if !h.readBatch(w, r, &q) {
@@ -193,8 +189,8 @@ func (h *handler) serveCIDBatch(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// preflightBatch lets web pages ask: a JSON body is nothing a browser sends unasked. Any
-// other OPTIONS is answered as by the reference, whose batches are one level down.
+// preflightBatch handles the CORS preflight that browsers send before they POST JSON. Like the reference
+// implementation, it redirects any other OPTIONS request to the same path with a trailing slash.
 func preflightBatch(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Access-Control-Request-Method") != http.MethodPost {
 		u := *r.URL
@@ -210,7 +206,7 @@ func preflightBatch(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// readBatch reads the body of a batch, or has refused it.
+// readBatch decodes the request body into q. On failure, it writes an error response and returns false.
 func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, q any) bool {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	w.Header().Set("Cache-Control", "no-store")
@@ -229,8 +225,8 @@ func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, q any) bool 
 	return err == nil
 }
 
-// answerBatch looks n keys up and answers: key gives each, and how it was asked
-// for.
+// answerBatch looks up n keys and writes the response. key(i) returns the multihash of key i and its text in the
+// request.
 func (h *handler) answerBatch(w http.ResponseWriter, r *http.Request, n int, key func(int) (multihash.Multihash, string, error)) {
 	if n == 0 || n > MaxBatch {
 		api.Error(w, http.StatusBadRequest, fmt.Sprintf("%d keys: want 1 to %d", n, MaxBatch))
@@ -241,7 +237,7 @@ func (h *handler) answerBatch(w http.ResponseWriter, r *http.Request, n int, key
 	}
 	keys, texts := make([]multihash.Multihash, 0, n), make(map[string][]string, n)
 	var invalid []string
-	var why error // the first is
+	var why error // the error of the first invalid key
 	for i := range n {
 		mh, text, err := key(i)
 		if err == nil && h.cfg.Frontend && zeroLength(mh) {
@@ -280,7 +276,8 @@ func (h *handler) answerBatch(w http.ResponseWriter, r *http.Request, n int, key
 	}
 }
 
-// deniedKey is a denied key of a batch as it was asked for: a text, or a multihash in base64.
+// deniedKey is the JSON form of a denied key in a batch response. Key is spelled as in the request: a CID, or a
+// multihash in base64.
 type deniedKey[K string | []byte] struct {
 	Key    K
 	Kind   DenyKind
@@ -324,8 +321,8 @@ func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, u
 	send(w, req)
 }
 
-// appendField appends a list of a batch's answer, unless it is empty. Texts always
-// marshal.
+// appendField appends list as a JSON field, unless it is empty. The lists contain only strings, so marshaling cannot
+// fail.
 func appendField[T any](body []byte, name string, list []T) []byte {
 	if len(list) == 0 {
 		return body
@@ -334,8 +331,8 @@ func appendField[T any](body []byte, name string, list []T) []byte {
 	return append(append(body, `,"`+name+`":`...), value...)
 }
 
-// FindBatch asks about several keys in one request, or, of a server that knows
-// no batches, one by one.
+// FindBatch looks up several keys in one request. If the server does not support batches, it looks them up
+// individually.
 func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error) {
 	if c.single.Load() {
 		return oneByOne(ctx, c, keys)
@@ -346,7 +343,7 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	case err == nil:
 	case errors.Is(err, ErrNotFound):
 		return Batch{}, nil
-	case errors.As(err, &partial): // nothing was found, and a backend did not answer
+	case errors.As(err, &partial): // nothing was found, and a backend did not respond
 		return Batch{Unknown: keys, Missing: partial.Missing}, nil
 	case errors.Is(err, errNoBatches):
 		c.single.Store(true)
@@ -384,13 +381,14 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	return all.inOrder(keys), nil
 }
 
-// maxReason bounds the characters of a reason in a batch, as those in a body are.
+// maxReason is the maximum number of characters kept of a denial reason in a batch response. It matches the limit for
+// error bodies.
 const maxReason = 1 << 10
 
-// errNoBatches: the server does not know batches, so its 404 does not mean "not found".
+// errNoBatches reports that the server does not support batches, so its 404 does not mean "not found".
 var errNoBatches = errors.New("no answer to a batch")
 
-// post sends a batch.
+// post sends a batch request. If it returns a response, the status is 200 and the caller must close the body.
 func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Response, error) {
 	body, err := json.Marshal(struct{ Multihashes []multihash.Multihash }{keys})
 	if err != nil {

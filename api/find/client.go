@@ -23,39 +23,39 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// Limits of what a server may send us. A result is at most about 2 KiB without
-// addresses, a provider record some hundred bytes.
+// Limits on responses. A result is at most about 2 KiB without its addresses, and a provider record is typically a few
+// hundred bytes.
 const (
-	maxFindBytes      = 64 << 20 // a batch, or a stream, of which only a line is in memory
-	maxLineRead       = 1 << 20  // a line of a stream, newline not included
-	maxResults        = 1 << 16  // results of a find
+	maxFindBytes      = 64 << 20 // a batch response or an NDJSON stream, which is read one line at a time
+	maxLineRead       = 1 << 20  // one line of a stream, excluding the newline
+	maxResults        = 1 << 16  // the number of results in one response
 	maxProvidersBytes = 256 << 20
-	maxRecordBytes    = 16 << 20 // a find as JSON, one provider, stats
+	maxRecordBytes    = 16 << 20 // a JSON lookup response, one provider record, or stats
 )
 
-// Client is a Finder that asks a server by HTTP. It is safe for concurrent use. Its
-// errors match ErrUnavailable if the server did not answer in full, or answered 5xx or
-// 429, and ErrMalformed if the answer breaks the protocol. An answer other than
-// success is also an *api.StatusError, and a 410 a *DeniedError.
+// Client is a [Finder] that queries a server over HTTP. It is safe for concurrent use.
 //
-// A 404 means that nothing is known, once the server has shown that it answers lookups;
-// see [Client.Identify].
+// Its errors match ErrUnavailable if the response is missing or incomplete or has status 5xx or 429, and ErrMalformed
+// if the response violates the protocol. The error for an unsuccessful status also matches *api.StatusError, and that
+// for status 410 matches *DeniedError.
+//
+// The client treats a 404 as "not found" only after it has confirmed that the server implements the find API; see
+// [Client.Identify].
 type Client struct {
 	base   *url.URL
 	http   *http.Client
-	single atomic.Bool // the server knows no batches
-	// lookups says that the server has shown that it answers them.
+	single atomic.Bool // the server does not support batches
+	// lookups is set once the server is confirmed to implement the find API.
 	lookups atomic.Bool
-	line    *lineKeeper // nil: finds go by HTTP only
-	// byHTTP says which finds do so in spite of it; nil: none.
+	line    *lineKeeper // nil if all lookups use HTTP
+	// byHTTP selects the lookups that bypass the multiplexed connection. It may be nil.
 	byHTTP func(context.Context) bool
 }
 
 var _ Finder = (*Client)(nil)
 
-// NewClient returns a client of the server at baseURL, for example
-// "http://127.0.0.1:3000". With hc nil it gets a connection pool of its own, and uses no
-// proxy; see [api.NewHTTPClient].
+// NewClient returns a client for the server at baseURL, for example "http://127.0.0.1:3000". If hc is nil, the client
+// has its own connection pool and uses no proxy; see [api.NewHTTPClient].
 func NewClient(baseURL string, hc *http.Client) (*Client, error) {
 	s, err := fetch.At(baseURL, hc, "")
 	if err != nil {
@@ -64,7 +64,7 @@ func NewClient(baseURL string, hc *http.Client) (*Client, error) {
 	return &Client{base: s.Base, http: s.HTTP}, nil
 }
 
-// Close closes idle connections and the line. The client can still be used.
+// Close closes idle HTTP connections and the multiplexed connection. The client remains usable over HTTP.
 func (c *Client) Close() error {
 	if c.line != nil {
 		c.line.close()
@@ -73,16 +73,15 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// LeaveLine sends a find by HTTP instead of the line if when returns true, for example
-// because it needs headers. Call it before the client is used.
+// LeaveLine makes a lookup use HTTP instead of the multiplexed connection if when returns true for its context, for
+// example because the lookup needs headers. Call LeaveLine before the first lookup.
 func (c *Client) LeaveLine(when func(context.Context) bool) { c.byHTTP = when }
 
-// String is the base URL, without a password.
+// String returns the base URL with any password redacted.
 func (c *Client) String() string { return c.base.Redacted() }
 
-// Find asks for NDJSON and takes JSON as well. Results of another multihash,
-// without a provider or without its ID are dropped. A malformed line ends the
-// sequence with ErrMalformed after the results before it.
+// Find implements [Finder]. It requests NDJSON but also accepts JSON. It drops results that belong to another multihash
+// or have no provider ID. If a line is malformed, Find yields the preceding results and then ErrMalformed.
 func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
 	return func(yield func(ProviderResult, error) bool) {
 		if err := c.find(ctx, mh, func(r ProviderResult) bool { return yield(r, nil) }); err != nil && !errors.Is(err, errStopped) {
@@ -91,10 +90,10 @@ func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 	}
 }
 
-// errStopped ends the reading of an answer whose consumer has left.
+// errStopped aborts the reading of a response when the consumer stops iterating.
 var errStopped = errors.New("consumer stopped")
 
-// find calls emit with each result until it returns false.
+// find calls emit for each result, until emit returns false.
 func (c *Client) find(ctx context.Context, mh multihash.Multihash, emit func(ProviderResult) bool) error {
 	if c.line != nil && (c.byHTTP == nil || !c.byHTTP(ctx)) {
 		if l := c.line.get(); l != nil {
@@ -110,7 +109,7 @@ func (c *Client) find(ctx context.Context, mh multihash.Multihash, emit func(Pro
 			if ctx.Err() != nil {
 				return &requestError{kind: ErrUnavailable, err: context.Cause(ctx)}
 			}
-			// Whatever it was, HTTP tells it better.
+			// Retry over HTTP, which supports large responses and reports errors in detail.
 		}
 	}
 	resp, err := c.get(ctx, api.MediaNDJSON+", "+api.MediaJSON, "multihash", mh.B58String())
@@ -137,7 +136,7 @@ func (c *Client) find(ctx context.Context, mh multihash.Multihash, emit func(Pro
 	switch mediaType, _, _ := strings.Cut(strings.ToLower(resp.Header.Get("Content-Type")), ";"); strings.TrimSpace(mediaType) {
 	case api.MediaJSON:
 		err = readResponse(resp.Body, mh, take)
-	case api.MediaNDJSON, "": // without a type it is what was asked for
+	case api.MediaNDJSON, "": // without a Content-Type, assume the preferred format
 		err = readLines(resp.Body, take)
 	default:
 		err = fmt.Errorf("%w: %q is neither JSON nor NDJSON", ErrMalformed, mediaType)
@@ -151,7 +150,7 @@ func (c *Client) find(ctx context.Context, mh multihash.Multihash, emit func(Pro
 	return partialOf(resp)
 }
 
-// readLines takes the results out of an NDJSON answer, one by one.
+// readLines decodes an NDJSON response and calls take for each result.
 func readLines(body io.Reader, take func(ProviderResult) error) error {
 	limited := &io.LimitedReader{R: body, N: maxFindBytes}
 	lines := bufio.NewScanner(limited)
@@ -178,7 +177,8 @@ func readLines(body io.Reader, take func(ProviderResult) error) error {
 	return cutOff(lines.Err(), nil)
 }
 
-// cutOff prefers the error of a connection to what was made of its last bytes.
+// cutOff returns readErr wrapped in ErrUnavailable, or otherwise if readErr is nil. A read error takes precedence
+// because it is the likely cause of any decoding error.
 func cutOff(readErr, otherwise error) error {
 	if readErr != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, readErr)
@@ -186,7 +186,7 @@ func cutOff(readErr, otherwise error) error {
 	return otherwise
 }
 
-// Providers lists the providers the server knows.
+// Providers returns all providers that the server knows.
 func (c *Client) Providers(ctx context.Context) ([]ProviderInfo, error) {
 	var infos []ProviderInfo
 	err := c.getJSON(ctx, maxProvidersBytes, &infos, "providers")
@@ -196,8 +196,7 @@ func (c *Client) Providers(ctx context.Context) ([]ProviderInfo, error) {
 	return infos, err
 }
 
-// Provider returns what the server knows of a provider, ErrNotFound if it
-// knows nothing.
+// Provider returns the server's record of a provider, or ErrNotFound if there is none.
 func (c *Client) Provider(ctx context.Context, id peer.ID) (*ProviderInfo, error) {
 	var info ProviderInfo
 	err := c.getJSON(ctx, maxRecordBytes, &info, "providers", id.String())
@@ -217,7 +216,8 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return stats, err
 }
 
-// getJSON reads the answer of a GET into v. A *PartialError comes with v set.
+// getJSON sends a GET request and decodes the response into v. If the error is a *PartialError for a successful
+// response, v is still set.
 func (c *Client) getJSON(ctx context.Context, limit int64, v any, path ...string) error {
 	resp, err := c.get(ctx, api.MediaJSON, path...)
 	if err != nil {
@@ -230,7 +230,7 @@ func (c *Client) getJSON(ctx context.Context, limit int64, v any, path ...string
 	return partialOf(resp)
 }
 
-// readJSON reads a whole body, which is one JSON value.
+// readJSON reads a body of at most limit bytes and decodes it into v.
 func readJSON(body io.Reader, limit int64, v any) error {
 	b, err := api.ReadBody(body, limit)
 	if errors.Is(err, api.ErrTooLarge) {
@@ -245,8 +245,8 @@ func readJSON(body io.Reader, limit int64, v any) error {
 	return nil
 }
 
-// get sends a request and returns an answer of status 200, whose body the
-// caller closes. A 404 is an ErrNotFound.
+// get sends a GET request. If it returns a response, the status is 200 and the caller must close the body. The error
+// for a 404 matches ErrNotFound.
 func (c *Client) get(ctx context.Context, accept string, path ...string) (*http.Response, error) {
 	resp, err := c.do(ctx, http.MethodGet, accept, nil, path...)
 	if err != nil {
@@ -262,7 +262,7 @@ func (c *Client) get(ctx context.Context, accept string, path ...string) (*http.
 	return nil, refusal(resp)
 }
 
-// do sends a request, with a body as JSON if it is not nil.
+// do sends a request. A non-nil body is sent as JSON.
 func (c *Client) do(ctx context.Context, method, accept string, body []byte, path ...string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base.JoinPath(path...).String(), bytes.NewReader(body))
 	if err != nil {
@@ -281,10 +281,10 @@ func (c *Client) do(ctx context.Context, method, accept string, body []byte, pat
 	return resp, nil
 }
 
-// refusal is the error for an answer that is not a 200.
+// refusal returns the error for a response whose status is not 200.
 func refusal(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
-	// The rest of a short body lets the connection be used again.
+	// Drain a short body so that the connection can be reused.
 	_, _ = io.CopyN(io.Discard, resp.Body, 4<<10)
 	switch {
 	case status.Status == http.StatusNotFound:
@@ -300,7 +300,8 @@ func refusal(resp *http.Response) error {
 	return &requestError{kind: ErrUnavailable, err: status}
 }
 
-// partialOf is the *PartialError that an answer, read to its end, announced.
+// partialOf returns the *PartialError that the header or trailer of resp reports, or nil. The body must have been read
+// to the end.
 func partialOf(resp *http.Response) error {
 	names := namesOf(resp.Header.Get(HeaderPartial))
 	names = append(names, namesOf(resp.Trailer.Get(HeaderPartial))...)
@@ -310,30 +311,30 @@ func partialOf(resp *http.Response) error {
 	return &PartialError{Missing: names}
 }
 
-// requestError is err, and matches kind too.
+// requestError has the message of err, and matches both err and kind.
 type requestError struct{ kind, err error }
 
 func (e *requestError) Error() string   { return e.err.Error() }
 func (e *requestError) Unwrap() []error { return []error{e.kind, e.err} }
 
-// ErrNoLookups is returned for a server that does not have the find API, such as the
-// admin API of an indexer, or another program. Its 404 does not mean "not found".
+// ErrNoLookups is returned for a server that does not implement the find API, such as an indexer's admin listener or an
+// unrelated service. A 404 from such a server does not mean "not found".
 var ErrNoLookups = errors.New("the server there answers no lookups: give the URL of an indexer's or frontend's find API, without /cid or /routing/v1")
 
-// identifyWithin bounds the request that tells a lookup API from others.
+// identifyWithin is the timeout of the probe that Identify sends.
 const identifyWithin = 2 * time.Second
 
-// notAMultihash is no key, and notAForm no type of an answer. A lookup API says so: ours and the
-// reference's frontend with a 400, storetheindex with a 406 that names its types. It would log a bad key
-// alone as an error. Other servers do not know the path.
+// Identify probes a server with an invalid key and an unsupported Accept type. Signpost and indexstar respond with 400,
+// and storetheindex responds with a 406 that lists its media types. Other servers do not know the path. The unsupported
+// type keeps storetheindex from logging the invalid key as an error.
 const (
 	notAMultihash = "0"
 	notAForm      = "text/plain"
 )
 
-// Identify returns nil if the server answers lookups, ErrNoLookups if it does not, and
-// another error if that cannot be told now. The server is asked once, and again after
-// it could not be reached: another one may be there now.
+// Identify checks that the server implements the find API. It returns nil if so, ErrNoLookups if not, and another error
+// if the check is inconclusive. Success is cached until the server becomes unreachable, because a different server may
+// then take over the address.
 func (c *Client) Identify(ctx context.Context) error {
 	if c.lookups.Load() {
 		return nil
@@ -354,8 +355,8 @@ func (c *Client) Identify(ctx context.Context) error {
 	return fmt.Errorf("%s: %w", c, ErrNoLookups)
 }
 
-// nothingKnown is what a 404 to a lookup means: nil, that the server knows nothing, if
-// it is one that answers lookups.
+// nothingKnown interprets a 404 response to a lookup. It returns nil if the server implements the find API, in which
+// case the 404 is a real miss. Otherwise it returns an error that matches ErrUnavailable.
 func (c *Client) nothingKnown(ctx context.Context) error {
 	if err := c.Identify(ctx); err != nil {
 		return &requestError{kind: ErrUnavailable, err: err}
@@ -363,7 +364,7 @@ func (c *Client) nothingKnown(ctx context.Context) error {
 	return nil
 }
 
-// readResponse takes the results of mh out of a JSON answer.
+// readResponse decodes a JSON response and calls take for each result of mh.
 func readResponse(body io.Reader, mh multihash.Multihash, take func(ProviderResult) error) error {
 	var all struct {
 		MultihashResults []struct {

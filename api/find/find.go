@@ -1,23 +1,19 @@
-// Package find is the find API: which providers have a multihash, and what an indexer
-// knows of each provider.
+// Package find implements the IPNI find API, which returns the providers of a multihash and information about each
+// provider.
 //
-// An indexer's store, the HTTP [Client] and package fanout all are a [Finder], and
-// [NewHandler] serves any of them. So an indexer is a handler over its store, and a
-// frontend is a handler over a fan-out over clients. The bytes on the wire are those
-// of the reference implementation: storetheindex for an indexer, indexstar for a
+// An indexer's store, the HTTP [Client] and package fanout all implement [Finder], and [NewHandler] serves any Finder.
+// An indexer is therefore a handler on top of its store, and a frontend is a handler on top of a fan-out to several
+// clients. The wire format is that of the reference implementation: storetheindex for an indexer, and indexstar for a
 // frontend.
 //
-// One promise goes beyond the reference implementation: if an answer may lack results,
-// it says so. A Finder that could not ask all backends returns a [*PartialError] after
-// its results. The handler sends that as the header or trailer X-Signpost-Partial, or
-// as a 503 if there are no results. The client turns it back into a *PartialError.
-// "Not found" means that every backend that may have results has answered.
+// Unlike the reference implementation, this package always reports when results may be incomplete. A Finder that could
+// not query all backends returns a [*PartialError] after its results. The handler sends that error in the
+// X-Signpost-Partial header or trailer, with status 503 if there are no results, and the client converts it back into a
+// *PartialError. "Not found" therefore means that every backend that could have results has responded.
 //
-// If a denylist (package deny) forbids an answer, the error is a [*DeniedError], and
-// the status 410.
+// If a denylist (see package deny) blocks a lookup, the error is a [*DeniedError] and the HTTP status is 410.
 //
-// Sentinels a caller may test for: [ErrNotFound], [ErrUnavailable],
-// [ErrMalformed].
+// Callers can test for the sentinel errors [ErrNotFound], [ErrUnavailable] and [ErrMalformed].
 package find
 
 import (
@@ -36,29 +32,28 @@ import (
 )
 
 var (
-	// ErrNotFound is returned for a provider that none of the nodes asked knows.
+	// ErrNotFound is returned for a provider that none of the queried nodes knows.
 	ErrNotFound = errors.New("not found")
-	// ErrUnavailable matches every error after which a later try may succeed: the node
-	// did not answer, timed out, or failed.
+	// ErrUnavailable matches all errors after which a retry may succeed: the node was unreachable, timed out, or
+	// failed.
 	ErrUnavailable = answer.ErrUnavailable
-	// ErrMalformed matches the error for an answer that breaks the protocol.
+	// ErrMalformed matches the error for a response that violates the protocol.
 	ErrMalformed = errors.New("malformed answer")
 )
 
-// PartialError says that backends which may have more results did not answer. The
-// results that came with it are valid. It matches ErrUnavailable.
+// PartialError reports that some backends that may have more results did not respond. Any results returned with it are
+// valid. It matches ErrUnavailable.
 type PartialError struct {
-	// Missing names the backends that did not answer, sorted.
+	// Missing is the sorted list of backends that did not respond.
 	Missing []string
 }
 
-// Error names the backends.
+// Error returns a message that lists the missing backends.
 func (e *PartialError) Error() string {
 	return "no answer from " + strings.Join(e.Missing, ", ")
 }
 
-// Header is the value of HeaderPartial: the backends' names, separated by
-// commas, in printable ASCII.
+// Header returns the value for HeaderPartial: the comma-separated names of the missing backends, in printable ASCII.
 func (e *PartialError) Header() string {
 	names := printable(strings.Join(e.Missing, ", "))
 	if names == "" {
@@ -67,53 +62,48 @@ func (e *PartialError) Header() string {
 	return names
 }
 
-// Is makes a PartialError an ErrUnavailable.
+// Is reports whether target is ErrUnavailable.
 func (e *PartialError) Is(target error) bool { return target == ErrUnavailable }
 
-// Finder answers finds. It is safe for concurrent use, and each method returns
-// soon after its context ends.
+// Finder looks up multihashes and providers. Implementations must be safe for concurrent use, and each method must
+// return promptly when its context is done.
 type Finder interface {
-	// Find yields what is known of mh, a whole multihash (code, length,
-	// digest), as it becomes known.
+	// Find yields the results for mh as they become available. mh is a complete multihash, with code, length and
+	// digest.
 	//
-	//  1. A yielded error is the last thing yielded, and its result is to be
-	//     ignored: a *PartialError if some backends are unknown, a *DeniedError
-	//     if a denylist forbids the answer, whatever was yielded before, another
-	//     error if the finder itself failed.
-	//  2. No result and no error means that every node that could know said
-	//     that it does not.
-	//  3. A result has a provider, with an ID. Neither Finder nor caller changes the
-	//     provider or a result's slices, so both may keep them.
-	//  4. The order is the finder's own. The same provider, context ID and
-	//     metadata may come more than once, with the same addresses or with
-	//     others; Merge makes one answer of them that does not depend on the
-	//     order.
-	//  5. The sequence may be left early and may be used once.
+	//  1. An error ends the sequence, and the result yielded with it must be ignored. A *PartialError means that some
+	//     backends did not respond. A *DeniedError means that a denylist blocks the lookup, even if results were
+	//     already yielded. Any other error means that the Finder itself failed.
+	//  2. An empty sequence means that every node that could have results reported a miss.
+	//  3. Every result has a provider with an ID. Neither the Finder nor the caller may modify the provider or a
+	//     result's slices, so both may retain them.
+	//  4. The order is unspecified. The same provider, context ID and metadata may appear more than once, with the same
+	//     or different addresses. [Merge] turns such results into a canonical list.
+	//  5. The caller may stop iterating early, and must not iterate more than once.
 	Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error]
-	// Providers lists all known providers. With a *PartialError the list is that of
-	// the backends that answered.
+	// Providers returns all known providers. If the error is a *PartialError, the list covers the backends that
+	// responded.
 	Providers(ctx context.Context) ([]ProviderInfo, error)
-	// Provider returns the record of one provider. Errors: ErrNotFound, and
-	// *DeniedError if a denylist forbids the answer. With a *PartialError the record,
-	// if not nil, is the newest of the backends that answered.
+	// Provider returns the record of one provider. It returns ErrNotFound for an unknown provider, and a *DeniedError
+	// if a denylist blocks the provider. If the error is a *PartialError, the record is either nil or the newest one
+	// among the backends that responded.
 	Provider(ctx context.Context, id peer.ID) (*ProviderInfo, error)
-	// Stats returns the size of the index. Together with a *PartialError it
-	// is that of the backends that answered.
+	// Stats returns the size of the index. If the error is a *PartialError, the size covers the backends that
+	// responded.
 	Stats(ctx context.Context) (Stats, error)
 }
 
-// HeaderDenied is a header of a 410. It has the kind of the denylist entry that
-// forbids the answer. If a denial comes after a stream has begun, it is a trailer, and
-// has the reason after the kind.
+// HeaderDenied is set on a 410 response, and holds the kind of the denylist entry that blocked the lookup. If the
+// denial occurs after a stream has started, it is sent as a trailer that holds the kind followed by the reason.
 const HeaderDenied = answer.HeaderDenied
 
-// cacheDenied is short: a denylist is changed while it is in force.
+// cacheDenied has a short lifetime because a denylist can change at any time.
 const cacheDenied = "public, max-age=60"
 
-// DenyKind is what an entry of a denylist names.
+// DenyKind identifies what a denylist entry blocks.
 type DenyKind string
 
-// The kinds of entries.
+// The kinds of denylist entries.
 const (
 	DenyMultihash  DenyKind = "multihash"
 	DenyDoubleHash DenyKind = "double-hash"
@@ -121,15 +111,14 @@ const (
 	DenyContext    DenyKind = "context"
 )
 
-// DeniedError says that a denylist forbids the answer. It is an answer and not a
-// failure.
+// DeniedError reports that a denylist blocks a lookup. It is a definitive result, not a failure of the server.
 type DeniedError struct {
 	Kind DenyKind
-	// Reason is for the reader: one line, empty if none is given.
+	// Reason is an optional one-line explanation for humans.
 	Reason string
 }
 
-// Error has the reason.
+// Error returns a message that includes the reason, if there is one.
 func (e *DeniedError) Error() string {
 	if e.Reason == "" {
 		return "denied"
@@ -137,12 +126,12 @@ func (e *DeniedError) Error() string {
 	return "denied: " + e.Reason
 }
 
-// Whole is true if the multihash or provider asked for is denied itself, and with it
-// all results of all nodes. Otherwise only this node's results are denied, by their
-// providers or contexts, and other nodes may have more.
+// Whole reports whether the requested multihash or provider is itself denied, which blocks the results of all nodes.
+// Otherwise the denial covers only this node's results, because of their providers or contexts, and other nodes may
+// have results that are allowed.
 func (e *DeniedError) Whole() bool { return e.Kind != DenyProvider && e.Kind != DenyContext }
 
-// Answer writes the 410.
+// Answer writes the 410 response for e.
 func (e *DeniedError) Answer(w http.ResponseWriter) {
 	header := w.Header()
 	if e.Kind != "" {
@@ -153,15 +142,13 @@ func (e *DeniedError) Answer(w http.ResponseWriter) {
 	api.Error(w, http.StatusGone, cmp.Or(e.Reason, "denied"))
 }
 
-// Trailer is the value of HeaderDenied after results: kind and reason, in
-// printable ASCII.
+// Trailer returns the value of the HeaderDenied trailer: the kind and the reason, in printable ASCII.
 func (e *DeniedError) Trailer() string {
 	return strings.TrimSpace(printable(string(cmp.Or(e.Kind, DenyMultihash)) + " " + e.Reason))
 }
 
-// deniedBy is the denial that an answer is or, in its trailer, ends with: nil if
-// none. A 410 without the header is of a server that is not ours, and is about what
-// was asked for.
+// deniedBy returns the denial that resp reports in its status or trailer, or nil if there is none. A 410 without
+// HeaderDenied comes from another implementation, and is treated as a denial of the requested key itself.
 func deniedBy(resp *http.Response, body string) *DeniedError {
 	if trailer := resp.Trailer.Get(HeaderDenied); trailer != "" {
 		kind, reason, _ := strings.Cut(trailer, " ")
@@ -177,7 +164,7 @@ func deniedBy(resp *http.Response, body string) *DeniedError {
 	return &DeniedError{Kind: kind, Reason: body}
 }
 
-// printable is s as a header may have it.
+// printable makes s safe for use in a header by replacing all characters outside printable ASCII with '?'.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' {

@@ -21,33 +21,32 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// maxRequestBody bounds what comes with a request that is no batch; nothing
-// here reads it.
+// maxRequestBody limits the body of requests other than batches. No handler reads such a body.
 const maxRequestBody = 8 << 10
 
-// A key follows these.
+// Path prefixes of lookups. The key follows the prefix.
 const (
 	cidPath       = "/cid/"
 	multihashPath = "/multihash/"
 )
 
-// HeaderPartial is the header, or in a stream the trailer, that names the
-// backends whose results an answer lacks.
+// HeaderPartial lists the backends whose results are missing from a response. In a stream, it is sent as a trailer.
 const HeaderPartial = answer.HeaderPartial
 
-// Config of a handler. The zero value is that of an indexer that is always healthy.
+// Config configures a handler. The zero value describes an indexer that is always healthy.
 type Config struct {
-	// Frontend makes the handler answer as the reference implementation's frontend,
-	// indexstar, does: with CORS preflights, 400 for an Accept header that it cannot
-	// serve, health as JSON, cache headers, and merged, sorted results. Otherwise it
-	// answers as an indexer does, with results in the Finder's order.
+	// Frontend makes the handler behave like indexstar, the frontend of the reference implementation. It then supports
+	// CORS preflights, rejects unsupported Accept headers with 400, reports health as JSON, sets cache headers, and
+	// merges and sorts results. Otherwise the handler behaves like an indexer and returns results in the Finder's
+	// order.
 	Frontend bool
-	// Health says whether the node can answer, and if not, why. Nil is always.
+	// Health reports whether the node can serve lookups, and the reason if it cannot. If Health is nil, the node is
+	// always ready.
 	Health func() (ready bool, text string)
-	// CascadeLabels are announced to OPTIONS requests of a frontend.
+	// CascadeLabels are listed in a frontend's responses to OPTIONS requests.
 	CascadeLabels []string
-	// LineToken is what frontends have to send to open a line: keyset.Token of the
-	// pool's index secret. Empty: the handler accepts no lines.
+	// LineToken is the bearer token that frontends must send to open a multiplexed connection. It is keyset.Token of
+	// the pool's index secret. If it is empty, multiplexed connections are disabled.
 	LineToken string
 	// Version is shown by /health and on the search page.
 	Version string
@@ -57,7 +56,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// handler serves one Finder. It holds no state of requests.
+// handler serves the find API for one Finder. It holds no per-request state.
 type handler struct {
 	mux     http.Handler
 	size    memo.Last[struct{}, *pageSize]
@@ -65,11 +64,11 @@ type handler struct {
 	cfg     Config
 	log     *slog.Logger
 	metrics *figures
-	lines   chan struct{} // one element for each
+	lines   chan struct{} // semaphore with one element per open multiplexed connection
 }
 
-// NewHandler serves the find API over f: /cid/, /multihash/, batches, /providers,
-// /stats, /health and the search page. Everything else is 404.
+// NewHandler returns a handler that serves the find API from f: /cid/, /multihash/, batch lookups, /providers, /stats,
+// /health, the OpenAPI document and the search page. It responds with 404 to other paths.
 func NewHandler(f Finder, cfg Config) http.Handler {
 	h := &handler{finder: f, cfg: cfg, size: memo.Last[struct{}, *pageSize]{Age: sizeFor}, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), metrics: newFigures(cfg.Registerer), lines: make(chan struct{}, maxLines)}
 	mux := http.NewServeMux()
@@ -100,10 +99,10 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 	return h
 }
 
-// ServeHTTP serves what nearly all requests are by itself: the mux would give it to
-// the same functions, and take as long as they do.
+// ServeHTTP dispatches lookups directly and passes other requests to the mux. Nearly all requests are lookups, and
+// routing one through the mux would take as long as serving it.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// It would also clean a URL that stands in the path.
+	// The mux would also redirect a path that contains a pasted URL, to remove its double slash.
 	p := r.URL.Path
 	if r.Method != http.MethodGet && r.Method != http.MethodHead || strings.Contains(p, "/.") {
 		h.mux.ServeHTTP(w, r)
@@ -121,7 +120,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveCID answers GET /cid/{cid}; only the multihash of the CID counts.
+// serveCID handles GET /cid/{cid}. Only the CID's multihash is used.
 func (h *handler) serveCID(w http.ResponseWriter, r *http.Request) {
 	if !h.findMethod(w, r) {
 		return
@@ -130,7 +129,7 @@ func (h *handler) serveCID(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		text := err.Error()
 		if h.cfg.Frontend {
-			text = "invalid cid: " + text // the reference frontend says it once more
+			text = "invalid cid: " + text // indexstar repeats this prefix
 		}
 		api.Error(w, http.StatusBadRequest, text)
 		return
@@ -138,7 +137,7 @@ func (h *handler) serveCID(w http.ResponseWriter, r *http.Request) {
 	h.serveFind(w, r, mh)
 }
 
-// serveMultihash answers GET /multihash/{base58 or hex}.
+// serveMultihash handles GET /multihash/{base58 or hex}.
 func (h *handler) serveMultihash(w http.ResponseWriter, r *http.Request) {
 	if !h.findMethod(w, r) {
 		return
@@ -155,10 +154,10 @@ func (h *handler) serveMultihash(w http.ResponseWriter, r *http.Request) {
 	h.serveFind(w, r, mh)
 }
 
-// anyOrigin is shared by all answers, so no handler may add to it.
+// anyOrigin is shared by all responses, so handlers must not modify it.
 var anyOrigin = []string{"*"}
 
-// findMethod lets GET and HEAD pass and answers everything else.
+// findMethod returns true for GET and HEAD requests. For other methods, it writes the response and returns false.
 func (h *handler) findMethod(w http.ResponseWriter, r *http.Request) bool {
 	header := w.Header()
 	header["Access-Control-Allow-Origin"] = anyOrigin
@@ -177,7 +176,7 @@ func (h *handler) findMethod(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-// serveFind chooses the form of the answer and gives it.
+// serveFind negotiates the response format and serves the lookup.
 func (h *handler) serveFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash) {
 	if h.cfg.Frontend {
 		w.Header().Set("Vary", "Accept")
@@ -196,12 +195,12 @@ func (h *handler) serveFind(w http.ResponseWriter, r *http.Request, mh multihash
 		api.Error(w, http.StatusBadRequest, "bad multihash: zero-length digest")
 	case ndjson && r.ProtoAtLeast(1, 1):
 		h.streamFind(w, r, mh)
-	default: // HTTP/1.0 has no trailers, which a stream may need
+	default: // JSON, or NDJSON over HTTP/1.0, which does not support the trailers that a stream may need
 		h.answerFind(w, r, mh, ndjson)
 	}
 }
 
-// serveProviders answers GET /providers.
+// serveProviders handles GET /providers.
 func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 	if !h.jsonGet(w, r) {
 		return
@@ -213,7 +212,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 	h.answerKnown(w, r, infos, len(infos) > 0, err)
 }
 
-// serveProvider answers GET /providers/{peer ID}.
+// serveProvider handles GET /providers/{peer ID}.
 func (h *handler) serveProvider(w http.ResponseWriter, r *http.Request) {
 	if !h.jsonGet(w, r) {
 		return
@@ -231,7 +230,7 @@ func (h *handler) serveProvider(w http.ResponseWriter, r *http.Request) {
 	h.answerKnown(w, r, info, info != nil, err)
 }
 
-// serveStats answers GET /stats.
+// serveStats handles GET /stats.
 func (h *handler) serveStats(w http.ResponseWriter, r *http.Request) {
 	if !h.jsonGet(w, r) {
 		return
@@ -240,8 +239,8 @@ func (h *handler) serveStats(w http.ResponseWriter, r *http.Request) {
 	h.answerKnown(w, r, stats, stats != Stats{}, err)
 }
 
-// answerKnown writes v, which is of use even if err says that it is partial
-// provided that it is some.
+// answerKnown writes v as JSON, or an error response if err is not nil. As an exception, if err is a *PartialError and
+// v holds some data, it writes v and marks the response as partial.
 func (h *handler) answerKnown(w http.ResponseWriter, r *http.Request, v any, some bool, err error) {
 	var partial *PartialError
 	switch {
@@ -255,14 +254,15 @@ func (h *handler) answerKnown(w http.ResponseWriter, r *http.Request, v any, som
 	api.JSON(w, http.StatusOK, v)
 }
 
-// plainGet lets GET pass on the paths that are not finds.
+// plainGet allows cross-origin access and checks that the method is GET or HEAD. It is used for paths other than
+// lookups. If it returns false, it has written the response.
 func (h *handler) plainGet(w http.ResponseWriter, r *http.Request) bool {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	return api.Method(w, r, http.MethodGet)
 }
 
-// jsonGet is plainGet for paths that answer JSON. An indexer refuses clients that want something
-// else; a frontend does not ask.
+// jsonGet is like plainGet, for paths that return JSON. An indexer also rejects clients that do not accept JSON, while
+// a frontend ignores the Accept header.
 func (h *handler) jsonGet(w http.ResponseWriter, r *http.Request) bool {
 	if !h.plainGet(w, r) {
 		return false
@@ -278,8 +278,7 @@ func (h *handler) jsonGet(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-// serveHealth answers GET /health: 200 if this node can answer and is to be asked,
-// else 503.
+// serveHealth handles GET /health. It responds with 200 if the node is ready and not draining, and with 503 otherwise.
 func (h *handler) serveHealth(w http.ResponseWriter, r *http.Request) {
 	if !h.plainGet(w, r) {
 		return
@@ -312,14 +311,14 @@ func (h *handler) serveHealth(w http.ResponseWriter, r *http.Request) {
 	api.Error(w, status, word)
 }
 
-// serveNoPrivacy tells clients of double-hashed finds that this is not the
-// place, rather than that the content is unknown.
+// serveNoPrivacy tells clients that double-hashed lookups are not supported, so that they do not conclude that the
+// content is unknown.
 func (h *handler) serveNoPrivacy(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	api.Error(w, http.StatusNotFound, "reader privacy (double-hashed finds) is not served here: use /cid/ or /multihash/")
 }
 
-// serveRest answers the search page, and 404 for everything else.
+// serveRest serves the search page, and responds with 404 to all other paths.
 func (h *handler) serveRest(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != "/" && r.URL.Path != "/index.html" {
 		api.Error(w, http.StatusNotFound, "Not Found")
@@ -330,12 +329,12 @@ func (h *handler) serveRest(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fail writes the answer for an err that leaves nothing to answer with.
+// fail writes the error response for a request that has no usable results.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h.note(r, answer.Refuse(w, err), err)
 }
 
-// note counts how an answer ended, and logs errors of this node. A client that left is none.
+// note counts the outcome of a request and logs failures of this node. A client disconnect is not a failure.
 func (h *handler) note(r *http.Request, outcome string, err error) {
 	switch outcome {
 	case "denied":
@@ -352,14 +351,13 @@ func (h *handler) note(r *http.Request, outcome string, err error) {
 	}
 }
 
-// markPartial says in the header what the answer lacks, and that it is not to
-// be kept.
+// markPartial counts a partial response, lists the missing backends in its header, and disables caching.
 func (h *handler) markPartial(w http.ResponseWriter, partial *PartialError) {
 	h.metrics.partial.Inc()
 	answer.MarkPartial(w.Header(), partial.Header())
 }
 
-// namesOf is the reverse of PartialError.Header.
+// namesOf parses a value produced by PartialError.Header.
 func namesOf(header string) []string {
 	var names []string
 	for name := range strings.SplitSeq(header, ",") {
@@ -370,7 +368,7 @@ func namesOf(header string) []string {
 	return names
 }
 
-// figures count what a handler answers.
+// figures holds the metrics of a handler.
 type figures struct {
 	seconds   *prometheus.HistogramVec `metric:"signpost_find_request_seconds" labels:"endpoint" buckets:"0.0005 2.5 12" help:"Seconds to answer a lookup in full, by endpoint."`
 	results   prometheus.Counter       `metric:"signpost_find_results_total" help:"Results sent in answers to lookups."`
@@ -381,17 +379,17 @@ type figures struct {
 	oversized prometheus.Counter       `metric:"signpost_find_oversized_total" help:"Results left out of an NDJSON answer because they are longer than a line may be (64 KiB)."`
 	denied    prometheus.Counter       `metric:"signpost_find_denied_total" help:"Keys answered 410, or cut off in a stream, because a denylist forbids the answer: that of this daemon or of an indexer."`
 
-	line, cid, multihash prometheus.Observer // of seconds
+	line, cid, multihash prometheus.Observer // children of seconds, resolved in advance for the hot paths
 }
 
-// newFigures registers with reg, which may be nil.
+// newFigures creates the metrics and registers them with reg, which may be nil.
 func newFigures(reg prometheus.Registerer) *figures {
 	m := metrics.New[figures](reg)
 	m.line, m.cid, m.multihash = m.seconds.WithLabelValues("line"), m.seconds.WithLabelValues("cid"), m.seconds.WithLabelValues("multihash")
 	return m
 }
 
-// measured times h under the name of its endpoint.
+// measured wraps h to record request durations under the given endpoint label.
 func (m *figures) measured(endpoint string, h http.Handler) http.Handler {
 	seconds := m.seconds.WithLabelValues(endpoint)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

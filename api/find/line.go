@@ -13,20 +13,24 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// A line is a connection between a frontend and an indexer with the same index
-// secret, on which finds follow one another without HTTP: each costs a few
-// microseconds instead of some forty on either side. It begins as
-// GET linePath with Upgrade: lineProtocol. Then, numbers big-endian:
+// A line is a multiplexed connection from a frontend to an indexer with the same index secret. It carries lookups
+// without the overhead of HTTP: a lookup costs each side a few microseconds instead of about 40. The client opens it
+// with a GET of linePath and the header "Upgrade: " + lineProtocol. The two sides then exchange these frames, in which
+// fixed-size integers are big-endian:
 //
 //	find    ┌───────┬───────┬───────────┐    answer ┌───────┬───────┬───────┬─────────┐
 //	        │ id 4B │ len 2B│ multihash │           │ id 4B │ len 4B│ kind 1│ results │
 //	        └───────┴───────┴───────────┘           └───────┴───────┴───────┴─────────┘
 //
-// Answers come in any order. Results are their number, and of each the provider's ID,
-// context ID, metadata, the number of addresses and these, all with a uvarint before, of
-// how many or how long, and its position (appendBinaryPosition). Kind 1 has none: ask by HTTP, as the answer is long, or an error.
+// Answers may arrive in any order, and are matched to requests by id. There are two kinds:
 //
-// A find with an empty multihash is a heartbeat, and its answer has kind 1. See lineheartbeat.go.
+//   - kindResults carries the number of results, followed by the results. Each consists of the provider ID, the context
+//     ID, the metadata, the number of addresses, the addresses, and the position (see appendBinaryPosition). Counts are
+//     uvarints, and each byte string is prefixed with its length as a uvarint.
+//   - kindByHTTP has no payload. It tells the client to repeat the lookup over HTTP, because the lookup failed or its
+//     results are too large.
+//
+// A request with an empty multihash is a heartbeat, and is answered with kindByHTTP. See lineheartbeat.go.
 const (
 	linePath     = "/signpost/v1/line"
 	lineProtocol = "signpost-line-2"
@@ -37,8 +41,8 @@ const (
 	findHeader   = 6
 	answerHeader = 9
 	maxLineKey   = 1 << 10
-	// maxLineAnswer bounds the results of an answer: 30 of the largest, and some
-	// hundred of the usual.
+	// maxLineAnswer is the maximum size of an answer's payload. It fits about 30 results of the maximum size, or
+	// several hundred typical ones.
 	maxLineAnswer = 64 << 10
 )
 
@@ -46,7 +50,7 @@ func appendBytes[T ~string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// appendBinary appends a result as it is on a line.
+// appendBinary appends r in the binary format of multiplexed connections.
 func (r *ProviderResult) appendBinary(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(b, r.Provider.ID), r.ContextID), r.Metadata)
 	b = binary.AppendUvarint(b, uint64(len(r.Provider.Addrs)))
@@ -56,13 +60,14 @@ func (r *ProviderResult) appendBinary(b []byte) []byte {
 	return appendBinaryPosition(b, r.Position)
 }
 
-// lineReader reads what appendBinary wrote. After an error all is empty.
+// lineReader decodes the format that appendBinary writes. After an error, bad is set and all reads return zero values.
 type lineReader struct {
 	b   []byte
 	bad bool
 }
 
-// number is at most the number of bytes left: it counts something that takes one at least.
+// number reads a count or a length. It rejects values above the number of remaining bytes, because each counted item
+// occupies at least one byte.
 func (r *lineReader) number() int {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 || v > uint64(len(r.b)-n) {
@@ -83,7 +88,7 @@ func (r *lineReader) bytes() []byte {
 	return v
 }
 
-// readBinary reads the results of an answer. It keeps b.
+// readBinary decodes the payload of an answer. The results refer to the memory of b.
 func readBinary(b []byte) ([]ProviderResult, error) {
 	r := &lineReader{b: b}
 	results := make([]ProviderResult, 0, min(r.number(), 64))
@@ -110,10 +115,11 @@ func readBinary(b []byte) ([]ProviderResult, error) {
 	return results, nil
 }
 
-// readProviders are the short ones of lines, by their bytes: most answers name the same few.
-var readProviders, _ = lru.New[string, *peer.AddrInfo](4096) // fails for sizes below 1 only
+// readProviders caches decoded providers, keyed by their encoding if that is at most 512 bytes. Most answers contain
+// the same few providers.
+var readProviders, _ = lru.New[string, *peer.AddrInfo](4096) // fails only if the size is below 1
 
-// readProvider reads an ID and a list of addresses.
+// readProvider decodes a provider's ID and address list.
 func readProvider(rawID, addrs []byte) (*peer.AddrInfo, error) {
 	key := string(appendBytes(appendBytes(make([]byte, 0, 512), rawID), addrs))
 	if info, ok := readProviders.Get(key); ok {
@@ -125,7 +131,7 @@ func readProvider(rawID, addrs []byte) (*peer.AddrInfo, error) {
 	}
 	info, r := &peer.AddrInfo{ID: id}, lineReader{b: addrs}
 	for range r.number() {
-		// An address that is not known here is left out, as in JSON.
+		// Skip addresses that cannot be parsed, as the JSON decoder does.
 		if a, err := multiaddr.NewMultiaddrBytes(r.bytes()); err == nil {
 			info.Addrs = append(info.Addrs, a)
 		}
@@ -138,19 +144,20 @@ func readProvider(rawID, addrs []byte) (*peer.AddrInfo, error) {
 
 const (
 	lineWriteLimit = 10 * time.Second
-	maxLineBacklog = 8 << 20 // bytes of answers that wait for a peer to read
+	maxLineBacklog = 8 << 20 // maximum number of bytes queued for a slow reader
 )
 
-// outbox writes what several goroutines send: what has come during one write goes with the next.
+// outbox serializes and batches the writes of several goroutines. A sender that finds no write in progress becomes the
+// writer. Data that other senders queue in the meantime is sent in its next write.
 type outbox struct {
-	to      io.WriteCloser // closed after an error: then its reader ends too
-	patient bool           // others are mostly about to send, too
+	to      io.WriteCloser // closed after an error, which also stops the connection's reader
+	patient bool           // yield before the first write, so that concurrent senders can join the batch
 
 	mu      sync.Mutex
-	out     []byte // what is to be written
+	out     []byte // queued data
 	spare   []byte
-	writing bool        // a goroutine writes, until out is empty
-	stuck   *time.Timer // closes to, if a write takes too long
+	writing bool        // a goroutine is writing, and continues until out is empty
+	stuck   *time.Timer // closes the connection if a write exceeds lineWriteLimit
 	broken  bool
 }
 
@@ -162,7 +169,7 @@ func (o *outbox) send(b []byte) {
 	}
 	o.out = append(o.out, b...)
 	if o.writing {
-		if len(o.out) > maxLineBacklog { // the peer asks and does not read
+		if len(o.out) > maxLineBacklog { // the peer is not reading
 			o.end()
 		}
 		return
@@ -190,7 +197,7 @@ func (o *outbox) send(b []byte) {
 	o.writing = false
 }
 
-// end is called with mu held.
+// end marks the outbox as broken and closes the connection. The caller must hold mu.
 func (o *outbox) end() {
 	o.broken = true
 	_ = o.to.Close()

@@ -19,26 +19,28 @@ import (
 )
 
 const (
-	// lineRetry is the pause after a server has refused a multiplexed connection, and lineRedial the pause after a network error.
+	// lineRetry is the delay before redialing after the server refused a multiplexed connection, and lineRedial is the
+	// delay after a network error.
 	lineRetry  = 10 * time.Second
 	lineRedial = time.Second
 	lineDial   = 5 * time.Second
-	// lineNudge is the longest time that a find waits for its answer alone. Then it waits for its context
-	// too, which costs as much as the rest of the find.
+	// lineNudge is the longest time for which a lookup waits for its answer without also watching its context.
+	// Selecting on the context costs as much as the rest of the lookup, so only slow lookups do it.
 	lineNudge = 20 * time.Millisecond
 )
 
-// errByHTTP: a find has to be asked by HTTP.
+// errByHTTP reports that a lookup must be retried over HTTP.
 var errByHTTP = errors.New("ask by HTTP")
 
 // errLineRefused reports that the server responded, but did not accept a multiplexed connection.
 var errLineRefused = errors.New("the server refused a multiplexed connection")
 
-// UseLine sends lookups on one multiplexed connection if the server accepts this token. Long answers and errors still come by
-// HTTP. A connection that stays silent for two seconds is replaced. Call UseLine before the first lookup.
+// UseLine makes the client send lookups over one multiplexed connection, provided that the server accepts token.
+// Lookups that fail or have large results are retried over HTTP. A connection that is unresponsive for two seconds is
+// replaced. Call UseLine before the first lookup.
 func (c *Client) UseLine(token string) { c.line = &lineKeeper{c: c, token: token} }
 
-// lineKeeper holds the line to a server.
+// lineKeeper maintains the multiplexed connection to one server, and redials it when necessary.
 type lineKeeper struct {
 	c     *Client
 	token string
@@ -46,7 +48,7 @@ type lineKeeper struct {
 	mu      sync.Mutex
 	now     *line
 	dialing bool
-	after   time.Time // when to try again
+	after   time.Time // earliest time of the next dial
 	closed  bool
 }
 
@@ -61,7 +63,7 @@ func (k *lineKeeper) get() *line {
 	return nil
 }
 
-// replace starts to dial a replacement for a silent connection.
+// replace starts to dial a replacement for an unresponsive connection.
 func (k *lineKeeper) replace(silent *line) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -74,7 +76,8 @@ func (k *lineKeeper) replace(silent *line) {
 	}
 }
 
-// startDial starts a dial unless one is running or it is too early, and reports whether it did. The caller holds mu.
+// startDial starts a dial and returns true, unless one is in progress, the retry delay has not elapsed, or k is closed.
+// The caller must hold mu.
 func (k *lineKeeper) startDial(silent *line) bool {
 	if k.dialing || k.closed || time.Now().Before(k.after) {
 		return false
@@ -84,8 +87,8 @@ func (k *lineKeeper) startDial(silent *line) bool {
 	return true
 }
 
-// dial opens a connection and makes it the current one. silent is the connection to replace, or nil. If the dial fails, that
-// connection stays in use only if the server has answered on it in the meantime.
+// dial opens a connection and makes it the current one. silent is the connection to replace, or nil. If the dial fails,
+// that connection stays in use only if the server has answered on it in the meantime.
 func (k *lineKeeper) dial(silent *line) {
 	l, err := k.open(silent != nil)
 	k.mu.Lock()
@@ -109,8 +112,8 @@ func (k *lineKeeper) dial(silent *line) {
 	k.now = l
 }
 
-// open requests a multiplexed connection. With fresh set, it discards the idle HTTP connections to the server instead of using
-// one, because they were probably dropped together with the connection that is being replaced.
+// open requests a multiplexed connection. With fresh set, it discards the idle HTTP connections to the server instead
+// of using one, because they were probably dropped together with the connection that is being replaced.
 func (k *lineKeeper) open(fresh bool) (*line, error) {
 	req, err := http.NewRequest(http.MethodGet, k.c.base.JoinPath(linePath).String(), nil)
 	if err != nil {
@@ -129,7 +132,7 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 	}})
 	late := time.AfterFunc(lineDial, cancel)
 	defer late.Stop()
-	// The client's timeout for a whole exchange must not apply to this one.
+	// Use only the transport, because the client's overall timeout must not apply to a long-lived connection.
 	resp, err := (&http.Client{Transport: k.c.http.Transport}).Do(req.WithContext(ctx))
 	if err != nil {
 		cancel()
@@ -141,8 +144,10 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 		cancel()
 		return nil, errLineRefused
 	}
-	deadconn.AllowBackpressure(socket)            // an overloaded server stops reading
-	if raw := rawio.Conn(socket); raw != socket { // the body has buffered nothing: a server sends only answers
+	deadconn.AllowBackpressure(socket) // an overloaded server stops reading
+	// It is safe to bypass resp.Body. It has buffered nothing, because the server sends nothing before the first
+	// request.
+	if raw := rawio.Conn(socket); raw != socket {
 		conn = raw
 	}
 	l := newLine(conn, cancel)
@@ -151,7 +156,8 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 	return l, nil
 }
 
-// close ends the current connection and prevents new ones. A replaced connection ends when its lookups have.
+// close closes the current connection and prevents new ones. A replaced connection closes when its pending lookups have
+// finished.
 func (k *lineKeeper) close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -167,12 +173,12 @@ type line struct {
 	conn   io.ReadWriteCloser
 	out    outbox
 	cancel context.CancelFunc
-	done   chan struct{} // closed when nothing is read any more
+	done   chan struct{} // closed when read returns
 
 	mu      sync.Mutex
 	next    uint32
-	waiting map[uint32]chan []byte // each with room for a nudge, which is nil, and its answer
-	nudging bool                   // the timer of nudge runs
+	waiting map[uint32]chan []byte // pending lookups by ID; each channel has room for a nudge (nil) and the answer
+	nudging bool                   // a call to nudge is scheduled
 	over    bool
 
 	heard      bool // an answer has arrived since the monitor's last tick
@@ -196,7 +202,7 @@ func (l *line) ended() bool {
 	return l.over
 }
 
-// end closes the line. Finds that wait for an answer go by HTTP.
+// end closes the connection. Pending lookups fall back to HTTP.
 func (l *line) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -212,7 +218,7 @@ func (l *line) end() {
 	}
 }
 
-// find asks, and waits for the answer. errByHTTP if it is to be had otherwise.
+// find sends a lookup and waits for the answer. It returns errByHTTP if the caller must retry over HTTP.
 func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResult, error) {
 	if len(mh) > maxLineKey {
 		return nil, errByHTTP
@@ -239,7 +245,7 @@ func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResu
 	return readBinary(b[1:])
 }
 
-// nudge has the finds that wait look at their contexts.
+// nudge wakes all pending lookups, so that they start to watch their contexts.
 func (l *line) nudge() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -275,7 +281,7 @@ func (l *line) expect(came chan []byte) (id uint32, ok bool) {
 	return id, true
 }
 
-// read hands each answer to the find that waits for it.
+// read delivers each answer to the lookup that is waiting for it, until the connection fails.
 func (l *line) read() {
 	defer close(l.done)
 	defer l.end()

@@ -2,14 +2,18 @@ package find
 
 import "time"
 
-// A firewall or NAT can drop a connection without telling either end. The client therefore monitors each multiplexed connection:
+// A firewall or NAT can drop a connection without notifying either end. The client therefore monitors each multiplexed
+// connection:
 //
-//  1. After a tick without an answer, it sends a heartbeat: a lookup of an empty multihash, which servers of all releases answer.
-//  2. After silentTicks such ticks in a row, it opens another connection, and sends new lookups there once that is ready.
-//  3. It closes the old connection when no lookup waits on it any more.
+//  1. After a tick without an answer, it sends a heartbeat. A heartbeat is a lookup of an empty multihash, which
+//     servers of all releases answer.
+//  2. After silentTicks consecutive ticks without an answer, it opens another connection, and sends new lookups there
+//     once it is ready.
+//  3. It closes the old connection when no more lookups are pending on it.
 //
-// A slow server can be as silent as a dead connection. Step 3 ensures that its answers are still received. The monitor counts ticks
-// instead of comparing times, so lookups do not read the clock, and a pause of this process does not count as silence.
+// A slow server is indistinguishable from a dead connection, so step 3 ensures that late answers are still received.
+// The monitor counts ticks instead of comparing times. That way lookups need not read the clock, and a pause of this
+// process is not mistaken for an unresponsive server.
 const (
 	monitorTick = 500 * time.Millisecond
 	silentTicks = 3
@@ -21,8 +25,9 @@ const (
 	heartbeatID = 0
 )
 
-// monitor sends heartbeats until the connection ends, and calls onSilence at each tick while the server is silent. It closes a
-// connection that is replaced and drained, or that no lookup has used for lineIdle.
+// monitor sends heartbeats until the connection ends, and calls onSilence on each tick while the server is
+// unresponsive. It closes the connection once it has been replaced and has drained, or when no lookup has used it for
+// lineIdle.
 func (l *line) monitor(onSilence func(*line)) {
 	ticker := time.NewTicker(monitorTick)
 	defer ticker.Stop()

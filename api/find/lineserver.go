@@ -20,18 +20,19 @@ import (
 )
 
 const (
-	maxLines    = 1024 // at once
-	maxOnLine   = 128  // goroutines that answer finds of a line
-	maxTogether = 16   // finds that are answered one after the other, with one write
+	maxLines    = 1024 // maximum number of open multiplexed connections
+	maxOnLine   = 128  // maximum number of workers per connection
+	maxTogether = 16   // maximum number of lookups in a batch, which is answered with one write
 	lineIdle    = 2 * time.Minute
-	workerIdle  = time.Second // after which a goroutine that answers finds ends
-	// After two batches in a row that took lineSlow, workers answer the next lineAside finds, as the store
-	// reads from disk. A single slow batch may have waited for another process.
+	workerIdle  = time.Second // a worker exits after being idle for this long
+	// If two consecutive inline batches each take longer than lineSlow, the store is probably reading from disk, so the
+	// next lineAside lookups go to workers individually. One slow batch is not enough evidence, because the process may
+	// just have been descheduled.
 	lineSlow  = time.Millisecond
 	lineAside = 256
 )
 
-// serveLine answers the finds of a frontend on one connection.
+// serveLine upgrades a frontend's request to a multiplexed connection and serves lookups on it.
 func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodGet) {
 		return
@@ -60,17 +61,20 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 	defer conn.Close()
 	l := &servedLine{h: h, conn: conn, work: make(chan []byte), workers: make(chan struct{}, maxOnLine), outbox: outbox{to: conn}}
 	l.send([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n\r\n"))
-	// At the end of serving nothing more is read, and what was is answered.
+	// At shutdown, stop reading. Lookups that were already read are still answered.
 	defer context.AfterFunc(r.Context(), func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
 	l.serve(r.Context(), buffered.Reader)
 }
 
-// servedLine is a line at the indexer.
+// servedLine is the server's end of a multiplexed connection.
+//
+// One goroutine reads lookups in batches. If no further input is waiting, it answers the batch inline, which avoids a
+// goroutine switch. If more input is waiting, or recent lookups were slow, it passes the batch to a pool of workers.
 type servedLine struct {
 	h       *handler
 	conn    net.Conn
-	work    chan []byte   // for idle workers
-	workers chan struct{} // has one element for each
+	work    chan []byte   // passes batches to idle workers
+	workers chan struct{} // semaphore with one element per worker
 	finds   sync.WaitGroup
 	// heartbeats is set once the client has sent a heartbeat. Clients of earlier releases send none.
 	heartbeats atomic.Bool
@@ -78,20 +82,20 @@ type servedLine struct {
 }
 
 func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
-	// Finds that were read are answered whatever ctx says.
+	// Lookups that were already read are answered even if ctx is canceled.
 	ended := ctx
 	ctx = context.WithoutCancel(ctx)
 	defer l.finds.Wait()
 	defer close(l.work)
-	aside := 0    // so many finds more are answered by other goroutines
-	slow := false // the last finds that were answered here took long
+	aside := 0    // number of upcoming lookups that must go to workers
+	slow := false // the previous inline batch took longer than lineSlow
 	for {
 		timeout := lineIdle
 		if l.heartbeats.Load() {
 			timeout = heartbeatTimeout
 		}
 		_ = l.conn.SetReadDeadline(time.Now().Add(timeout))
-		if ended.Err() != nil { // that deadline has replaced the one of the end
+		if ended.Err() != nil { // the call above may have overwritten the shutdown deadline
 			_ = l.conn.SetReadDeadline(time.Unix(1, 0))
 		}
 		most := maxTogether
@@ -111,7 +115,7 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 			select {
 			case l.work <- finds:
 				continue
-			default: // none is idle
+			default: // no worker is idle
 			}
 			select {
 			case l.work <- finds:
@@ -120,7 +124,7 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 			}
 			continue
 		}
-		// No other find waits, and a goroutine would cost more than it saves.
+		// No other lookups are waiting, so answering inline is cheaper than using a worker.
 		start := time.Now()
 		l.answer(ctx, finds)
 		before := slow
@@ -130,7 +134,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 	}
 }
 
-// worker answers finds. It waits a while for more, as a new goroutine would have to grow its stack.
+// worker answers finds, and then further batches until it has been idle for workerIdle. Reusing a worker avoids the
+// cost of growing a new goroutine's stack.
 func (l *servedLine) worker(ctx context.Context, finds []byte) {
 	defer func() { <-l.workers }()
 	for idle := time.NewTimer(workerIdle); finds != nil; {
@@ -144,8 +149,8 @@ func (l *servedLine) worker(ctx context.Context, finds []byte) {
 	}
 }
 
-// readFinds waits for a find, and returns it with those that have come whole behind it, up to most. The
-// finds stay as they are on the line.
+// readFinds blocks until one request arrives. It returns the raw frames of that request and of any complete requests
+// buffered after it, up to a total of most.
 func readFinds(r *bufio.Reader, most int) ([]byte, error) {
 	end := 0
 	for n := 0; n < most && (n == 0 || r.Buffered() >= end+findHeader); n++ {
@@ -190,7 +195,7 @@ func (l *servedLine) answer(ctx context.Context, finds []byte) {
 	}
 }
 
-// appendAnswer appends the answer to one find.
+// appendAnswer performs one lookup and appends its answer frame to before.
 func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, key []byte) (b []byte) {
 	defer observe(h.metrics.line, time.Now())
 	byHTTP := func() []byte { return lineAnswer(before, id, kindByHTTP) }
@@ -222,7 +227,7 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 	return b
 }
 
-// lineAnswer is the beginning of an answer, of length 0.
+// lineAnswer appends an answer header with a payload length of 0.
 func lineAnswer(b []byte, id uint32, kind byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, id)
 	return append(b, 0, 0, 0, 0, kind)

@@ -13,16 +13,15 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// Merge makes one answer of results in any order and with any repetition:
-// sorted by provider ID, context ID and metadata, each of these once, with the
-// addresses of all its occurrences (see UnionAddrs), and without what is out of date:
-// a result is left out if there is one of the same provider and context ID with a
-// higher Position in the same chain. Those without a Position are all kept. The answer
-// is the same whatever the order and the repetition, and whatever was united before:
-// merge(a, unite(b, c)) = merge(c, b, a).
+// Merge converts results into a canonical list, sorted by provider ID, context ID and metadata. Results that agree in
+// all three are combined into one, which has the union of their addresses (see [UnionAddrs]). A result is dropped as
+// outdated if another one has the same provider and context ID and a higher Position in the same chain. Results without
+// a Position are never outdated. A result combined from several chains loses its Position.
 //
-// results is reordered and reused; the providers it points to are not changed. What
-// several chains say has no Position any more.
+// The output does not depend on the order of the input, on duplicates, or on earlier calls to [Unite]: merge(a,
+// unite(b, c)) = merge(c, b, a).
+//
+// Merge reorders results and reuses its storage. It does not modify the providers that the results point to.
 func Merge(results []ProviderResult) []ProviderResult {
 	results = Unite(results)
 	slices.SortStableFunc(results, func(a, b ProviderResult) int {
@@ -45,9 +44,8 @@ func Merge(results []ProviderResult) []ProviderResult {
 	return merged
 }
 
-// UnionAddrs returns a, in its own order, if both lists are equal, and else
-// all addresses of both, each once and sorted by their bytes. Neither list is
-// changed. Folding it over lists gives the same result in every order.
+// UnionAddrs returns a if the two lists are equal. Otherwise it returns their union, without duplicates and sorted by
+// bytes. It modifies neither list. Folding it over several lists gives the same result in any order.
 func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	if slices.EqualFunc(a, b, multiaddr.Multiaddr.Equal) {
 		return a
@@ -57,39 +55,38 @@ func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	return slices.CompactFunc(union, multiaddr.Multiaddr.Equal)
 }
 
-// identity is the record of r as a map key: provider, context ID and metadata,
-// with the lengths that keep them apart.
+// identity returns a map key for the provider, context ID and metadata of r. Length prefixes make the key unambiguous.
 func identity(r *ProviderResult) string {
 	return string(append(appendBytes(appendBytes(nil, r.Provider.ID), r.ContextID), r.Metadata...))
 }
 
-// HeaderPosition is a request header, with any value. A client that sends it gets the
-// Position of each result. Clients of the reference implementation do not send it.
+// HeaderPosition is a request header that asks the server to include the Position of each result. Any non-empty value
+// enables it. Clients of the reference implementation do not send it.
 const HeaderPosition = "X-Signpost-Position"
 
-// Position is where in a publisher's chain the ad is that made a result what it is:
-// the ad that wrote its metadata, or, of an extended provider, the newer of that and
-// the one that named the provider. It is the same on all nodes. Of two results with
-// the same provider, context ID, Chain and Extended, the one with the lower Height is
-// out of date. The zero Position is one not known.
+// Position locates the advertisement that last changed a result within its publisher's chain. That is the advertisement
+// that wrote the result's metadata. For an extended provider, it is the newer of that one and the one that listed the
+// provider.
+//
+// A result has the same Position on all nodes. If two results have the same provider, context ID, Chain and Extended,
+// the one with the lower Height is outdated. The zero Position means that the position is unknown.
 type Position struct {
-	// Chain is made of the publisher and the chain's first ad.
+	// Chain identifies the chain. It is derived from the publisher and the chain's first advertisement.
 	Chain [16]byte
-	// Height counts the chain's ads from its first, which has 1; 0: not known.
+	// Height is the advertisement's number in the chain, starting at 1. It is 0 if unknown.
 	Height uint64
-	// Extended tells a result of an extended provider from what that provider
-	// advertises itself.
+	// Extended distinguishes the result of an extended provider from one that the same provider advertised itself.
 	Extended bool
 }
 
-// maxHeight is above all heights there can be: twice it fits in 64 bits.
+// maxHeight is an exclusive upper bound for heights. It ensures that twice a height fits in 64 bits.
 const maxHeight = 1 << 62
 
 func (p Position) isKnown() bool {
 	return p.Height != 0 && p.Height < maxHeight && p.Chain != [16]byte{}
 }
 
-// compareChains is 0 for positions one of which can be newer than the other.
+// compareChains orders positions by Chain and Extended. It returns 0 if their heights are comparable.
 func compareChains(a, b Position) int {
 	return cmp.Or(bytes.Compare(a.Chain[:], b.Chain[:]), cmp.Compare(a.extended(), b.extended()))
 }
@@ -101,10 +98,10 @@ func (p Position) extended() byte {
 	return 0
 }
 
-// wantsPosition tells whether a request is that of a frontend.
+// wantsPosition reports whether the client requested positions, as frontends do.
 func wantsPosition(r *http.Request) bool { return r.Header.Get(HeaderPosition) != "" }
 
-// onWire is results, which are its caller's, as they are sent.
+// onWire prepares results for sending. Unless positions is true, it clears their positions in place.
 func onWire(results []ProviderResult, positions bool) []ProviderResult {
 	for i := range results {
 		if !positions {
@@ -114,7 +111,7 @@ func onWire(results []ProviderResult, positions bool) []ProviderResult {
 	return results
 }
 
-// appendPosition appends ,"Position":{...} if it is known.
+// appendPosition appends ,"Position":{...} if p is known.
 func appendPosition(b []byte, p Position) []byte {
 	if !p.isKnown() {
 		return b
@@ -128,10 +125,10 @@ func appendPosition(b []byte, p Position) []byte {
 	return append(b, '}')
 }
 
-const maxPositionText = 96 // of appendPosition
+const maxPositionText = 96 // upper bound on the number of bytes that appendPosition appends
 
-// readPosition reads what appendPosition wrote. Of anything else there is none, as
-// without it nothing is lost.
+// readPosition decodes the JSON object that appendPosition writes. For invalid input it returns the zero Position,
+// which is safe because a result without a position is never dropped as outdated.
 func readPosition(b []byte) Position {
 	var wire struct {
 		Chain    []byte
@@ -148,8 +145,8 @@ func readPosition(b []byte) Position {
 	return p
 }
 
-// appendBinaryPosition writes a position for a line: twice the height, plus 1 if it is
-// of an extended provider, and the chain; or 0.
+// appendBinaryPosition appends p in the binary format of multiplexed connections: a uvarint of twice the height, plus 1
+// for an extended provider, followed by the 16 bytes of Chain. An unknown position is a single zero byte.
 func appendBinaryPosition(b []byte, p Position) []byte {
 	if !p.isKnown() {
 		return append(b, 0)
@@ -172,12 +169,12 @@ func (r *lineReader) position() (p Position) {
 	return p
 }
 
-// Unite is what Merge makes of results before it forgets whose they are: each
-// provider, context ID, metadata and chain once, with the newest Position of that chain
-// and the addresses of all that have it, and without what is out of date. It can be
-// united again: unite(a, unite(b, c)) = unite(unite(a, b), c) = unite(c, b, a).
+// Unite is like [Merge], but keeps results from different chains separate, so that its output can be combined with
+// further results: unite(a, unite(b, c)) = unite(unite(a, b), c) = unite(c, b, a). It drops outdated results, and
+// returns each combination of provider, context ID, metadata and chain once, with the newest Position and the addresses
+// of all results at that Position.
 //
-// results is reordered and reused; the providers it points to are not changed.
+// Unite reorders results and reuses its storage. It does not modify the providers that the results point to.
 func Unite(results []ProviderResult) []ProviderResult {
 	slices.SortStableFunc(results, func(a, b ProviderResult) int {
 		return cmp.Or(
@@ -194,7 +191,7 @@ func Unite(results []ProviderResult) []ProviderResult {
 			last := &united[n-1]
 			if last.Provider.ID == r.Provider.ID && bytes.Equal(last.ContextID, r.ContextID) && compareChains(last.Position, r.Position) == 0 {
 				if last.Position.Height > r.Position.Height {
-					continue // out of date
+					continue // r is outdated
 				}
 				if bytes.Equal(last.Metadata, r.Metadata) {
 					addAddrs(last, &r)
@@ -208,11 +205,11 @@ func Unite(results []ProviderResult) []ProviderResult {
 	return united
 }
 
-// Newest remembers the newest result of each provider, context ID and chain in an
-// answer that is streamed. It is not safe for concurrent use.
+// Newest tracks the greatest height seen for each provider, context ID and chain in a streamed response. It is not safe
+// for concurrent use.
 type Newest map[string]uint64
 
-// Outdated tells whether a newer result than r was sent. If not, it remembers r.
+// Outdated reports whether a newer version of r has been seen. If not, it records the height of r.
 func (n Newest) Outdated(r *ProviderResult) bool {
 	p := r.Position
 	if !p.isKnown() {
@@ -227,7 +224,7 @@ func (n Newest) Outdated(r *ProviderResult) bool {
 	return false
 }
 
-// addAddrs gives a result the addresses of another too.
+// addAddrs adds the addresses of other to r. It copies the provider of r instead of modifying it.
 func addAddrs(r, other *ProviderResult) {
 	if slices.EqualFunc(r.Provider.Addrs, other.Provider.Addrs, multiaddr.Multiaddr.Equal) {
 		return

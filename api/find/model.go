@@ -17,16 +17,15 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// ProviderResult is one way to get a multihash: the provider, and the metadata
-// that says how to ask it. ContextID and Metadata are opaque bytes, at most 64
-// and 1024 of them where they come from an advertisement.
+// ProviderResult describes one way to retrieve a multihash: a provider, and metadata that specifies the retrieval
+// protocol. ContextID and Metadata are opaque. If they come from an advertisement, they are at most 64 and 1024 bytes
+// long, respectively.
 //
-// Its JSON has ContextID and Metadata in base64, left out if empty, and
-// Provider as {"ID","Addrs"}, Addrs always being there. Reading is tolerant:
-// addresses that this node does not understand are left out.
+// In JSON, ContextID and Metadata are base64 and are omitted if empty. Provider is {"ID","Addrs"}, where Addrs is
+// always present. Decoding skips addresses that this node cannot parse.
 //
-// Position is the place of the result's ad in its chain, if it is known. A server
-// sends it only to clients that ask for it (HeaderPosition).
+// Position locates the result's advertisement in its chain, if known. A server sends it only to clients that set
+// HeaderPosition.
 type ProviderResult struct {
 	ContextID []byte
 	Metadata  []byte
@@ -34,44 +33,41 @@ type ProviderResult struct {
 	Position  Position
 }
 
-// MultihashResult is what is known of one multihash. Its JSON has the
-// multihash in base64.
+// MultihashResult holds the results for one multihash. In JSON, the multihash is base64.
 type MultihashResult struct {
 	Multihash       multihash.Multihash
 	ProviderResults []ProviderResult
 }
 
-// Response is the JSON answer to a find; its list is left out if empty.
+// Response is the JSON response to a lookup. The list is omitted if it is empty.
 type Response struct {
 	MultihashResults []MultihashResult `json:",omitempty"`
 }
 
-// Stats is the size of an index in multihashes: an estimate of what is stored,
-// and a count where one is kept.
+// Stats reports the number of multihashes in an index, as an estimate and, if the server maintains one, as a count.
 type Stats struct {
 	EntriesEstimate int64
 	EntriesCount    int64
-	// IndexSeconds is how long announced advertisements take until they are indexed: the
-	// median of the newest, at the slowest indexer. 0 if it is not known.
+	// IndexSeconds is the time from an announce until the advertisement is indexed. It is the median over recent
+	// advertisements on the slowest indexer, or 0 if unknown.
 	IndexSeconds float64 `json:",omitempty"`
 }
 
-// MarshalJSON writes the JSON that [ProviderResult] describes.
+// MarshalJSON encodes r in the format described at [ProviderResult].
 func (r ProviderResult) MarshalJSON() ([]byte, error) { return appendResult(nil, &r), nil }
 
-// MarshalJSON writes the JSON that [MultihashResult] describes.
+// MarshalJSON encodes r in the format described at [MultihashResult].
 func (r MultihashResult) MarshalJSON() ([]byte, error) {
 	return appendMultihashResult(nil, r.Multihash, r.ProviderResults), nil
 }
 
-// MarshalJSON writes the JSON that [Response] describes.
+// MarshalJSON encodes r in the format described at [Response].
 func (r Response) MarshalJSON() ([]byte, error) {
 	type plain Response
 	return json.Marshal(plain(r))
 }
 
-// UnmarshalJSON reads what MarshalJSON writes, and null or nothing for any
-// field.
+// UnmarshalJSON decodes the format that MarshalJSON writes. Any field may be null or missing.
 func (r *ProviderResult) UnmarshalJSON(b []byte) error {
 	var wire struct {
 		ContextID, Metadata []byte
@@ -86,7 +82,7 @@ func (r *ProviderResult) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// UnmarshalJSON reads what MarshalJSON writes. The multihash must be one.
+// UnmarshalJSON decodes the format that MarshalJSON writes. It returns an error if the multihash is invalid.
 func (r *MultihashResult) UnmarshalJSON(b []byte) error {
 	var wire struct {
 		Multihash       []byte
@@ -103,15 +99,14 @@ func (r *MultihashResult) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// addrInfo reads {"ID","Addrs"} tolerantly: a missing or null list of
-// addresses is empty, and addresses with protocols unknown here are left out,
-// because another router's newer transport must not hide the provider.
+// addrInfo decodes {"ID","Addrs"} leniently. A missing or null address list is treated as empty. Addresses with unknown
+// protocols are skipped, so that a newer transport in another router's response does not hide the provider.
 type addrInfo struct {
 	ID    string
 	Addrs []string
 }
 
-// value is nil if there is no peer ID.
+// value converts a to a peer.AddrInfo. It returns nil if there is no peer ID.
 func (a *addrInfo) value() (*peer.AddrInfo, error) {
 	if a == nil || a.ID == "" {
 		return nil, nil
@@ -123,27 +118,26 @@ func (a *addrInfo) value() (*peer.AddrInfo, error) {
 	return &peer.AddrInfo{ID: id, Addrs: httpath.Parse(a.Addrs)}, nil
 }
 
-// sameIdentity reports whether a and b are the same record: provider, context
-// ID and metadata.
+// sameIdentity reports whether a and b have the same provider, context ID and metadata.
 func sameIdentity(a, b *ProviderResult) bool {
 	return a.Provider.ID == b.Provider.ID && bytes.Equal(a.ContextID, b.ContextID) && bytes.Equal(a.Metadata, b.Metadata)
 }
 
-// The encoders below append the bytes that encoding/json makes of the
-// reference's types; a test compares the two. They exist because finds are the
-// hottest path and reflection is most of their cost.
+// The encoders below produce the same bytes as encoding/json does for the types of the reference implementation, which
+// a test verifies. They are written by hand because lookups are the hottest path, and reflection would dominate their
+// cost.
 
-// providerText is the JSON of a provider.
+// providerText holds the JSON encoding of a provider and the addresses from which it was built.
 type providerText struct {
 	addrs []multiaddr.Multiaddr
 	text  string
 }
 
-// providerTexts are the short ones, as most answers name the same few providers, and base58 and
-// addresses take microseconds.
-var providerTexts, _ = lru.New[peer.ID, providerText](4096) // fails for sizes below 1 only
+// providerTexts caches encoded providers. Most responses contain the same few providers, and formatting a peer ID and
+// its addresses takes microseconds.
+var providerTexts, _ = lru.New[peer.ID, providerText](4096) // fails only if the size is below 1
 
-const maxProviderText = 1 << 10 // that is kept
+const maxProviderText = 1 << 10 // longer encodings are not cached
 
 func textOf(p *peer.AddrInfo) string {
 	if known, ok := providerTexts.Get(p.ID); ok && slices.EqualFunc(known.addrs, p.Addrs, multiaddr.Multiaddr.Equal) {
@@ -156,10 +150,10 @@ func textOf(p *peer.AddrInfo) string {
 	return text
 }
 
-// providerJSON has as many of the provider's addresses, from the front, as keep the text below limit
-// bytes. It is "" if the text is too long even without addresses.
+// providerJSON encodes p in fewer than limit bytes, dropping addresses from the end as necessary. It returns "" if p
+// does not fit even without addresses.
 func providerJSON(p *peer.AddrInfo, limit int) string {
-	b := append(append([]byte(`{"ID":"`), p.ID.String()...), `","Addrs":[`...) // base58: nothing to escape
+	b := append(append([]byte(`{"ID":"`), p.ID.String()...), `","Addrs":[`...) // base58 needs no escaping
 	for i, addr := range p.Addrs {
 		before := len(b)
 		if i > 0 {
@@ -199,9 +193,8 @@ func appendResult(b []byte, r *ProviderResult) []byte {
 	return b[:len(b)-1]
 }
 
-// appendLine appends one result and a newline, with as many of the provider's
-// addresses, from the front, as keep the line below limit bytes. It returns b
-// as it was, and false, if the line is too long even without addresses.
+// appendLine appends one result and a newline. It drops addresses from the end as necessary to keep the line below
+// limit bytes. If the line is too long even without addresses, it returns b unchanged and false.
 func appendLine(b []byte, r *ProviderResult, limit int) ([]byte, bool) {
 	if r.Position.isKnown() {
 		limit -= maxPositionText
@@ -215,7 +208,7 @@ func appendLine(b []byte, r *ProviderResult, limit int) ([]byte, bool) {
 	return append(appendPosition(append(line, text...), r.Position), "}\n"...), true
 }
 
-// appendResultHead appends a result up to and with `"Provider":`.
+// appendResultHead appends the start of a result, up to and including `"Provider":`.
 func appendResultHead(b []byte, r *ProviderResult) []byte {
 	b = append(b, '{')
 	if len(r.ContextID) > 0 {
@@ -237,12 +230,11 @@ func appendBase64(b, data []byte) []byte {
 	return append(b, '"')
 }
 
-// appendString appends s as encoding/json would, which is asked only for
-// strings that need escaping.
+// appendString appends s as a JSON string. It calls encoding/json only if s needs escaping.
 func appendString(b []byte, s string) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < 0x20 || c >= 0x7f || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
-			quoted, _ := json.Marshal(s) // a string always marshals
+			quoted, _ := json.Marshal(s) // marshaling a string cannot fail
 			return append(b, quoted...)
 		}
 	}

@@ -35,7 +35,7 @@ var pageHTML string
 //go:embed check.js
 var checkJS string
 
-// pageTemplate is the search page: a question, its answer, and how programs ask.
+// pageTemplate renders the search page: the search form, the results, and examples of API requests.
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 	"head": look.Head, "copy": look.Copy, "address": look.Address, "short": text.Short, "join": strings.Join,
 }).Parse(pageHTML))
@@ -43,40 +43,40 @@ var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 // exampleCID is the well-known empty UnixFS directory.
 const exampleCID = "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354"
 
-// searchPage is what the template gets.
+// searchPage is the data for pageTemplate.
 type searchPage struct {
 	Frontend       bool
 	Version, Query string
-	URL            string // of this server
+	URL            string // base URL of this server
 	Top            template.HTML
 	Script         template.JS
-	Answer         *pageAnswer // nil: nothing was asked
-	Size           *pageSize   // nil: not known
-	CID, Multihash string      // in the examples: what was asked for, if it was a CID
+	Answer         *pageAnswer // nil if there is no query
+	Size           *pageSize   // nil if unknown
+	CID, Multihash string      // used in the examples; taken from the query if it is a CID
 }
 
-// pageAnswer is what a search came to.
+// pageAnswer is the outcome of a search.
 type pageAnswer struct {
 	Heading string
-	Mood    string // how look shows it; "" for a list of providers
-	Text    string // what it means
-	Retry   bool   // a later try may find more
-	Peer    bool   // a peer ID was typed
+	Mood    string // status style from package look; "" for a list of providers
+	Text    string // explains the heading
+	Retry   bool   // a retry may find more results
+	Peer    bool   // the query is a peer ID
 	Nowhere bool   // no indexer knows a provider
 
-	// What follows is set if a CID was understood.
+	// The remaining fields are set only if the query contains a valid CID.
 
 	CID   cid.Cid
-	Read  string // what the CID says
-	Below string // the path below it, which is not looked up
-	Took  string // empty: there is no answer
+	Read  string // describes the CID's version, codec and hash function
+	Below string // the path after the CID, which the lookup ignores
+	Took  string // duration of the lookup; empty if it ended with an error
 
-	Partial string // which results may be missing
+	Partial string // explains why results may be missing
 	Rows    []pageRow
-	LeftOut int // providers for which there is no row
+	LeftOut int // number of providers omitted from Rows
 }
 
-// servePage writes the search page, with an answer if a CID is searched.
+// servePage writes the search page, including the results if the request has a query.
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	p := searchPage{
 		Frontend: h.cfg.Frontend, Version: h.cfg.Version, URL: "http://" + r.Host, Query: strings.TrimSpace(r.URL.Query().Get("q")),
@@ -97,13 +97,13 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	p.Multihash = cid.MustParse(p.CID).Hash().B58String()
 	var page bytes.Buffer
-	_ = pageTemplate.Execute(&page, p) // into memory, over fields that are there: no error
+	_ = pageTemplate.Execute(&page, p) // cannot fail: it writes to memory and uses only existing fields
 	look.SetHeaders(w.Header(), p.Script)
 	w.WriteHeader(status)
 	_, _ = w.Write(page.Bytes())
 }
 
-// search looks a CID or multihash up, for people. size may be nil.
+// search looks up the CID or multihash in query, and returns the outcome and the HTTP status. size may be nil.
 func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pageAnswer, int) {
 	c, below, err := ParseCID(query)
 	if err == nil && zeroLength(c.Hash()) {
@@ -131,7 +131,7 @@ func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pa
 	return a, http.StatusOK
 }
 
-// incomplete says what an error means that ended a search, and returns the page's status.
+// incomplete fills in a for a search that ended with err, and returns the HTTP status.
 func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult, size *pageSize) int {
 	var denied *DeniedError
 	var partial *PartialError
@@ -155,7 +155,7 @@ func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult,
 	return http.StatusInternalServerError
 }
 
-// missing counts the indexers that did not answer. Their names are no business of readers.
+// missing describes how many indexers did not respond. It omits their names because the page is public.
 func missing(partial *PartialError) string {
 	if partial == nil || len(partial.Missing) < 2 {
 		return "an indexer that may know more did not answer"
@@ -163,7 +163,7 @@ func missing(partial *PartialError) string {
 	return humanize.Comma(int64(len(partial.Missing))) + " indexers that may know more did not answer"
 }
 
-// list shows the providers of results.
+// list fills in the heading and the provider rows from results.
 func (a *pageAnswer) list(results []ProviderResult, size *pageSize) {
 	var advertised map[peer.ID]time.Time
 	if size != nil {
@@ -175,7 +175,7 @@ func (a *pageAnswer) list(results []ProviderResult, size *pageSize) {
 	a.LeftOut = len(rows) - len(a.Rows)
 }
 
-// offers counts providers by protocol, the most frequent first.
+// offers summarizes the number of providers per protocol, most common protocol first.
 func offers(rows []pageRow) string {
 	counts := make(map[string]int)
 	for _, row := range rows {
@@ -196,32 +196,32 @@ func offers(rows []pageRow) string {
 	return ": " + strings.Join(words, ", ")
 }
 
-// describe names what a CID says of its content: how it is encoded and hashed.
+// describe returns a description of the version, codec and hash function of c.
 func describe(c cid.Cid) string {
 	codec := map[uint64]string{cid.Raw: "raw block", cid.DagProtobuf: "file or directory (DAG-PB)", cid.DagCBOR: "DAG-CBOR", cid.DagJSON: "DAG-JSON"}[c.Type()]
 	hash := multihash.Codes[c.Prefix().MhType]
 	return fmt.Sprintf("CID version %d, %s, %s", c.Version(), cmp.Or(codec, fmt.Sprintf("codec %#x", c.Type())), cmp.Or(hash, fmt.Sprintf("hash %#x", c.Prefix().MhType)))
 }
 
-// Bounds of what the search page shows of an answer.
+// The maximum number of providers, and of addresses per provider, that the search page shows.
 const (
 	maxPageResults = 100
 	maxPageAddrs   = 8
 )
 
-// pageRow is a provider on the search page.
+// pageRow describes one provider on the search page.
 type pageRow struct {
 	ID         string
-	Protocols  []string // in words
-	Host       string   // of the first address, with its port
+	Protocols  []string // display names
+	Host       string   // host and port of the first address
 	Addrs      []string
-	More       int    // addresses not shown
-	Gateway    string // URL at which the provider's gateway has the content, or ""
+	More       int    // number of addresses not shown
+	Gateway    string // URL of the content on the provider's gateway, or ""
 	Advertised string // how long ago the provider's newest advertisement was indexed, or ""
-	Checked    bool   // internal/reach can ask the provider for the content
+	Checked    bool   // the provider offers a protocol that package reach can check
 }
 
-// protocolWords are the names that people know.
+// protocolWords maps protocol codes to display names.
 var protocolWords = map[metadata.Code]string{
 	metadata.Bitswap:             "Bitswap",
 	metadata.GraphsyncFilecoinV1: "Graphsync",
@@ -229,8 +229,8 @@ var protocolWords = map[metadata.Code]string{
 	metadata.FilecoinPieceHTTP:   "Filecoin pieces",
 }
 
-// pageRows are the providers of c, by merged results. advertised has the time of each provider's
-// newest advertisement, where it is known.
+// pageRows returns one row for each provider of c. results must be the output of Merge. advertised holds the time of
+// each provider's newest advertisement, if known.
 func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.Time) (rows []pageRow) {
 	for n, r := range results {
 		if n == 0 || results[n-1].Provider.ID != r.Provider.ID {
@@ -256,7 +256,7 @@ func newPageRow(info *peer.AddrInfo, advertised time.Time) pageRow {
 	return row
 }
 
-// serves adds the protocols of a result.
+// serves adds the protocols in the metadata of r to the row.
 func (row *pageRow) serves(c cid.Cid, r ProviderResult) {
 	records, _ := metadata.Parse(r.Metadata)
 	for _, record := range records {
@@ -275,8 +275,8 @@ func (row *pageRow) serves(c cid.Cid, r ProviderResult) {
 	}
 }
 
-// gatewayURL is where a gateway at one of the addresses has the content of c, in a form
-// that every trustless gateway gives. It is "" if no address is one of HTTP.
+// gatewayURL returns the URL of c at the first HTTP address in addrs, in a format that every trustless gateway
+// supports. It returns "" if there is no HTTP address.
 func gatewayURL(c cid.Cid, addrs []multiaddr.Multiaddr) string {
 	gateways := httpath.Servers(addrs)
 	if len(gateways) == 0 {
@@ -290,24 +290,24 @@ func gatewayURL(c cid.Cid, addrs []multiaddr.Multiaddr) string {
 	return u.String()
 }
 
-// The search page is public, so it shows the same size of the index for a while. A request
-// waits for the size no longer than sizeWithin.
+// The search page is public, so the index statistics that it shows are cached for sizeFor. sizeWithin is the timeout
+// for refreshing them.
 const (
 	sizeFor    = 10 * time.Second
 	sizeWithin = time.Second
 )
 
-// pageSize is how much is in the index, and how fresh it is. What is not known is empty.
+// pageSize describes the size and freshness of the index. Unknown values are empty.
 type pageSize struct {
 	Entries    string
 	Providers  string
 	Newest     string // how long ago the newest advertisement was indexed
-	IndexTime  string // how long that takes from an announce on
-	Partial    bool   // an indexer did not answer
+	IndexTime  string // time from an announce until the advertisement is indexed
+	Partial    bool   // an indexer did not respond
 	advertised map[peer.ID]time.Time
 }
 
-// askSize is nil if no answer comes.
+// askSize queries f for the index statistics. It returns nil on any error other than a partial result.
 func askSize(ctx context.Context, f Finder) *pageSize {
 	ctx, cancel := context.WithTimeout(ctx, sizeWithin)
 	defer cancel()

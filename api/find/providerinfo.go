@@ -46,24 +46,23 @@ type ProviderInfo struct {
 	Replica *ReplicaProgress `json:",omitempty"`
 }
 
-// ExtendedProviders are the further identities of a provider, for its whole
-// chain and for single context IDs.
+// ExtendedProviders lists additional providers that serve a provider's content, either for its entire chain or for
+// individual context IDs.
 type ExtendedProviders struct {
-	// Providers is the chain-level set, and Metadatas has one element for each
-	// of its elements: nil to inherit the metadata of the index value.
-	// Metadatas is brought to that length when written and when read, because
-	// the reference's cache crashes on any other.
+	// Providers is the chain-level set. Metadatas is parallel to it, and a nil element means that the provider inherits
+	// the metadata of the indexed record. Encoding and decoding resize Metadatas to the length of Providers, because
+	// the reference implementation's cache crashes if the lengths differ.
 	Providers  []peer.AddrInfo               `json:",omitempty"`
 	Contextual []ContextualExtendedProviders `json:",omitempty"`
 	Metadatas  [][]byte                      `json:",omitempty"`
 }
 
-// ContextualExtendedProviders is the set for one context ID. With Override the
-// chain-level set does not apply there.
+// ContextualExtendedProviders is the set of extended providers for one context ID. If Override is set, the chain-level
+// set does not apply to that context.
 //
-// ContextID holds the raw bytes of the context ID. The reference implementation writes them as a JSON string, which replaces bytes
-// that are not UTF-8 with U+FFFD. Signpost writes the same string, and adds the exact bytes of such an ID in base64 as
-// "ContextIDBytes". That field takes precedence when the JSON is read.
+// ContextID holds the raw bytes of the context ID. The reference implementation writes them as a JSON string, which
+// replaces invalid UTF-8 with U+FFFD. Signpost writes the same string, and for such an ID also writes the exact bytes
+// in base64 as "ContextIDBytes". That field takes precedence when decoding.
 type ContextualExtendedProviders struct {
 	Override  bool
 	ContextID string
@@ -100,7 +99,7 @@ func (c *ContextualExtendedProviders) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// MarshalJSON writes the JSON that [ProviderInfo] describes.
+// MarshalJSON encodes p in the format described at [ProviderInfo].
 func (p ProviderInfo) MarshalJSON() ([]byte, error) {
 	type plain ProviderInfo
 	for _, t := range []*time.Time{&p.LastAdvertisementTime, &p.FrozenAtTime, &p.LastErrorTime} {
@@ -110,15 +109,14 @@ func (p ProviderInfo) MarshalJSON() ([]byte, error) {
 	return json.Marshal(plain(p))
 }
 
-// UnmarshalJSON reads what MarshalJSON writes. Fields may be missing or null,
-// except for the provider's ID. Addresses that are not understood here are
-// left out, as are the times of the last advertisement and error if they are
-// no times; FrozenAtTime must be one, because a handoff depends on it.
+// UnmarshalJSON decodes the format that MarshalJSON writes. Any field except the provider's ID may be missing or null.
+// It ignores addresses that it cannot parse, and invalid values of LastAdvertisementTime and LastErrorTime. An invalid
+// FrozenAtTime is an error, because handoffs depend on it.
 func (p *ProviderInfo) UnmarshalJSON(b []byte) error {
 	type plain ProviderInfo
 	var info plain
 	wire := struct {
-		*plain                // all but these:
+		*plain                // the fields below override those of plain
 		AddrInfo, Publisher   *addrInfo
 		LastAdvertisementTime string
 		ExtendedProviders     *extendedSet
@@ -148,18 +146,18 @@ func (p *ProviderInfo) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// MarshalJSON writes the part of a [ProviderInfo]'s JSON that x is.
+// MarshalJSON encodes x as it appears in the JSON of a [ProviderInfo].
 func (x ExtendedProviders) MarshalJSON() ([]byte, error) {
 	type plain ExtendedProviders
 	x.Metadatas, x.Contextual = resized(x.Metadatas, len(x.Providers)), slices.Clone(x.Contextual)
 	for i := range x.Contextual {
-		c := &x.Contextual[i] // whose lists are never null
+		c := &x.Contextual[i] // encode empty lists as [], not null
 		c.Providers, c.Metadatas = append([]peer.AddrInfo{}, c.Providers...), append([][]byte{}, resized(c.Metadatas, len(c.Providers))...)
 	}
 	return json.Marshal(plain(x))
 }
 
-// orNil is nil for a set that says nothing.
+// orNil returns x, or nil if x is empty.
 func (x *ExtendedProviders) orNil() *ExtendedProviders {
 	if x == nil || (len(x.Providers) == 0 && len(x.Contextual) == 0) {
 		return nil
@@ -167,7 +165,7 @@ func (x *ExtendedProviders) orNil() *ExtendedProviders {
 	return x
 }
 
-// extendedSet reads a set of extended providers, that of a whole chain or of one context ID.
+// extendedSet is used to decode a set of extended providers, for either a chain or one context ID.
 type extendedSet struct {
 	Override       bool
 	ContextID      string
@@ -177,7 +175,7 @@ type extendedSet struct {
 	Contextual     []extendedSet
 }
 
-// value leaves out providers that have no ID. It is nil if that is all.
+// value converts s to ExtendedProviders, skipping providers without an ID. It returns nil if the result is empty.
 func (s *extendedSet) value() (*ExtendedProviders, error) {
 	if s == nil {
 		return nil, nil
@@ -213,7 +211,7 @@ func withIDs(wire []addrInfo, metadatas [][]byte) (infos []peer.AddrInfo, mds []
 	return infos, mds, nil
 }
 
-// resized is metadatas cut or filled with nil to n elements.
+// resized returns metadatas truncated or padded with nil to n elements.
 func resized(metadatas [][]byte, n int) [][]byte {
 	if len(metadatas) == n {
 		return metadatas
@@ -223,7 +221,7 @@ func resized(metadatas [][]byte, n int) [][]byte {
 	return out
 }
 
-// textTime is the zero time for a text that is not a time.
+// textTime parses an RFC 3339 time. It returns the zero time if s is invalid.
 func textTime(s string) time.Time {
 	t, err := time.Parse(time.RFC3339, s)
 	if err != nil {

@@ -20,11 +20,10 @@ import (
 )
 
 const (
-	// maxText bounds the text of a CID, multihash or peer ID before it is decoded,
-	// because base58 takes time in the square of its length. A multihash with the
-	// longest digest in use (128 bytes) takes 268 characters in hex.
+	// maxText is the maximum length of a CID or multihash to decode. A limit is needed because base58 decoding takes
+	// quadratic time. A multihash with the longest digest in use (128 bytes) is 268 characters in hex.
 	maxText = 2048
-	// maxShown is how much of a text an error shows.
+	// maxShown is the maximum number of input characters quoted in an error.
 	maxShown = 80
 )
 
@@ -34,8 +33,7 @@ var (
 	errNoKey        = errors.New("neither a CID nor a multihash in base58 or hex")
 )
 
-// ParseMultihash reads the text of a multihash: base58, or hex if it is not a
-// multihash in base58.
+// ParseMultihash parses a multihash in base58 or, failing that, in hex.
 func ParseMultihash(s string) (multihash.Multihash, error) {
 	if len(s) > maxText {
 		return nil, errBadMultihash
@@ -51,21 +49,20 @@ func ParseMultihash(s string) (multihash.Multihash, error) {
 	return nil, errBadMultihash
 }
 
-// copied is a text with the quotes or brackets that it stood in, or a word with the
-// punctuation after it.
+// copied matches text that was pasted with surrounding quotes or angle brackets, or with trailing punctuation.
 var copied = regexp.MustCompile("^[\"'`<](.+)[\"'`>][,;.]?$|^([^/]+)[,;.]$")
 
-// ParseCID reads the CID in what people type and paste, with spaces, quotes or brackets
-// around it or not:
+// ParseCID extracts a CID from user input. It ignores surrounding spaces, quotes and angle brackets, and accepts these
+// forms:
 //
 //	CID                      also with a path below it: CID/a/b
 //	ipfs://CID, /ipfs/CID    also with a path, and with percent-encoding
 //	https://HOST/ipfs/CID    the URL of a gateway; /cid/CID is that of an index
 //	https://CID.ipfs.HOST    the URL of a gateway with subdomains
 //
-// A multihash in base58 or hex, or in base64 as answers have it, is the CID of a raw block.
-// below is the path below the CID, "" if there is none. The error says what s is instead, such
-// as a peer ID.
+// It also accepts a multihash in base58, hex, or base64 (as in JSON responses), and returns it as the CID of a raw
+// block. below is the path that follows the CID, or "" if there is none. If s is recognizable as something else, such
+// as a peer ID, the error explains that.
 func ParseCID(s string) (c cid.Cid, below string, err error) {
 	key := strings.TrimSpace(s)
 	if inner := copied.FindStringSubmatch(key); inner != nil {
@@ -82,8 +79,7 @@ func ParseCID(s string) (c cid.Cid, below string, err error) {
 	return c, below, nil
 }
 
-// ParseKey is ParseCID for what is about one block: a path below the CID is an error.
-// Only the multihash of a CID counts.
+// ParseKey is like [ParseCID], but returns only the multihash, and rejects input with a path after the CID.
 func ParseKey(s string) (multihash.Multihash, error) {
 	c, below, err := ParseCID(s)
 	if err == nil && below != "" {
@@ -95,7 +91,7 @@ func ParseKey(s string) (multihash.Multihash, error) {
 	return c.Hash(), nil
 }
 
-// readKey reads a CID or multihash. The error completes "it is ...".
+// readKey parses a CID or multihash. Its error messages complete the sentence "<input> is ...".
 func readKey(s string) (cid.Cid, error) {
 	c, err := decodeCID(s)
 	if err != nil {
@@ -118,16 +114,16 @@ func readKey(s string) (cid.Cid, error) {
 	return c, nil
 }
 
-// cutKey finds the text of a CID in a path or URL, and the path below it. The error
-// completes "it is ...".
+// cutKey splits a path or URL into the text of a CID and the path that follows it. Its error messages complete the
+// sentence "<input> is ...".
 func cutKey(s string) (key, below string, err error) {
 	if !strings.Contains(s, "/") {
-		s = unescaped(s) // encoded as a whole
+		s = unescaped(s) // the slashes may be percent-encoded too
 	}
 	if scheme, rest, ok := strings.Cut(s, ":"); ok && strings.EqualFold(scheme, "ipfs") && !strings.HasPrefix(rest, "/") {
 		s = rest
 	}
-	kind, rest, isURL := strings.Cut(s, ":/") // a server that has cleaned a path leaves one slash
+	kind, rest, isURL := strings.Cut(s, ":/") // match one slash, because path cleaning collapses "//"
 	if isURL && !strings.Contains(kind, "/") {
 		rest, _, _ = strings.Cut(rest, "#")
 		rest, _, _ = strings.Cut(rest, "?")
@@ -138,7 +134,7 @@ func cutKey(s string) (key, below string, err error) {
 	if len(words) == 0 {
 		return "", "", errNoKey
 	}
-	name, host, _ := strings.Cut(words[0], ".") // of a gateway with subdomains
+	name, host, _ := strings.Cut(words[0], ".") // for subdomain gateways
 	label, _, _ := strings.Cut(host, ".")
 	before := slices.IndexFunc(words, func(w string) bool { return isIPFS(w) || strings.EqualFold(w, "cid") })
 	switch {
@@ -164,7 +160,7 @@ func cutKey(s string) (key, below string, err error) {
 	return words[0], strings.Join(words[1:], "/"), nil
 }
 
-// unescaped is s without percent-encoding, if it is encoded.
+// unescaped decodes the percent-encoding in s. It returns s unchanged if the encoding is invalid.
 func unescaped(s string) string {
 	if plain, err := url.PathUnescape(s); err == nil {
 		return plain
@@ -172,7 +168,7 @@ func unescaped(s string) string {
 	return s
 }
 
-// isIPFS tells of a word in a URL whether what IPFS can find stands beside it.
+// isIPFS reports whether a path element or host label is the "ipfs" or "ipns" namespace.
 func isIPFS(word string) bool {
 	return strings.EqualFold(word, "ipfs") || strings.EqualFold(word, "ipns")
 }
@@ -182,7 +178,7 @@ func isCID(s string) bool {
 	return err == nil
 }
 
-// decodeCID reads the text of any CID.
+// decodeCID is cid.Decode with a length limit.
 func decodeCID(s string) (cid.Cid, error) {
 	if len(s) > maxText {
 		return cid.Undef, cid.ErrInvalidCid{Err: errLongText}
@@ -190,7 +186,7 @@ func decodeCID(s string) (cid.Cid, error) {
 	return cid.Decode(s)
 }
 
-// requestedCID reads the CID of a request, of which only the multihash counts.
+// requestedCID parses the CID in a request and returns its multihash.
 func requestedCID(s string) (multihash.Multihash, error) {
 	return requested(s, func(s string) (multihash.Multihash, error) {
 		c, err := decodeCID(s)
@@ -201,9 +197,9 @@ func requestedCID(s string) (multihash.Multihash, error) {
 	})
 }
 
-// requested reads what programs send with read, or else what a person has pasted there.
-// If it is neither, its last element counts, and the error is that of read, as at the
-// reference.
+// requested parses the key in a request. It first tries read, which handles the format that programs send, and then
+// ParseCID, which handles pasted input. If neither recognizes s, it returns the result of read for the last path
+// element, as the reference implementation does.
 func requested(s string, read func(string) (multihash.Multihash, error)) (multihash.Multihash, error) {
 	if mh, err := read(s); err == nil {
 		return mh, nil
