@@ -1,5 +1,5 @@
-// Package answer has what the find API and Delegated Routing share: it reads what a lookup finds,
-// sends it as lines, and tells clients why there is no more.
+// Package answer contains the response code that the find API and the Delegated Routing API share. It collects lookup
+// results, streams them as NDJSON, and reports errors and incomplete results to clients.
 package answer
 
 import (
@@ -14,31 +14,31 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// Package find has these names too, and describes them.
+// These headers are re-exported and documented by package find.
 const (
 	HeaderPartial = "X-Signpost-Partial"
 	HeaderDenied  = "X-Signpost-Denied"
 )
 
-// ErrUnavailable is find.ErrUnavailable.
+// ErrUnavailable is re-exported as find.ErrUnavailable.
 var ErrUnavailable = errors.New("unavailable")
 
 type (
-	// isDenied is a *find.DeniedError.
+	// isDenied matches *find.DeniedError, which this package cannot import.
 	isDenied interface {
 		error
 		Answer(http.ResponseWriter)
 		Trailer() string
 	}
-	// isPartial is a *find.PartialError.
+	// isPartial matches *find.PartialError, which this package cannot import.
 	isPartial interface {
 		error
 		Header() string
 	}
 )
 
-// Gather reads the results of a lookup as long as take returns true. full says that there are
-// more. With an error the results are those that came before it.
+// Gather collects the results of a lookup until take rejects one, in which case full is true. If the lookup fails,
+// Gather returns the error and the results that preceded it.
 func Gather[R any](found iter.Seq2[R, error], take func(*R) bool) (results []R, full bool, err error) {
 	for r, err := range found {
 		if err != nil {
@@ -52,7 +52,7 @@ func Gather[R any](found iter.Seq2[R, error], take func(*R) bool) (results []R, 
 	return results, false, nil
 }
 
-// Buffer returns an empty slice for the first Write to w, whose header is written.
+// Buffer returns an empty slice in which to build the data for the first Write to w. Call it after WriteHeader.
 func Buffer(w http.ResponseWriter) []byte {
 	if w, ok := w.(interface{ AvailableBuffer() []byte }); ok {
 		return w.AvailableBuffer()
@@ -60,17 +60,18 @@ func Buffer(w http.ResponseWriter) []byte {
 	return make([]byte, 0, 512)
 }
 
-// MarkPartial says in the header of an answer with results which backends did not answer, and
-// that the answer is not to be kept.
+// MarkPartial sets the headers of a partial response. They name the backends that did not respond, and disable caching.
 func MarkPartial(header http.Header, missing string) {
 	header.Set("Cache-Control", "no-store")
 	header.Set(HeaderPartial, missing)
 	header.Set("Access-Control-Expose-Headers", HeaderPartial+", Retry-After")
 }
 
-// Refuse answers a lookup for an err that leaves nothing to answer with: 410 if a denylist
-// forbids the answer, 503 if it is only that others did not answer, else 500. It returns which
-// of these it is: "denied", "undecided" or "failed".
+// Refuse writes the error response for a lookup that has no usable results, and returns the outcome:
+//
+//   - "denied" (410) if a denylist blocks the lookup;
+//   - "undecided" (503) if backends were unavailable;
+//   - "failed" (500) for any other error.
 func Refuse(w http.ResponseWriter, err error) (outcome string) {
 	if denied, ok := errors.AsType[isDenied](err); ok {
 		denied.Answer(w)
@@ -93,32 +94,32 @@ func Refuse(w http.ResponseWriter, err error) (outcome string) {
 	return "undecided"
 }
 
-// Many results may be an answer that is worth compressing.
+// Many is the number of results from which a response may be worth compressing.
 const Many = 10
 
-// Compressed has send answer. Some KB or more are compressed, if the client takes that.
+// Compressed calls send to write the response, and compresses it if it is at least 4 KiB and the client accepts gzip.
 func Compressed(w http.ResponseWriter, r *http.Request, send http.HandlerFunc) {
 	compressed(send)(w, r)
 }
 
-// The error is that of an option.
+// NewWrapper fails only if an option is invalid.
 var compressed, _ = gzhttp.NewWrapper(gzhttp.MinSize(4<<10), gzhttp.CompressionLevel(gzip.BestSpeed), gzhttp.EnableZstd(false))
 
-// Lines writes the answer to a lookup as NDJSON, each line as it comes.
+// Lines streams the response to a lookup as NDJSON, flushing after each line.
 type Lines struct {
 	http.ResponseWriter
-	Begun bool // the header is written
+	Begun bool // the header has been written
 	ctl   *http.ResponseController
 	note  func(outcome string, err error)
 }
 
-// NewLines writes nothing yet. End calls note if the answer ends with an error.
+// NewLines returns a Lines that writes to w. If the response ends with an error, End passes it to note.
 func NewLines(w http.ResponseWriter, note func(outcome string, err error)) *Lines {
 	return &Lines{ResponseWriter: w, ctl: http.NewResponseController(w), note: note}
 }
 
-// Begin writes the header, unless it is written. Trailers may come only if they are announced:
-// proxies drop others.
+// Begin writes the header if it has not been written yet. Set trailers if the response may end with trailers. They must
+// be declared in advance, because proxies drop undeclared ones.
 func (l *Lines) Begin(cacheControl string, trailers bool) {
 	if l.Begun {
 		return
@@ -134,10 +135,10 @@ func (l *Lines) Begin(cacheControl string, trailers bool) {
 	l.WriteHeader(http.StatusOK)
 }
 
-// Send writes and flushes a line. It is false if the client has gone.
+// Send writes and flushes one line. It returns false if the client has disconnected.
 func (l *Lines) Send(line []byte) bool {
-	// A stream may last longer than one answer may; each line gets the time
-	// of one. Not every ResponseWriter has deadlines, and none need have them.
+	// A stream may outlast WriteTimeout, so each line gets a new deadline. The error is ignored because not every
+	// ResponseWriter supports deadlines.
 	_ = l.ctl.SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	if _, err := l.Write(line); err != nil {
 		return false
@@ -145,9 +146,9 @@ func (l *Lines) Send(line []byte) bool {
 	return l.ctl.Flush() == nil
 }
 
-// End ends the answer. If err is not nil, it says why the lines may lack others, or should not
-// have been sent: in a trailer, or, if this node failed, with a connection cut off before its
-// end, which no client takes for a full answer. Without lines it is Refuse.
+// End finishes the response and reports err, if it is not nil, to the client. If the header has not been written, End
+// calls Refuse. Otherwise it reports a denial or a partial result in a trailer. For any other error it aborts the
+// connection by panicking, so that the client cannot mistake the response for a complete one.
 func (l *Lines) End(err error) {
 	var denied isDenied
 	var partial isPartial
