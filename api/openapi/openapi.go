@@ -1,11 +1,10 @@
-// Package openapi is what Signpost's HTTP APIs are, as a document of OpenAPI 3.1:
-// lookups, delegated routing, announces, and what operators and the parts of a pool
-// ask of each other. It is one document for all roles; a tag says which listeners
-// serve an operation.
+// Package openapi serves the OpenAPI 3.1 description of Signpost's HTTP APIs: lookups, delegated routing, announces,
+// and the APIs used by operators and between the components of a pool. One document covers all roles. The tags of an
+// operation identify the listeners that serve it.
 //
-// Tests hold it against the code: every path that a handler registers is in it, every
-// operation in it is answered by the listeners of its tags, and its schemas are those
-// of the Go types, which SIGNPOST_GOLDEN=write writes anew.
+// Tests check the document against the code: it must contain every path that a handler registers, each operation must
+// be served by the listeners in its tags, and its schemas must match the Go types. Run the tests with
+// SIGNPOST_GOLDEN=write to regenerate the schemas.
 package openapi
 
 import (
@@ -15,14 +14,13 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// Path is where the document is served.
+// Path is the URL path of the document.
 const Path = "/openapi.json"
 
 //go:embed openapi.json
 var document []byte
 
-// Serve serves the document, to web pages of others too. It is safe for concurrent
-// use.
+// Serve serves the document and allows cross-origin requests. It is safe for concurrent use.
 func Serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	if !api.Method(w, r, http.MethodGet) {
