@@ -1,8 +1,8 @@
-// Package tracing is spans as OpenTelemetry has them: of requests, at their server
-// and at their client, and where they are sent to, by OTLP over HTTP.
+// Package tracing creates OpenTelemetry spans for incoming and outgoing HTTP requests, and exports them with OTLP over
+// HTTP.
 //
-// Tracing is off unless the operator names a collector. Callers pass their trace on in the header
-// traceparent. A frontend ignores the header, because clients must not decide what is traced.
+// Tracing is disabled unless the operator configures a collector. Traces are propagated in the traceparent header. A
+// frontend starts a new trace for each request instead, because public clients must not control what is traced.
 package tracing
 
 import (
@@ -29,32 +29,33 @@ import (
 )
 
 const (
-	// tracesPath is where OTLP has traces, if the endpoint has no path.
+	// tracesPath is the default OTLP path, used if the endpoint has none.
 	tracesPath = "/v1/traces"
-	// closeWithin bounds the time in which Close sends the remaining spans.
+	// closeWithin is how long Close may spend exporting the remaining spans.
 	closeWithin = 3 * time.Second
 )
 
-// endpoints are the variables that OpenTelemetry names for the same.
+// endpoints lists the standard OpenTelemetry environment variables that configure the collector.
 var endpoints = []string{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"}
 
-// Config of a Provider.
+// Config configures a Provider.
 type Config struct {
-	// Endpoint is the URL to send spans to; a URL without a path gets /v1/traces.
-	// Empty: what OpenTelemetry's environment variables say.
+	// Endpoint is the URL to which spans are sent. Its path defaults to /v1/traces. If Endpoint is empty, the standard
+	// OpenTelemetry environment variables apply.
 	Endpoint string
-	// Service is what the spans are of, such as "signpost indexer", and Instance which.
+	// Service, Instance and Version identify the process in its spans. An example of Service is "signpost indexer".
 	Service, Instance, Version string
 	Logger                     *slog.Logger
 }
 
-// Provider makes spans. A nil Provider is off.
+// Provider creates and exports spans. A nil *Provider means that tracing is disabled.
 type Provider struct{ *sdktrace.TracerProvider }
 
-// Open begins to trace. It returns nil if neither Endpoint nor the environment names a collector, or
-// OTEL_SDK_DISABLED is true.
-// It does not connect to the collector yet. OTEL_TRACES_SAMPLER says which traces are sampled; by
-// default all are. OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES go before the Config.
+// Open starts tracing, without connecting to the collector yet. It returns nil if neither cfg.Endpoint nor the
+// environment names a collector, or if OTEL_SDK_DISABLED is true.
+//
+// OTEL_TRACES_SAMPLER selects the traces to sample; the default is all. OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES
+// take precedence over cfg.
 func Open(ctx context.Context, cfg Config) (*Provider, error) {
 	var opts []otlptracehttp.Option
 	switch {
@@ -90,7 +91,7 @@ func Open(ctx context.Context, cfg Config) (*Provider, error) {
 	return &Provider{sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))}, nil
 }
 
-// Tracers is what makes spans for others; nil if it is off.
+// Tracers returns the underlying TracerProvider, or nil if tracing is disabled.
 func (p *Provider) Tracers() trace.TracerProvider {
 	if p == nil {
 		return nil
@@ -98,21 +99,21 @@ func (p *Provider) Tracers() trace.TracerProvider {
 	return p.TracerProvider
 }
 
-// Close sends the remaining spans, for three seconds at most.
+// Close exports the remaining spans, waiting at most three seconds.
 func (p *Provider) Close() error {
 	if p == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
-	_ = p.Shutdown(ctx) // the daemon has not failed if the collector takes no spans
+	_ = p.Shutdown(ctx) // an unavailable collector is not a failure of the daemon
 	return nil
 }
 
 var propagator = propagation.TraceContext{}
 
-// Handler makes a span of each request to h that traced wants. With public set,
-// requests begin a trace of their own, whatever they say. With by nil it is h.
+// Handler wraps h to create a span for each request for which traced returns true. If public is set, each request
+// starts a new trace, regardless of its traceparent header. If by is nil, Handler returns h.
 func Handler(h http.Handler, by trace.TracerProvider, public bool, traced func(*http.Request) bool) http.Handler {
 	if by == nil {
 		return h
@@ -124,8 +125,8 @@ func Handler(h http.Handler, by trace.TracerProvider, public bool, traced func(*
 	return otelhttp.NewHandler(h, "request", opts...)
 }
 
-// Client makes a span of each request of hc, and tells the server of the trace.
-// With by nil it does nothing.
+// Client modifies hc to create a span for each request that is part of a sampled trace, and to propagate the trace to
+// the server. It does nothing if by is nil.
 func Client(hc *http.Client, by trace.TracerProvider) {
 	if by == nil {
 		return
@@ -134,11 +135,11 @@ func Client(hc *http.Client, by trace.TracerProvider) {
 		otelhttp.WithFilter(func(r *http.Request) bool { return Sampled(r.Context()) }))
 }
 
-// Sampled tells whether what is done is part of a trace that is sent.
+// Sampled reports whether ctx belongs to a sampled trace.
 func Sampled(ctx context.Context) bool { return trace.SpanContextFromContext(ctx).IsSampled() }
 
-// Lookups are the requests that clients make: all but those under /signpost/, of
-// which some never end, and health checks.
+// Lookups is a filter for [Handler] that selects client requests. It excludes health checks and paths under /signpost/,
+// where some requests run indefinitely.
 func Lookups(r *http.Request) bool {
 	return !strings.HasPrefix(r.URL.Path, "/signpost/") && !strings.HasPrefix(r.URL.Path, "/health")
 }
