@@ -1,5 +1,5 @@
-// Package bulk takes content out of a store and brings it into one in bulk, without the ads that made it.
-// Packages of this module use it; programs that use package store do not see it.
+// Package bulk defines the interfaces for exporting and loading a store's content in bulk, without replaying the
+// advertisements that created it. They are declared here to keep them out of the public API of package store.
 package bulk
 
 import (
@@ -13,135 +13,146 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Of returns what a *store.Store does in bulk. Package store sets it.
+// Of returns the bulk interface of a *store.Store. It is set by package store.
 var Of func(store any) Store
 
-// Store is safe for concurrent use. Positions are a store.Position.
+// Store provides the bulk operations of a store. It is safe for concurrent use. Positions are store.Position values.
+//
+// Several methods deal with off-chain content, which their names call "left". This is content that can no longer be
+// fetched from the publisher's chain, such as that of an abandoned branch.
 type Store interface {
-	// Loader begins a load, or goes on with the one of this name that was not ended. The caller uses one
-	// at a time of each name.
+	// Loader starts a load, or resumes the unfinished load with the same name. At most one Loader per name may be in
+	// use at a time.
 	//
-	// What is loaded of a publisher is as if one old ad had brought it: one at the top of the request to
-	// fill the publisher's chain (Revisit.Fill), or else at its mark. So newer ads, removals and updates
-	// win, whichever comes first. To load while ads of the publisher are applied, request the filling
-	// first: the store then remembers their removals. Loading something twice changes nothing. What an
-	// operator has removed since the load began stays removed.
+	// A publisher's loaded content is treated as if it came from a single old advertisement. That advertisement is
+	// positioned at the top of the publisher's backfill request (Revisit.Fill), or at its checkpoint if there is no
+	// request. Newer advertisements, removals and updates therefore take precedence, whether they arrive before or
+	// after the load. To load while the publisher's advertisements are being applied, request the backfill first, so
+	// that the store remembers their removals.
+	//
+	// Loading is idempotent. Content that an operator has removed since the load started stays removed.
 	Loader(name string) (Loader, error)
 
-	// RecordsOf appends to dst what publishers have put into records, from a record ID on, until there are
-	// limit or somewhat more. want chooses, by the publisher and the positions of its first and last ad that
-	// have put something. The next call goes on at next, and dst may be empty until then; 0: these were the
-	// last.
+	// RecordsOf appends records to dst, starting at record ID from, and stops after about limit records; it may return
+	// slightly more. want selects records by their publisher and by the positions of the first and last advertisement
+	// that added to them. Pass next as from to continue. The scan is complete when next is 0, and may return empty
+	// pages before then.
 	RecordsOf(dst []StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int) (_ []StoredRecord, next uint64, err error)
-	// PostingsFrom appends to dst postings whose record ID want is true of, from a hash on, in the order
-	// of hashes, until there are limit or somewhat more. The next call goes on at next, and dst may be
-	// empty until then; the zero Hash: these were the last. Calls that begin with the zero Hash see all
-	// that was put before.
+	// PostingsFrom appends to dst the postings whose record ID satisfies want, in hash order starting at from. It stops
+	// after about limit postings; it may return slightly more. Pass next as from to continue. The scan is complete when
+	// next is the zero Hash, and may return empty pages before then. A scan that starts at the zero Hash sees all
+	// postings that were written before it started.
 	PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
-	// LedgerOf appends to dst what became of the ads that want chooses by publisher and position, from a key on,
-	// until there are limit. The next call goes on at next, and dst may be empty until then; nil: these were the last.
-	// The entries of imported ads are always included, because their publishers are not known.
+	// LedgerOf appends up to limit ledger entries to dst, starting at key from. want selects entries by publisher and
+	// position. Entries of imported advertisements are always included, because their publishers are unknown. Pass next
+	// as from to continue. The scan is complete when next is nil, and may return empty pages before then.
 	LedgerOf(dst []LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int) (_ []LedgerRow, next []byte, err error)
-	// PartTo returns the part that the store has of a publisher's chain up to the ad top; false: it has not
-	// got all of that ad and the ones before. left: only what the chain no longer has is asked for. mark is
-	// the newest ad that the other store has applied.
+	// PartTo describes the contiguous part of a publisher's chain that the store has, ending at the advertisement top.
+	// ok is false if the store has no complete part that ends there. If left is true, the part covers only off-chain
+	// content. mark is the checkpoint of the requesting store, and determines ChainPart.Behind.
 	PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p ChainPart, ok bool, err error)
-	// LeftElsewhere notes that another store has all content which the publisher's chain no longer has, up to
-	// a position. From then on this store does not say that it has any.
+	// LeftElsewhere records that another store has all of the publisher's off-chain content up to position to. This
+	// store then stops reporting that content.
 	LeftElsewhere(publisher peer.ID, to uint64) error
 
-	// FillLeft requests, of a publisher whose whole chain is here, what other stores have of ads that the chain
-	// no longer has. FillByCopy tells how. The content counts as older than all else.
+	// FillLeft requests a backfill of off-chain content from other stores, for a publisher whose complete chain this
+	// store already has. FillByCopy selects the method. The content is treated as older than all other content.
 	FillLeft(publisher peer.ID) error
-	// FillByCopy says which part fulfils the request to fill a publisher's chain (Backfill) up to top: the
-	// caller with a Loader, and Filled in the end, or the walk along the chain. It does nothing if there
-	// is no such request any more.
+	// FillByCopy selects how the request to backfill a publisher's chain up to top is fulfilled. If copied is true, the
+	// caller loads the content with a Loader and then calls Filled. Otherwise the ingester fetches it by walking the
+	// chain. FillByCopy does nothing if the request no longer exists.
 	FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error
-	// AddLedger notes what became of ads that come from another store (FillByCopy), unless this one knows.
+	// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps existing entries.
 	AddLedger(entries []LedgerRow) error
-	// Filled notes that a part of a publisher's chain, which ends with top, is on disk. since is the mark
-	// that this store had when it asked another one for the part, and at its position. Filled does nothing if
-	// the part is not requested any more. If the part does not begin with the chain, the request goes on with
-	// what is older.
+	// Filled records that part p of a publisher's chain, which ends at top, is durable. since is the checkpoint that
+	// this store had when it requested the part, and at is that checkpoint's position. If p does not reach back to the
+	// start of the chain, the backfill request remains open for the older advertisements. Filled does nothing if the
+	// part is no longer requested.
 	Filled(publisher peer.ID, top cid.Cid, p ChainPart, since cid.Cid, at uint64) error
 
-	// Metering counts what each provider has, and the multihashes of all together. It reads all records and up to 67 million postings, fewer if many
-	// share their multihash. From these it estimates how many multihashes are in several contexts of a provider:
-	// then the standard error of Multihashes is some per cent for a million, and less for more.
+	// Metering returns the counts for each provider, and the total number of multihashes. It reads all records and
+	// samples up to 67 million postings, or fewer if many of them share a multihash. From the sample it estimates how
+	// many multihashes appear in several contexts of a provider. The standard error of an estimated Count.Multihashes
+	// is a few percent for a million multihashes, and smaller for more.
 	Metering(ctx context.Context) (counts map[peer.ID]Count, multihashes uint64, err error)
 }
 
-// Loader takes records and their postings: Add, then Put, in any number and order, then End. One goroutine
-// uses a Loader. ErrFrozen, ErrNoSpace: the caller can repeat the call later, also if a part was taken.
-// After ErrFailed the caller has to begin the load again.
+// Loader loads records and their postings into a store. Call Add for records and then Put for their postings, as often
+// as needed and in any order of records, and finally call End. A Loader is not safe for concurrent use.
+//
+// A call that fails with ErrFrozen or ErrNoSpace can be retried later, even if it was partly applied. After ErrFailed,
+// the caller must restart the load.
 type Loader interface {
-	// Cursor returns that of the last Put that is on disk, with all Puts before; nil: there is none.
+	// Cursor returns the cursor of the latest Put that is durable together with all earlier ones, or nil if there is
+	// none.
 	Cursor() []byte
-	// Hash returns the keyed hash of a multihash. All stores with one index secret say the same.
+	// Hash returns the keyed hash of a multihash. It is the same in all stores that share an index secret.
 	Hash(mh multihash.Multihash) postings.Hash
-	// Removed tells whether an operator has removed a provider since the load began.
+	// Removed reports whether an operator has removed the provider since the load started.
 	Removed(provider peer.ID) (bool, error)
-	// Add makes records, or finds those that an earlier try has made. It returns for each the ID that its
-	// postings carry. ID 0: the record is removed, and Put passes over its postings. IDs are those of this
-	// Loader, so a load that goes on adds its records again.
+	// Add creates records, or finds those created by an earlier attempt, and returns the ID to use in the postings of
+	// each. An ID of 0 means that the record has been removed, and Put skips its postings. The IDs are valid only for
+	// this Loader, so a resumed load must add its records again.
 	Add(records []LoadRecord) (ids []uint64, err error)
-	// Put takes postings in any order; sorted by hash they cost less. Lookups may find them at once. cursor, of
-	// at most MaxCursorBytes, tells the caller after a crash where to go on; nil: that of an earlier Put stays.
+	// Put writes postings, which may be visible to lookups immediately. They can be in any order, but hash order is
+	// cheaper. cursor tells the caller where to resume after a crash, and is limited to MaxCursorBytes. A nil cursor
+	// keeps the previous one.
 	Put(ps []postings.Posting, cursor []byte) error
-	// Flush returns when all that was added and put is on disk.
+	// Flush returns when all preceding calls to Add and Put are durable.
 	Flush() error
-	// End is Flush, counts postings if callers of Add did not know how many there are, and forgets the cursor
-	// and the name.
+	// End flushes the load, counts the postings of records that were added without a count, and deletes the load's name
+	// and cursor.
 	End() error
 }
 
-// LoadRecord is what one publisher has put under a context ID of a provider.
+// LoadRecord describes the content that one publisher has advertised for one provider and context ID.
 type LoadRecord struct {
 	Publisher, Provider peer.ID
 	ContextID, Metadata []byte
-	// Multihashes is how many there are. 0: the caller does not know, and the store counts them.
+	// Multihashes is the number of multihashes in the record. If it is 0, the store counts them.
 	Multihashes uint64
-	// Top, if defined, is the ad up to which the publisher's chain is filled by copying (FillByCopy). If that
-	// is not requested any more, Add passes over the record.
+	// Top, if defined, identifies the backfill request that the record belongs to (see FillByCopy). Add skips the
+	// record if that request no longer exists.
 	Top cid.Cid
 }
 
-// StoredRecord is a LoadRecord that a store has, with the IDs that its postings carry.
+// StoredRecord is a record exported from a store, with the record IDs that its postings refer to.
 type StoredRecord struct {
 	LoadRecord
 	IDs []uint64
 }
 
-// ChainPart is a part of a publisher's chain of which a store has everything.
+// ChainPart describes a part of a publisher's chain for which a store has all content.
 type ChainPart struct {
-	From cid.Cid // the part begins after this ad; undefined: with the first
-	// Left is the position of the newest ad here, or the one before the next, of which there is content
-	// although the publisher's chain no longer has it; 0: there is none.
+	From cid.Cid // the part starts after this advertisement; undefined if it starts with the first
+	// Left is the position of the newest advertisement with off-chain content in this store, or the position just
+	// before the advertisement that follows it. It is 0 if there is no off-chain content.
 	Left uint64
-	// LeftNames names that content of the part, as far as it is known (RoleState.OffChainParts).
+	// LeftNames holds the known names of the part's off-chain content (see RoleState.OffChainParts).
 	LeftNames [][16]byte
-	// Behind: the store has not applied all removals that the other store has. Mark is the newest ad
-	// up to which it has.
+	// Behind is true if this store has not applied all removals that the requesting store has applied. Mark is the
+	// newest advertisement up to which it has applied them.
 	Behind bool
 	Mark   cid.Cid
-	// Life changes when content of the publisher is removed that no ad has removed.
+	// Life changes whenever the publisher's content is removed other than by an advertisement.
 	Life uint64
 
-	// Has tells whether what ads from one position to another have put into a record is of the part.
+	// Has reports whether the content that the advertisements at positions first to last added to a record belongs to
+	// the part.
 	Has func(first, last uint64) bool `json:"-"`
-	// HasAd tells whether an ad at a position is of the part. The ledger also has ads of which not all is in
-	// the part: newer ones, and older ones that are being filled.
+	// HasAd reports whether the advertisement at pos belongs to the part. The ledger also lists advertisements that the
+	// part does not fully cover: newer ones, and older ones that are still being backfilled.
 	HasAd func(pos uint64) bool `json:"-"`
 }
 
-// LedgerRow is what became of an ad, as another store with the same secret can have it.
+// LedgerRow is the outcome of an advertisement, in a form that any store with the same index secret can import.
 type LedgerRow struct {
 	Publisher peer.ID
-	Key       []byte // stands for the ad's CID
+	Key       []byte // derived from the advertisement's CID
 	Verdict   uint8  // a store.Verdict
 	Reason    string
 	Time      time.Time
 }
 
-// Count is how many multihashes a provider has, and in how many contexts all of them together are.
+// Count holds the number of distinct multihashes of a provider, and the number of (multihash, context) pairs.
 type Count struct{ Multihashes, Slots uint64 }

@@ -12,16 +12,16 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// InventoryOf returns the Inventory of a *store.Store. Package store sets it.
+// InventoryOf returns the Inventory of a *store.Store. It is set by package store.
 var InventoryOf func(store any) Inventory
 
-// Inventory reconciles the records in a store with the roles that the store has in a pool. The pool
-// plans by roles alone, so a record whose publisher has no role is never replicated and receives no
-// removals. An Inventory is safe for concurrent use.
+// Inventory reconciles the records in a store with the store's roles in a pool. The assigner plans only from roles, so
+// a record whose publisher has no role is never replicated and receives no removals. An Inventory is safe for
+// concurrent use.
 type Inventory interface {
-	// Adopt makes the store the owner of every publisher of which it has content and for which it has
-	// no role, and returns these publishers. It also works on a frozen store. The roles are durable
-	// when Adopt returns. Publishers that were unassigned or released are not adopted.
+	// Adopt makes the store the owner of every publisher for which it has content but no role, and returns those
+	// publishers. It also works on a frozen store. The roles are durable when Adopt returns. Publishers that were
+	// unassigned or released are not adopted.
 	Adopt(ctx context.Context, a Adoption) ([]peer.ID, error)
 
 	// SweepReleased deletes the records of released publishers. Release itself only removes providers
@@ -33,12 +33,12 @@ type Inventory interface {
 	// because lookups do not return their content. It reads one record of each provider.
 	Unassigned(ctx context.Context, allowed func(peer.ID) bool) (Unassigned, error)
 
-	// EstimatedHeight returns a publisher's mark and its height. ok is false if there is no mark, or if
-	// the height is exact because it was counted from the first advertisement.
+	// EstimatedHeight returns a publisher's checkpoint and its estimated height. ok is false if there is no checkpoint,
+	// or if the height is exact because it was counted from the first advertisement.
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)
 
-	// RaiseHeight sets the height of an owned publisher's mark to that which another indexer reports
-	// for the same advertisement, if that is greater. It does nothing if mark is not the current mark.
+	// RaiseHeight raises the height of an owned publisher's checkpoint to the height that another indexer reports for
+	// the same advertisement. It never lowers the height, and does nothing if mark is not the current checkpoint.
 	RaiseHeight(publisher peer.ID, mark cid.Cid, height uint64) error
 
 	// AddImportedAds records that another implementation applied these advertisements, and that
@@ -54,7 +54,7 @@ type Adoption struct {
 	// Relayed converts relayed records to ordinary ones. It must be false while a storetheindex
 	// daemon uses the store, because the daemon cannot read converted records.
 	Relayed bool
-	// NamePart returns a new name for everything that the store has of a chain up to an advertisement.
+	// NamePart returns a new name for the store's content of a chain up to the advertisement end.
 	NamePart func(end cid.Cid) [16]byte
 }
 
@@ -67,13 +67,13 @@ type Unassigned struct {
 // ImportedReason is the reason in the ledger entries that Inventory.AddImportedAds writes.
 const ImportedReason = "imported from storetheindex"
 
-// IsPlaceholder reports whether a mark was made up by Inventory.Adopt for content without a known
-// position in its chain. No publisher serves such an advertisement.
+// IsPlaceholder reports whether a checkpoint was synthesized by Inventory.Adopt for content whose position in its chain
+// is unknown. No publisher serves such an advertisement.
 func IsPlaceholder(mark cid.Cid) bool {
 	return mark.Defined() && mark.Prefix().MhType == multihash.IDENTITY && bytes.Contains(mark.Hash(), []byte(placeholderText))
 }
 
-// NewPlaceholder returns a unique mark for which IsPlaceholder is true.
+// NewPlaceholder returns a unique checkpoint for which IsPlaceholder is true.
 func NewPlaceholder() cid.Cid {
 	// Encode never returns an error.
 	hash, _ := multihash.Encode([]byte(strconv.Quote(placeholderText+rand.Text())), multihash.IDENTITY)
