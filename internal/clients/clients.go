@@ -1,5 +1,5 @@
-// Package clients has the HTTP clients that package api makes for packages of this module, but not for
-// programs. Package api sets the variables.
+// Package clients exposes HTTP clients from package api to the rest of this module, without adding them to the public
+// API. Package api sets the variables.
 package clients
 
 import (
@@ -8,13 +8,13 @@ import (
 )
 
 var (
-	// Member is api.NewHTTPClient for requests from one daemon of a pool to another. Its connections fail after a few seconds
-	// without a TCP acknowledgement, which would be too strict for a command that runs on an operator's laptop.
+	// Member is like api.NewHTTPClient, for requests between the daemons of a pool. Its connections fail after a few
+	// seconds without a TCP acknowledgement, which would be too strict for a command that runs on an operator's laptop.
 	Member func() *http.Client
-	// Outside is api.NewHTTPClient for servers beyond the pool: it uses the proxies that HTTP_PROXY,
-	// HTTPS_PROXY and NO_PROXY name. Call it after api.UseTLS.
+	// Outside is like api.NewHTTPClient, for servers outside the pool. It honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+	// Call it after api.UseTLS.
 	Outside func() *http.Client
-	// Roots returns the authorities that api.UseTLS named, nil for those of the system alone. They are for
-	// libraries that make connections of their own.
+	// Roots returns the certificate authorities set by api.UseTLS, or nil if only the system's are trusted. It is meant
+	// for libraries that open their own connections.
 	Roots = func() *x509.CertPool { return nil }
 )
