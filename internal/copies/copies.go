@@ -1,17 +1,22 @@
-// Package copies carries content from one indexer of a pool to another as it is in their stores:
-// records, and the keyed hashes of their multihashes, which are the same on both. So publishers need
-// not serve it again.
+// Package copies transfers content directly between the stores of two indexers in a pool, so that publishers need not
+// serve it again. It sends records and the keyed hashes of their multihashes. The hashes are valid in both stores
+// because the indexers share an index secret.
 //
-//	asking indexer                                indexer that has the content
-//	Request ──────────────────────────────────►   does it have all up to Top?
-//	              ◄────────────────────────────   from where on it has that
-//	              ◄──── records                   of all publishers together
-//	Loader.Put    ◄──── postings, by their hashes one sequential read
-//	              ◄────────────────────────────   which publishers it still has
-//	              ◄──── ledger                    what became of their ads
+// The target indexer ([Client]) sends a [Request] for parts of publishers' chains. The source indexer ([Handler])
+// responds with a stream of gob-encoded frames, in this order:
 //
-// The ledger comes when all else is on disk: the walk along a chain passes over ads that it has.
-// A request that breaks off is repeated from the last hash on disk.
+//  1. The requested parts that the source has completely up to their Top, and where each of them starts.
+//  2. The records of those parts, for all publishers together.
+//  3. The postings of those records in hash order, from one sequential scan of the index. The target writes them with
+//     Loader.Put.
+//  4. The parts that the source still has. The target drops any that changed during the transfer.
+//  5. The ledger, which holds the outcome of each advertisement in the parts.
+//
+// The target keeps a mapping of record IDs in memory. If there are too many records for that, the copy takes several
+// passes, each with its own request and range of record IDs. Only the last pass includes the ledger.
+//
+// The target stores the ledger only after everything else is durable, because a chain walk skips advertisements that
+// are in the ledger. An interrupted pass resumes from the last durable hash.
 package copies
 
 import (
@@ -29,17 +34,17 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Path is where an indexer serves its content to others, at its find port.
+// Path is the URL path on the find listener at which an indexer serves copies.
 const Path = "/signpost/v1/copy"
 
 const (
-	// stalled is how long one end waits for the other.
+	// stalled is how long either side waits for the other before it gives up.
 	stalled = 2 * time.Minute
-	// maxRecords bounds the record IDs of one pass over the postings. The asking indexer keeps idBytes of each.
+	// maxRecords is the maximum number of record IDs in one pass. The target uses idBytes of memory for each.
 	maxRecords = 8 << 20
 	idBytes    = 40
-	// recordsAtOnce and postingsAtOnce go into one frame, or a few more, and providersAtOnce, of which an ad
-	// can make each as large as itself. maxFrame and maxRequest are in bytes.
+	// recordsAtOnce, postingsAtOnce and providersAtOnce are the approximate numbers of items per frame. The number of
+	// providers is small because each can be as large as an advertisement. maxFrame and maxRequest are in bytes.
 	recordsAtOnce   = 1 << 10
 	postingsAtOnce  = 1 << 16
 	providersAtOnce = 16
@@ -47,59 +52,60 @@ const (
 	maxRequest      = 64 << 20
 )
 
-// Part is a part of a publisher's chain. The answer to a request adds what the other indexer has.
+// Part identifies a part of a publisher's chain. The target sets Publisher, Top, Since, Opened and OnlyLeft in its
+// request, and the source fills in the other fields.
 type Part struct {
 	Publisher peer.ID
-	Top       cid.Cid      // its last ad; undefined: the newest that the other indexer has done
-	Since     store.AdRef  // the newest that the asking indexer has done
-	Opened    time.Time    // when the asking indexer became the publisher's owner
-	OnlyLeft  bool         // only content of ads that the chain no longer has is wanted
-	Offer     *admin.Offer // how to go on with the publisher, if Top was undefined
-	// CurrentFor is how long the other indexer has owned the publisher, if it ingests its chain and has
-	// applied every advertisement that it knows. Otherwise it is 0. It is set together with Offer.
+	Top       cid.Cid      // the part's last advertisement; if undefined, the source uses its checkpoint
+	Since     store.AdRef  // the target's checkpoint
+	Opened    time.Time    // when the target became the publisher's owner
+	OnlyLeft  bool         // copy only off-chain content
+	Offer     *admin.Offer // how to take over the publisher; set if Top was undefined
+	// CurrentFor is how long the source has owned the publisher, provided that it ingests the chain and has applied
+	// every advertisement that it knows. Otherwise it is 0. It is set together with Offer.
 	CurrentFor time.Duration
 
 	bulk.ChainPart
 	Multihashes uint64
 }
 
-// Request asks for parts.
+// Request asks the source for the content of some parts.
 type Request struct {
-	From  peer.ID // the asking indexer
-	Ask   bool    // only what the other indexer has
+	From  peer.ID // the target indexer
+	Ask   bool    // only report which parts are available, without sending content
 	Parts []Part
-	// Most record IDs are kept during a pass; 0: maxRecords.
+	// Most is the maximum number of record IDs in a pass. If it is 0, maxRecords applies.
 	Most uint64
-	// Taken tells up to which position content that the chains no longer have was copied.
+	// Taken holds, for each publisher, the position up to which the target has copied off-chain content.
 	Taken map[peer.ID]uint64
 	Place
 }
 
-// Place is where a copy goes on. Many records take several passes over the postings.
+// Place is the point at which a copy resumes: a pass, and a hash within that pass.
 type Place struct {
-	Record, Until uint64        // IDs of the records of this pass; Until 0: as many as fit
-	Hash          postings.Hash // of their postings
+	Record, Until uint64        // the pass covers record IDs in [Record, Until); if Until is 0, as many as fit
+	Hash          postings.Hash // the hash at which the postings resume
 }
 
-// Answer tells what an indexer has.
+// Answer describes the content that the source has.
 type Answer struct {
-	Postings uint64 // of all publishers
-	Parts    []Part // the wanted parts that the indexer has
+	Postings uint64 // total number of postings in the source's store
+	Parts    []Part // the requested parts that are available
 }
 
-// frame is a piece of an answer.
+// frame is one message in the response stream.
 type frame struct {
-	Has       *Answer // in the first frame, and after the postings
-	End       bool    // in the last one
+	Has       *Answer // set in the first frame, and again after the postings
+	End       bool    // set in the last frame
 	Ledger    []bulk.LedgerRow
 	Records   []bulk.StoredRecord
-	Providers []store.Provider // of the records
-	Until     uint64           // in the last frame with records: the first that is not of the pass
-	Next      []byte           // the hash at which the postings of the next frame begin
-	Postings  []byte           // a hash and a record ID each
+	Providers []store.Provider // the providers that the records refer to
+	Until     uint64           // in the last frame of records, the first record ID after this pass
+	Next      []byte           // the hash at which the postings of the next frame start
+	Postings  []byte           // a sequence of hashes, each followed by a big-endian 8-byte record ID
 }
 
-// idSet is a set of record IDs.
+// idSet is a bitmap of record IDs.
 type idSet struct {
 	words []uint64
 	n     uint64
@@ -117,19 +123,20 @@ func (s *idSet) has(id uint64) bool {
 	return id/64 < uint64(len(s.words)) && s.words[id/64]&(1<<(id%64)) != 0
 }
 
-// Progress is how far a copy is. It is safe for concurrent use.
+// Progress tracks the progress of a copy. It is safe for concurrent use.
 type Progress struct {
 	mu    sync.Mutex // guards the fields below
 	now   admin.Copy
-	began float64 // what was done before
+	began float64 // fraction done at the first update, or -1 before it
 }
 
-// NewProgress is that of a copy that begins, or goes on.
+// NewProgress returns a Progress for a copy that is starting or resuming.
 func NewProgress(from, to peer.ID, publishers int) *Progress {
 	return &Progress{began: -1, now: admin.Copy{From: from, To: to, Publishers: publishers, Since: time.Now().UTC()}}
 }
 
-// add counts multihashes, of which the next have higher hashes; the zero hash: these were the last.
+// add records that a number of multihashes were transferred. next is the hash at which the transfer continues, or the
+// zero hash at the end. Hashes are uniformly distributed, so next also gives the fraction done.
 func (p *Progress) add(multihashes int, next postings.Hash) {
 	done := float64(binary.BigEndian.Uint64(next[:8])) / math.MaxUint64
 	if next == (postings.Hash{}) {
@@ -143,7 +150,7 @@ func (p *Progress) add(multihashes int, next postings.Hash) {
 	p.now.Multihashes, p.now.Done = p.now.Multihashes+uint64(multihashes), done
 }
 
-// Now is the progress as the admin API tells it.
+// Now returns the current progress in the format of the admin API.
 func (p *Progress) Now() admin.Copy {
 	p.mu.Lock()
 	defer p.mu.Unlock()

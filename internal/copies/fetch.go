@@ -23,38 +23,38 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Copy is a copy under way. Its caller keeps it on disk.
+// Copy is the state of a copy in progress. The caller persists it through Client.Save.
 type Copy struct {
-	Number uint64    // tells one copy from the next
-	Since  time.Time // when it began
-	From   peer.ID   // the indexer that has the content
-	Find   string    // base URL of its find API
-	Parts  []Part    // as the indexer had them at first
-	Begun  bool      // the other indexer has told what it has
+	Number uint64    // distinguishes successive copies
+	Since  time.Time // start time
+	From   peer.ID   // the source indexer
+	Find   string    // base URL of the source's find API
+	Parts  []Part    // the parts as the source first described them
+	Begun  bool      // the source has described the parts
 }
 
 // Client copies content from other indexers into a store.
 type Client struct {
 	Store *store.Store
-	HTTP  *http.Client // without a time limit of its own
+	HTTP  *http.Client // must not have an overall timeout
 	Token string
 	Self  peer.ID
-	// MemoryBytes bounds what a copy needs for record IDs. With less it reads the other index more often.
+	// MemoryBytes limits the memory used to map record IDs. A lower limit causes more passes over the source's index.
 	MemoryBytes uint64
-	// MayPublish is the indexer's policy.
+	// MayPublish reports whether the indexer's policy allows publisher to advertise content for provider.
 	MayPublish func(publisher, provider peer.ID) bool
-	// Save writes the copy to disk.
+	// Save persists the state of a copy.
 	Save func(*Copy) error
 }
 
 var (
-	// ErrNothing: the other indexer has nothing more of what is copied.
+	// ErrNothing reports that the source no longer has any of the parts being copied.
 	ErrNothing = errors.New("the indexer no longer has the content")
 	errFrame   = errors.New("unreadable answer")
 )
 
-// Ask asks the indexer that serves its find API at base what it has. taken tells it up to which position
-// content that only it had, as the chains no longer have it, is on disk here.
+// Ask asks the indexer whose find API is at base which of the wanted parts it has. taken tells that indexer, for each
+// publisher, the position up to which its off-chain content is durable in this store.
 func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[peer.ID]uint64) (a Answer, err error) {
 	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: taken}, func(f frame) (bool, error) {
 		if f.Has == nil {
@@ -66,7 +66,7 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[
 	return a, err
 }
 
-// open sends a request, and calls take with the frames of the answer until take reports the last one.
+// open sends a request and calls take for each frame of the response, until take reports the last frame or fails.
 func (c *Client) open(ctx context.Context, base string, q Request, take func(frame) (last bool, err error)) error {
 	u, err := url.Parse(base)
 	if err != nil {
@@ -110,13 +110,14 @@ func (c *Client) open(ctx context.Context, base string, q Request, take func(fra
 	}
 }
 
-// loadName is that of all copies, as there is one at a time.
+// loadName is the name of the bulk load. All copies share it, because only one runs at a time.
 const loadName = "copy"
 
-// Run copies until all is on disk. After an error it can be called again, and goes on. Parts that the
-// other indexer has not got any more are dropped from the copy. ErrNothing: none are left.
+// Run copies content until all of it is durable. After an error, calling Run again resumes the copy. Parts that the
+// source no longer has are dropped from cp, and Run returns ErrNothing if none remain.
 func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
-	if !cp.Begun { // a load that did not end takes providers that have come back since for removed
+	// End any unfinished earlier load. It would still treat providers as removed that have returned since.
+	if !cp.Begun {
 		if err := c.End(); err != nil {
 			return err
 		}
@@ -138,7 +139,7 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 	return load.Flush()
 }
 
-// End forgets how far a copy was.
+// End ends the bulk load and discards its resume point.
 func (c *Client) End() error {
 	load, err := bulk.Of(c.Store).Loader(loadName)
 	if err != nil {
@@ -153,7 +154,7 @@ func (cp *Copy) cursor(at Place) []byte {
 	return append(b, at.Hash[:]...)
 }
 
-// place reads a cursor. That of another copy stands for the beginning.
+// place decodes a cursor. If the cursor belongs to another copy, it returns the starting point.
 func (cp *Copy) place(cursor []byte) (at Place) {
 	if len(cursor) == 24+len(at.Hash) && binary.BigEndian.Uint64(cursor) == cp.Number {
 		at = Place{binary.BigEndian.Uint64(cursor[8:]), binary.BigEndian.Uint64(cursor[16:]), postings.Hash(cursor[24:])}
@@ -161,16 +162,16 @@ func (cp *Copy) place(cursor []byte) (at Place) {
 	return at
 }
 
-// incoming is one pass.
+// incoming holds the target's state for one pass.
 type incoming struct {
 	c    *Client
 	cp   *Copy
 	load bulk.Loader
 	at   Place
 	p    *Progress
-	tops map[peer.ID]cid.Cid // of the parts; nil before the first frame
-	sure bool                // all postings of the parts are on disk
-	ids  map[uint64]uint64   // IDs of records here, by those there
+	tops map[peer.ID]cid.Cid // Top of each part, by publisher; nil before the first frame
+	sure bool                // all postings of the pass have been received and flushed
+	ids  map[uint64]uint64   // maps the source's record IDs to local ones
 	ps   []postings.Posting
 }
 
@@ -197,14 +198,15 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	return false, in.records(f)
 }
 
-// has drops the parts that the other indexer has not got as it had them at first.
+// has processes the source's description of the parts. It saves the first description, and afterwards drops parts that
+// are gone or have changed.
 func (in *incoming) has(a Answer) error {
 	cp, before := in.cp, len(in.cp.Parts)
 	now := byPublisher(a.Parts)
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
-			// The other indexer is behind if it was restored from a snapshot: removed content is there again.
+			// A source that falls behind was restored from a snapshot, so removed content may have reappeared in it.
 			return !ok || has.Life != p.Life || has.Behind && !p.Behind || has.From.Defined() && !has.From.Equals(p.From)
 		})
 	} else {
@@ -264,7 +266,8 @@ func (in *incoming) postings(f frame) error {
 		}
 	}
 	next := postings.Hash(f.Next)
-	if in.at.Hash = next; next == (postings.Hash{}) { // a copy that breaks off now goes on behind the last one
+	// After the last postings, store the maximum hash, so that an interrupted pass does not restart from zero.
+	if in.at.Hash = next; next == (postings.Hash{}) {
 		in.at.Hash = postings.Hash(bytes.Repeat([]byte{0xff}, len(next)))
 	}
 	in.p.add(len(in.ps), next)

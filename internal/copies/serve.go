@@ -24,16 +24,16 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// maxServed bounds the indexers that copy at a time: each has the whole index read.
+// maxServed is the maximum number of copies served concurrently. Each of them scans the entire index.
 const maxServed = 4
 
 // Handler serves an indexer's content to the other indexers of its pool.
 type Handler struct {
 	Store *store.Store
 	Self  peer.ID
-	Token string // of indexers with the pool's index secret
-	// Offers reads the registry, and returns what tells how another indexer goes on with a publisher; nil:
-	// this one has nothing of it.
+	Token string // bearer token, derived from the pool's index secret
+	// Offers reads the registry and returns a function that describes how another indexer can take over a publisher.
+	// That function returns nil if this indexer has nothing of the publisher.
 	Offers func() func(peer.ID) *admin.Offer
 	// CurrentFor returns Part.CurrentFor of a publisher. It may be nil.
 	CurrentFor func(peer.ID) time.Duration
@@ -50,7 +50,7 @@ type servedCopy struct {
 	abort    context.CancelFunc
 }
 
-// Served returns how far the copies are that others make.
+// Served returns the progress of the copies that this indexer is serving.
 func (h *Handler) Served() (all []admin.Copy) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +60,7 @@ func (h *Handler) Served() (all []admin.Copy) {
 	return all
 }
 
-// ServeHTTP answers a Request.
+// ServeHTTP serves a gob-encoded Request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	if !api.Method(w, r, http.MethodPost) {
@@ -94,7 +94,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		begun = true
 		return enc.Encode(f)
 	})
-	if err != nil && begun { // the reader sees that the end is missing
+	if err != nil && begun { // the client detects the failure from the missing final frame
 		h.Log.Info("copy for another indexer broken off", "to", q.From, "err", err)
 		panic(http.ErrAbortHandler)
 	} else if err != nil {
@@ -103,9 +103,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// admit registers a copy for the indexer to, and returns the function that ends it. An indexer runs one copy at a time, so a new
-// request means that it has abandoned the previous one, perhaps on a dropped connection. admit aborts that copy, which would
-// otherwise keep its slot until a write times out.
+// admit registers a copy for the indexer to, and returns the function that ends it. An indexer runs one copy at a time,
+// so a new request means that it has abandoned the previous one, perhaps on a dropped connection. admit aborts that
+// copy, which would otherwise keep its slot until a write times out.
 func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -127,7 +127,7 @@ func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 	}, nil
 }
 
-// answer sends the frames that a request asks for. abort makes send fail.
+// answer sends the response frames for q. Calling abort must make send fail.
 func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) error) error {
 	for id, to := range q.Taken {
 		if err := bulk.Of(h.Store).LeftElsewhere(id, to); err != nil {
@@ -157,7 +157,7 @@ func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) e
 		err = h.postings(q.Hash, ids, p, send)
 	}
 	if err == nil {
-		has, err = h.has(q.Parts) // what was removed meanwhile did not come whole
+		has, err = h.has(q.Parts) // check again, because a part that was removed meanwhile is incomplete
 	}
 	if err == nil {
 		err = send(frame{Has: &has})
@@ -179,7 +179,7 @@ func byPublisher(parts []Part) map[peer.ID]Part {
 	return of
 }
 
-// ledger sends what became of the parts' ads.
+// ledger sends the ledger entries for the advertisements in parts.
 func (h *Handler) ledger(parts []Part, send func(frame) error) (err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, pos uint64) bool {
@@ -195,10 +195,11 @@ func (h *Handler) ledger(parts []Part, send func(frame) error) (err error) {
 	return err
 }
 
-// has tells what the store has of what is wanted.
+// has returns the wanted parts that the store has.
 func (h *Handler) has(wanted []Part) (a Answer, err error) {
 	counts, err := h.Store.Counts()
-	if err != nil || h.Store.Condition().LostShare > 0 { // what is missing cannot be told from what never was
+	// A damaged store offers nothing, because the target could not tell which content was lost.
+	if err != nil || h.Store.Condition().LostShare > 0 {
 		return a, err
 	}
 	a.Postings = counts.Postings
@@ -225,7 +226,8 @@ func (h *Handler) has(wanted []Part) (a Answer, err error) {
 	return a, nil
 }
 
-// records sends the records of a pass, and returns the first that is not of it.
+// records sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass, or
+// math.MaxUint64 if this is the last pass.
 func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) error) (until uint64, err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, first, last uint64) bool {
@@ -251,7 +253,7 @@ func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) 
 			}
 		}
 		switch {
-		case q.Until != 0 && (next == 0 || next >= q.Until): // some may have been removed since
+		case q.Until != 0 && (next == 0 || next >= q.Until): // a resumed pass keeps its original range
 			until = q.Until
 		case next == 0:
 			until = math.MaxUint64
@@ -266,7 +268,8 @@ func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) 
 	return until, nil
 }
 
-// provider adds what lookups need to know of a record's provider, and of its context.
+// provider adds to f the provider information that lookups of r need: the addresses and chain-level extended providers,
+// unless told shows that they were already sent, and the extended providers of the record's context.
 func (h *Handler) provider(f *frame, r bulk.StoredRecord, told map[peer.ID]store.ProviderView) (err error) {
 	view, known := told[r.Provider]
 	p := store.Provider{ID: r.Provider, Publisher: r.Publisher}
@@ -292,10 +295,11 @@ func (h *Handler) provider(f *frame, r bulk.StoredRecord, told map[peer.ID]store
 	return nil
 }
 
-// postings sends the postings of a pass from a hash on.
+// postings sends the postings of the records in ids, starting at the hash from.
 func (h *Handler) postings(from postings.Hash, ids *idSet, p *Progress, send func(frame) error) error {
-	ctx := context.Background() // each call ends soon
-	// This has all that was put before written to tables, which are what is read.
+	ctx := context.Background() // each call is short, so it needs no cancellation
+	// A call with the zero hash flushes earlier writes to the tables that the scan reads. A resumed pass would not
+	// otherwise make such a call.
 	_, _, err := bulk.Of(h.Store).PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
 	var ps []postings.Posting
 	for more := true; more && err == nil; more = from != (postings.Hash{}) {
