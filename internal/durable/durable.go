@@ -14,14 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Write makes a file with this content, or overwrites the one that is there. The
-// content is on disk when it returns nil; the file's name is after [SyncDir].
+// Write creates or overwrites a file and syncs its content. It is not atomic. The directory entry of a new file is
+// durable only after [SyncDir].
 func Write(path string, content []byte, perm fs.FileMode) error {
 	_, err := Copy(path, bytes.NewReader(content), perm)
 	return err
 }
 
-// Copy is Write of all that r has. It returns how many bytes that were.
+// Copy is like [Write], but takes the content from r. It returns the number of bytes written.
 func Copy(path string, r io.Reader, perm fs.FileMode) (int64, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
@@ -34,9 +34,8 @@ func Copy(path string, r io.Reader, perm fs.FileMode) (int64, error) {
 	return n, errors.Join(err, f.Close())
 }
 
-// Replace gives a file new content. After a crash it has the old content or the new
-// one, and the new one if Replace has returned nil. Calls for one file must not
-// overlap.
+// Replace atomically replaces the content of a file. After a crash, the file has either the old or the new content. The
+// new content is durable once Replace returns nil. Replace must not be called concurrently for the same file.
 func Replace(path string, content []byte, perm fs.FileMode) error {
 	dir, name := filepath.Split(path)
 	next := filepath.Join(dir, "."+name+".new")
@@ -45,13 +44,13 @@ func Replace(path string, content []byte, perm fs.FileMode) error {
 		err = os.Rename(next, path)
 	}
 	if err != nil {
-		_ = os.Remove(next) // if it stays, the next call overwrites it
+		_ = os.Remove(next) // if this fails, the next call overwrites the file
 		return err
 	}
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the names in a directory durable: new, changed and removed ones.
+// SyncDir makes the creation, renaming and removal of entries in dir durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -60,10 +59,10 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// maxJSON bounds what ReadJSON reads, bytes.
+// maxJSON is the maximum number of bytes that ReadJSON reads.
 const maxJSON = 64 << 20
 
-// ReadJSON reads what ReplaceJSON wrote. If there is no file, v stays as it is.
+// ReadJSON decodes a JSON file into v. If the file does not exist, it leaves v unchanged and returns nil.
 func ReadJSON(path string, v any) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -83,7 +82,7 @@ func ReadJSON(path string, v any) error {
 	return nil
 }
 
-// ReplaceJSON is Replace with v as JSON, for its owner to read only.
+// ReplaceJSON is like [Replace], but writes v as JSON, to a file that only its owner can access.
 func ReplaceJSON(path string, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -92,11 +91,11 @@ func ReplaceJSON(path string, v any) error {
 	return Replace(path, append(b, '\n'), 0o600)
 }
 
-// ErrLocked: another process has the file.
+// ErrLocked is returned by Lock if another process holds the lock.
 var ErrLocked = errors.New("another process uses it")
 
-// Lock takes a file for this process, and makes it if it is missing. The kernel gives the
-// lock back when the file is closed, and when the process ends in any way.
+// Lock acquires an exclusive lock on a file without blocking, and creates the file if necessary. The kernel releases
+// the lock when the file is closed or the process exits for any reason.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
