@@ -1,4 +1,4 @@
-// Package fetch asks other nodes over HTTP, and reads answers of limited size.
+// Package fetch sends HTTP requests to other nodes and reads responses of limited size.
 package fetch
 
 import (
@@ -18,18 +18,19 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// Server is a server, and how it is asked. It is safe for concurrent use.
+// Server is a client for one HTTP server. It is safe for concurrent use.
 type Server struct {
 	Base  *url.URL
 	HTTP  *http.Client
-	Token string // sent if it is not empty
-	// Refused makes the error of an answer that is no success; nil: api.ReadStatusError.
+	Token string // bearer token; not sent if empty
+	// Refused converts an unsuccessful response to an error. If it is nil, api.ReadStatusError is used.
 	Refused func(*http.Response) error
-	// Silent is an error that all others match after which no whole answer came; it may be nil.
+	// Silent, if not nil, is wrapped into the error of every request that did not receive a complete response.
 	Silent error
 }
 
-// At is the server at a URL as people write it. With hc nil it gets a connection pool of its own.
+// At returns a Server for baseURL, which is parsed with api.ParseBaseURL. If hc is nil, the Server gets its own
+// connection pool.
 func At(baseURL string, hc *http.Client, token string) (*Server, error) {
 	base, err := api.ParseBaseURL(baseURL)
 	if err != nil {
@@ -41,24 +42,24 @@ func At(baseURL string, hc *http.Client, token string) (*Server, error) {
 	return &Server{Base: base, HTTP: hc, Token: token}, nil
 }
 
-// String is the base URL, without a password.
+// String returns the base URL with any password redacted.
 func (s *Server) String() string { return s.Base.Redacted() }
 
-// Text is a request's body that is sent as it is.
+// Text is a request body that is sent verbatim instead of as JSON.
 type Text string
 
-// Ask is a request.
+// Ask describes a request.
 type Ask struct {
-	Method string // "": GET
-	Path   string // below the server's base URL
+	Method string // defaults to GET
+	Path   string // relative to the server's base URL
 	Query  url.Values
 	Header http.Header
-	Body   any   // nil: there is none; all but a Text is sent as JSON
-	Limit  int64 // bytes of the answer
+	Body   any   // sent as JSON unless it is a Text; nil for no body
+	Limit  int64 // maximum size of the response body in bytes
 }
 
-// Do sends a request and reads the answer, which is JSON, into *answer. Into a *[]byte it reads
-// whatever came. A nil answer is not wanted, and a status of 204 leaves it as it was.
+// Do sends a request, decodes the JSON response into answer, and returns the response header. If answer is a *[]byte,
+// it receives the raw body instead. Nothing is decoded if answer is nil or the status is 204.
 func (s *Server) Do(ctx context.Context, a Ask, answer any) (http.Header, error) {
 	u := s.Base.JoinPath(a.Path)
 	u.RawQuery = a.Query.Encode()
@@ -127,8 +128,8 @@ func (s *Server) silent(err error) error {
 	return fmt.Errorf("%w: %w", s.Silent, err)
 }
 
-// All calls ask for each element of a list, for so many at once. It returns the answers and the errors in
-// the order of the list.
+// All calls ask for each element of list, with at most atOnce calls running concurrently. It returns the results and
+// errors in the order of list.
 func All[T, A any](list []T, atOnce int, ask func(T) (A, error)) ([]A, []error) {
 	answers, errs := make([]A, len(list)), make([]error, len(list))
 	var g errgroup.Group
@@ -143,7 +144,7 @@ func All[T, A any](list []T, atOnce int, ask func(T) (A, error)) ([]A, []error) 
 	return answers, errs
 }
 
-// StatusOf is the status of the answer that an error is about; 0: there was none.
+// StatusOf returns the HTTP status of the *api.StatusError in err's chain, or 0 if there is none.
 func StatusOf(err error) int {
 	var status *api.StatusError
 	if !errors.As(err, &status) {
