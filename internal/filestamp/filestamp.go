@@ -1,4 +1,4 @@
-// Package filestamp tells when files that people edit have changed.
+// Package filestamp detects changes to configuration files by polling their metadata.
 package filestamp
 
 import (
@@ -6,14 +6,14 @@ import (
 	"syscall"
 )
 
-// Stamp tells one content of some files from another, for nearly all purposes: it has
-// the sums of their sizes, times and inode numbers.
+// Stamp is a fingerprint of a set of files: the sums of their sizes, modification times and inode numbers. In practice,
+// it changes whenever one of the files does.
 type Stamp struct {
 	size, time int64
 	inode      uint64
 }
 
-// And adds what files are like now. One that is not there counts as empty.
+// And returns s with the current metadata of files added. Missing files are ignored.
 func (s Stamp) And(files ...string) Stamp {
 	for _, file := range files {
 		if info, err := os.Stat(file); err == nil {
@@ -27,21 +27,23 @@ func (s Stamp) And(files ...string) Stamp {
 	return s
 }
 
-// Looks compares files with those that are in use. The zero value has none in use.
+// Looks decides from a series of polls when to reload a set of files. The zero value means that no files have been
+// loaded.
 type Looks struct {
 	used, last Stamp
 	failed     bool
 }
 
-// Use says that the files with this stamp are in use.
+// Use records that the files were loaded when their stamp was s.
 func (l *Looks) Use(s Stamp) { *l = Looks{used: s, last: s} }
 
-// Failed says that they cannot be used after all. Changed then asks for another try: what is
-// wrong may be mended without a change of the files, as by chmod.
+// Failed records that the files turned out to be unusable. Changed then requests a retry even if the stamp is
+// unchanged, because some fixes, such as chmod, do not affect it.
 func (l *Looks) Failed() { l.failed = true }
 
-// Changed reports whether the files are not those in use or have failed, and have stayed the
-// same from the last look to this one: a file that is half written must not be read.
+// Changed records a poll and reports whether the files should be reloaded. That is the case if they differ from the
+// loaded version or failed to load, and their stamp is the same as in the previous poll. The second condition avoids
+// reading a partially written file.
 func (l *Looks) Changed(now Stamp) bool {
 	settled := now == l.last
 	l.last = now
