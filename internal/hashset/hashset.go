@@ -1,4 +1,4 @@
-// Package hashset has a set of numbers that grows while any number of goroutines read it.
+// Package hashset provides an insert-only set of integers with lock-free reads.
 package hashset
 
 import (
@@ -7,27 +7,27 @@ import (
 	"sync/atomic"
 )
 
-// Set is a hash table of numbers below 2^64-1. One goroutine adds at a time; readers take no
-// lock. It has its size for good.
+// Set is a fixed-capacity hash set of integers below 2^64-1, implemented with linear probing. Calls to Add must be
+// serialized. Reads need no lock and may run concurrently with Add.
 type Set struct {
-	slots []atomic.Uint64 // number + 1, 0: free
+	slots []atomic.Uint64 // each holds a number plus 1, or 0 if it is empty
 	n     atomic.Int64
 	tag   uint
 }
 
-// New has room for so many numbers at least. The last tag bits of a number do not count for its
-// place, so that numbers with the same bits before them are found together.
+// New returns a Set with capacity for at least the given count of numbers. The low tag bits of a number are its tag,
+// and do not affect its slot. AppendTags can therefore find all numbers that differ only in their tags.
 func New(numbers int, tag uint) *Set {
 	return &Set{slots: make([]atomic.Uint64, 1<<bits.Len(uint(2*numbers-1))), tag: tag}
 }
 
-// slot is where a number's search begins. Values of keyed hashes are even at random, but only in
-// all of their space.
+// slot returns the index at which probing for number starts. It mixes the bits even though the numbers are keyed
+// hashes, because a set may hold only a narrow range of the hash space.
 func (s *Set) slot(number uint64) uint64 {
 	return (number >> s.tag * 0x9e3779b97f4a7c15) >> (65 - bits.Len(uint(len(s.slots))))
 }
 
-// Has tells whether a number is in the set.
+// Has reports whether number is in the set.
 func (s *Set) Has(number uint64) bool {
 	for i := s.slot(number); ; i = (i + 1) & uint64(len(s.slots)-1) {
 		switch s.slots[i].Load() {
@@ -39,7 +39,7 @@ func (s *Set) Has(number uint64) bool {
 	}
 }
 
-// AppendTags appends the tags of all numbers that begin as number does to dst.
+// AppendTags appends to dst the tags of all members that equal number except for their tag bits.
 func (s *Set) AppendTags(dst []uint16, number uint64) []uint16 {
 	for i := s.slot(number); ; i = (i + 1) & uint64(len(s.slots)-1) {
 		n := s.slots[i].Load()
@@ -52,7 +52,7 @@ func (s *Set) AppendTags(dst []uint16, number uint64) []uint16 {
 	}
 }
 
-// Add puts a number in. The set must not be Full.
+// Add inserts number. The set must not be Full.
 func (s *Set) Add(number uint64) {
 	for i := s.slot(number); ; i = (i + 1) & uint64(len(s.slots)-1) {
 		switch s.slots[i].Load() {
@@ -66,16 +66,16 @@ func (s *Set) Add(number uint64) {
 	}
 }
 
-// Full tells whether half of the slots are taken.
+// Full reports whether the set has reached its capacity, which is half of its slots.
 func (s *Set) Full() bool { return 2*s.n.Load() >= int64(len(s.slots)) }
 
-// Len is how many numbers there are.
+// Len returns the number of members.
 func (s *Set) Len() int { return int(s.n.Load()) }
 
-// Bytes is the memory that the set takes.
+// Bytes returns the memory that the set uses.
 func (s *Set) Bytes() int { return 8 * len(s.slots) }
 
-// All are the numbers, ascending.
+// All returns the members in ascending order.
 func (s *Set) All() []uint64 {
 	all := make([]uint64, 0, s.Len())
 	for i := range s.slots {
