@@ -1,9 +1,7 @@
-// Package httpath turns the multiaddrs of HTTP servers into URLs, and URLs into
-// multiaddrs.
+// Package httpath converts between the multiaddrs of HTTP servers and URLs.
 //
-// It also teaches the multiaddr library the component httpath, which publishers still
-// have in their addresses. It was replaced by http-path (0x01e1). Import the package
-// before you parse addresses of publishers.
+// It also registers the legacy multiaddr protocol httpath, which was superseded by http-path (0x01e1) but still appears
+// in publishers' addresses. Import this package wherever such addresses are parsed.
 package httpath
 
 import (
@@ -19,12 +17,11 @@ import (
 	manet "github.com/multiformats/go-multiaddr/net"
 )
 
-// Code is the protocol code of httpath. Its value is the percent-escaped path as text.
+// Code is the protocol code of httpath. The value of an httpath component is a percent-encoded path.
 const Code = 0x300200
 
-// The multiaddr library keeps its protocols in unguarded maps, so a protocol can
-// only be added while packages are initialised. Another module of the program may
-// have added this one.
+// The multiaddr library stores its protocols in unsynchronized maps, so registration is safe only during package
+// initialization. Another module in the binary may already have registered httpath.
 func init() {
 	if multiaddr.ProtocolWithCode(Code).Code != 0 {
 		return
@@ -51,14 +48,15 @@ func validate(b []byte) error {
 	return nil
 }
 
-// maxHostBytes is the longest DNS name (RFC 1035, section 2.3.4).
+// maxHostBytes is the maximum length of a DNS name (RFC 1035, section 2.3.4).
 const maxHostBytes = 253
 
-// ToURL is the URL that a multiaddr stands for: host and port of its leading
-// ip or dns and tcp or udp components, scheme and path from what follows.
-// Without a port the URL has none. Every other component is ignored, /p2p and
-// /sni among them. A multiaddr without scheme component gives an http URL; to
-// be fetched from, an address must say /http or /https.
+// ToURL converts a multiaddr to a URL. The host comes from the leading ip or dns component, the optional port from a
+// tcp or udp component, and the scheme and path from the components that follow. All other components, including /p2p
+// and /sni, are ignored.
+//
+// The scheme defaults to http. A successful conversion therefore does not mean that the address is an HTTP server,
+// which requires an /http or /https component.
 func ToURL(a multiaddr.Multiaddr) (*url.URL, error) {
 	host, hostErr := hostOf(a)
 	path, err := pathOf(a)
@@ -68,7 +66,7 @@ func ToURL(a multiaddr.Multiaddr) (*url.URL, error) {
 	return &url.URL{Scheme: schemeOf(a), Host: host, Path: path}, nil
 }
 
-// Parse leaves out texts that are no multiaddr.
+// Parse parses a list of multiaddrs and skips invalid ones.
 func Parse(texts []string) []multiaddr.Multiaddr {
 	addrs := make([]multiaddr.Multiaddr, 0, len(texts))
 	for _, t := range texts {
@@ -79,7 +77,7 @@ func Parse(texts []string) []multiaddr.Multiaddr {
 	return addrs
 }
 
-// Servers are the URLs of the HTTP servers among addresses, in their order.
+// Servers returns the URLs of the addresses that have an /http or /https component, in their original order.
 func Servers(addrs []multiaddr.Multiaddr) (urls []*url.URL) {
 	for _, a := range addrs {
 		_, plain := a.ValueForProtocol(multiaddr.P_HTTP)
@@ -91,7 +89,7 @@ func Servers(addrs []multiaddr.Multiaddr) (urls []*url.URL) {
 	return urls
 }
 
-// hostOf returns the host, with brackets and port as a URL has it.
+// hostOf returns the host and optional port of a, formatted for use in a URL.
 func hostOf(a multiaddr.Multiaddr) (string, error) {
 	_, host, err := manet.DialArgs(a)
 	if err != nil {
@@ -105,13 +103,14 @@ func hostOf(a multiaddr.Multiaddr) (string, error) {
 	case multiaddr.P_DNSADDR, multiaddr.P_UNIX:
 		return "", errors.New("it does not begin with ip4, ip6, dns, dns4 or dns6")
 	}
-	if strings.Count(host, ":") > 1 && host[0] != '[' { // an IPv6 address without port
+	if strings.Count(host, ":") > 1 && host[0] != '[' { // an IPv6 address without a port
 		host = "[" + host + "]"
 	}
 	return host, nil
 }
 
-// ValidHost keeps out names that would be read differently inside a URL.
+// ValidHost reports whether name is a non-empty host name within the DNS length limit, with no characters that have a
+// special meaning in a URL.
 func ValidHost(name string) bool {
 	return name != "" && len(name) <= maxHostBytes && strings.Trim(name, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
 }
@@ -157,9 +156,9 @@ func pathOf(a multiaddr.Multiaddr) (string, error) {
 	return "", nil
 }
 
-// FromURL is the multiaddr of an http or https URL: ip4, ip6 or dns, tcp if
-// the URL has a port, the scheme, and http-path if it has a path. A URL with a
-// user, query or fragment is refused, as a multiaddr cannot hold them.
+// FromURL converts an http or https URL to a multiaddr. The result consists of an ip4, ip6 or dns component, tcp if the
+// URL has a port, the scheme, and http-path if the URL has a path. FromURL rejects URLs with user information, a query
+// or a fragment, which a multiaddr cannot represent.
 func FromURL(u *url.URL) (multiaddr.Multiaddr, error) {
 	a, err := fromURL(u)
 	if err != nil {
