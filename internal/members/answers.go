@@ -11,29 +11,29 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// maxAddresses is how many addresses the names of a pool may have together,
-// those that have vanished included.
+// maxAddresses is the maximum total number of addresses for the DNS names of a pool, including addresses that are
+// retained after disappearing from DNS.
 const maxAddresses = 1000
 
-// endpoint is an address, and the port of an SRV record or 0.
+// endpoint is an IP address and a port. The port is 0 unless it comes from an SRV record.
 type endpoint = netip.AddrPort
 
-// answers are what names in pool lines stand for.
+// answers holds the results of resolving the names in pool lines.
 type answers struct {
-	// names are the members of each name of a line.
+	// names maps the DNS or SRV name of each line to the endpoints of its members.
 	names map[string][]endpoint
-	// hosts are the addresses of the hosts in lines with URLs, by which a member
-	// is known again that has a line and is among the addresses of a name.
+	// hosts maps the hosts of lines with explicit URLs to their addresses. It is used to detect a member that has its
+	// own line and is also discovered through a name.
 	hosts map[string][]endpoint
 }
 
-// identifyingURL returns the URL by which duplicates of a member are recognized: its admin URL, or its
-// find URL if the pool file of a frontend gives no other.
+// identifyingURL returns the URL used to detect duplicates of a member: its admin URL, or its find URL if a frontend's
+// pool file lists only that.
 func identifyingURL(m admin.PoolMember) string { return cmp.Or(m.Admin, m.Find) }
 
-// resolve returns the members of the pool in the order of lines: one for each line with URLs, and one for
-// each endpoint of a line's name. Members whose identifying URLs lead to the same address and port are
-// duplicates. Of those, resolve keeps the first line with URLs, or else the first name.
+// resolve returns the members of the pool in the order of lines: one for each line with URLs, and one for each endpoint
+// of a line's name. Members whose identifying URLs lead to the same address and port are duplicates. Among duplicates,
+// resolve prefers the first line with URLs, and otherwise the first name.
 func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 	taken := make(map[string]bool) // identifying URLs, and host:port of addresses
 	own := make([]bool, len(lines))
@@ -54,7 +54,7 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 		if own[i] {
 			members = append(members, l.PoolMember)
 		}
-		for _, e := range a.names[l.Name()] { // none for a line with URLs
+		for _, e := range a.names[l.Name()] { // empty for a line with URLs
 			m := memberAt(l, e)
 			at := net.JoinHostPort(e.Addr().String(), adminPort(identifyingURL(m)))
 			if !taken[at] {
@@ -66,7 +66,7 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 	return members
 }
 
-// memberAt returns the member that a line with a name has at e. An API without a port gets no URL.
+// memberAt returns the member at endpoint e of a line with a DNS or SRV name. An API without a port gets no URL.
 func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
 	m := l.PoolMember
 	at := func(port uint16) string {
@@ -79,7 +79,7 @@ func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
 	return m
 }
 
-// AdminHost is the host of an admin URL; empty if the URL is none.
+// AdminHost returns the host of an admin URL, or "" if the URL is invalid.
 func AdminHost(base string) string {
 	u, err := api.ParseBaseURL(base)
 	if err != nil {
@@ -104,7 +104,8 @@ func adminPort(base string) string {
 	return "80"
 }
 
-// usable returns addrs in one form each, without those that cannot be reached, IPv4 first.
+// usable normalizes, sorts and deduplicates addrs, with IPv4 first. It drops invalid, unspecified and multicast
+// addresses.
 func usable(addrs []netip.Addr) []netip.Addr {
 	var out []netip.Addr
 	for _, a := range addrs {
@@ -116,7 +117,7 @@ func usable(addrs []netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-// shown is an endpoint as a note has it.
+// shown formats an endpoint for messages.
 func shown(e endpoint) string {
 	if e.Port() == 0 {
 		return e.Addr().String()

@@ -9,27 +9,27 @@ import (
 	"github.com/signpost-index/signpost/internal/filestamp"
 )
 
-// File follows a pool file. It is safe for concurrent use.
+// File reloads a pool file when it changes. It is safe for concurrent use.
 type File struct {
 	Path string
 	// FindOnly accepts lines that give only the address of the find API, which is all that a frontend needs.
 	FindOnly bool
-	// Use makes lines the pool's. After an error the pool is as before.
+	// Use applies the lines of the file to the pool. If it returns an error, it must leave the pool unchanged.
 	Use func([]admin.PoolLine) error
-	// MayBeEmpty reports whether the pool needs no line of the file now. Nil: it always does.
+	// MayBeEmpty reports whether a file without members is currently acceptable. If it is nil, such a file is an error.
 	MayBeEmpty func() bool
-	// Note is called after each change of the file, and once for each error in it.
+	// Note is called after each successful reload, and once for each new error.
 	Note func(text string, err error)
 
-	mu     sync.Mutex // guards what is below
+	mu     sync.Mutex // guards the fields below
 	looks  filestamp.Looks
-	tokens []string // files that the pool file names
-	stale  string   // why the file could not be used when it was read last
+	tokens []string // token files that the pool file refers to
+	stale  string   // the error of the last read, or "" if it succeeded
 }
 
-// Read uses the file as it is now.
+// Read reads the file and applies it.
 func (f *File) Read() error {
-	stamp := filestamp.Stamp{}.And(f.Path) // before it is read
+	stamp := filestamp.Stamp{}.And(f.Path) // stat before reading, so that a concurrent change is not missed
 	read := admin.ReadPoolLines
 	if f.FindOnly {
 		read = admin.ReadFrontendPoolLines
@@ -62,9 +62,9 @@ func (f *File) Read() error {
 	return err
 }
 
-// Look uses the file if it or a token file has changed and then stayed the same from one look to the
-// next: a file half written must not empty the pool. Each look tries an unusable file again.
-// If now is true, Look uses the file in any case.
+// Look polls the pool file and its token files. It reloads them if they have changed and then stayed the same for two
+// consecutive polls, so that a partially written file cannot empty the pool. A file that failed to load is retried on
+// every poll. If now is true, Look reloads unconditionally.
 func (f *File) Look(now bool) {
 	f.mu.Lock()
 	changed := f.looks.Changed(filestamp.Stamp{}.And(f.Path).And(f.tokens...))
@@ -80,7 +80,7 @@ func (f *File) Look(now bool) {
 	}
 }
 
-// Stale says why the pool is not that of its file; empty if it is, or if there is no file.
+// Stale returns the reason why the file could not be applied. It returns "" if the last read succeeded or f is nil.
 func (f *File) Stale() string {
 	if f == nil {
 		return ""

@@ -1,5 +1,5 @@
-// Package members finds the members that a pool file names. File reads it again when it changes,
-// and Names asks the DNS server for the host names in it.
+// Package members determines the members of a pool from its pool file. [File] reloads the file when it changes, and
+// [Names] resolves the DNS names in it.
 package members
 
 import (
@@ -17,22 +17,22 @@ import (
 )
 
 const (
-	// LookUpTimeout bounds one look-up of all names of a pool.
+	// LookUpTimeout is the timeout for resolving all names of a pool.
 	LookUpTimeout = 5 * time.Second
-	// LookUpEvery is the time between two of them.
+	// LookUpEvery is the interval at which the names are resolved again.
 	LookUpEvery = 10 * time.Second
-	// lookUpsAtOnce is how many names are asked for at once.
+	// lookUpsAtOnce is the number of names that are resolved concurrently.
 	lookUpsAtOnce = 16
 )
 
-// Resolver is what of a [net.Resolver] is used.
+// Resolver is the subset of [net.Resolver] that this package uses.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
-// NewResolver asks the DNS server at addr, host:port, or with addr empty those
-// of the system.
+// NewResolver returns a Resolver that queries the DNS server at addr (host:port), or the system's resolver if addr is
+// empty.
 func NewResolver(addr string) (Resolver, error) {
 	if addr == "" {
 		return net.DefaultResolver, nil
@@ -46,8 +46,8 @@ func NewResolver(addr string) (Resolver, error) {
 	}}}, nil
 }
 
-// serverResolver asks one DNS server. Its errors name that server, where package net
-// would name the system's.
+// serverResolver queries one DNS server. It puts that server's address in its errors, where package net would report
+// the system's server.
 type serverResolver struct {
 	addr string
 	r    *net.Resolver
@@ -68,14 +68,13 @@ func (s *serverResolver) named(err error) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	own := *e // concurrent look-ups of the name share the error
+	own := *e // copy, because concurrent lookups of a name share the error
 	own.Server = s.addr
 	return &own
 }
 
-// lookUp asks for every name of lines, and for the hosts of the others if there
-// is a name, for up to five seconds. A name whose look-up failed is left out of
-// the answers, and its error is among errs.
+// lookUp resolves the names in lines, taking at most LookUpTimeout. If there are any names, it also resolves the hosts
+// of lines with URLs, to detect duplicates. A name that fails to resolve appears in errs instead of a.
 func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers, errs map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, LookUpTimeout)
 	defer cancel()
@@ -97,7 +96,7 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 	})
 	for i, l := range lines {
 		switch name := l.Name(); {
-		case name == "": // after an error the host is only not known again
+		case name == "": // ignore errors, which only affect the detection of duplicates
 			a.hosts[AdminHost(identifyingURL(l.PoolMember))] = found[i]
 		case failed[i] != nil:
 			errs[name] = failed[i]
@@ -108,7 +107,7 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 	return a, errs
 }
 
-// addresses returns at least one address, and at most maxAddresses, in order and each with the port.
+// addresses resolves host to a sorted list of 1 to maxAddresses endpoints with the given port.
 func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []endpoint, err error) {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return []endpoint{netip.AddrPortFrom(addr, port)}, nil
@@ -123,20 +122,19 @@ func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []
 	return es, nil
 }
 
-// targets returns an endpoint for each target of the SRV records of name. One
-// target that cannot be resolved costs the others nothing; if none can, that is
-// an error.
+// targets returns one endpoint for each target in the SRV records of name. It skips targets that cannot be resolved,
+// and returns an error if none can.
 func targets(ctx context.Context, r Resolver, name string) ([]endpoint, error) {
 	_, records, err := r.LookupSRV(ctx, "", "", name)
 	if len(records) == 0 {
 		return nil, errors.Join(err, fmt.Errorf("no SRV record of %s", name))
 	}
 	found, failed := fetch.All(records[:min(len(records), maxAddresses)], lookUpsAtOnce, func(rec *net.SRV) (endpoint, error) {
-		es, err := addresses(ctx, r, rec.Target, rec.Port) // absolute, by its dot
+		es, err := addresses(ctx, r, rec.Target, rec.Port) // the target is fully qualified, so no search domains apply
 		if err != nil {
 			return endpoint{}, err
 		}
-		return es[0], nil // one target is one indexer, whatever number of addresses it has
+		return es[0], nil // a target is one indexer, even if it has several addresses
 	})
 	found = slices.DeleteFunc(found, func(e endpoint) bool { return e.Port() == 0 })
 	if len(found) == 0 {

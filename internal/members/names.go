@@ -13,26 +13,28 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Names finds the members that pool lines name. It remembers the addresses of host names: an indexer
-// whose address has vanished from DNS may only be down. It is safe for concurrent use.
+// Names resolves pool lines to members. It remembers addresses that disappear from DNS, because their indexers may only
+// be down temporarily. It is safe for concurrent use.
 type Names struct {
 	Ask Resolver
-	// Keep reports whether a member stays after its address was missing in answers for so long. It
-	// must not call Names.
+	// Keep reports whether to retain a member whose address has been missing from DNS for the duration gone. It must
+	// not call methods of Names.
 	Keep func(m admin.PoolMember, gone time.Duration) bool
-	// Note is called when the members of a name change, and when its look-ups begin to fail.
+	// Note reports events such as an address disappearing, or a name's resolution starting to fail or recovering.
 	Note     func(text string, err error)
-	Failures prometheus.Counter // look-ups that failed; may be nil
+	Failures prometheus.Counter // counts failed DNS lookups; may be nil
 
-	mu      sync.Mutex                        // guards what is below
-	known   map[string]map[endpoint]time.Time // by name, since when each of its endpoints is missing in answers; the zero time: it is not
-	hosts   map[string][]endpoint             // of the newest answers, by the hosts of lines with URLs
-	failing map[string]bool                   // names
-	crowded bool                              // there are more than maxAddresses
+	mu sync.Mutex // guards the fields below
+	// known maps each name to its endpoints, and each endpoint to the time when it disappeared from DNS. The time is
+	// zero for endpoints that are still listed.
+	known   map[string]map[endpoint]time.Time
+	hosts   map[string][]endpoint // latest addresses of the hosts in lines with URLs
+	failing map[string]bool       // names whose last lookup failed
+	crowded bool                  // the warning about exceeding maxAddresses has been issued
 }
 
-// LookUp asks for the host names in lines, for LookUpTimeout at most, and forgets all others. It returns
-// the errors by name. After an error, the endpoints of a name stay as they were.
+// LookUp resolves the names in lines, taking at most LookUpTimeout, and forgets all other names. It returns the errors
+// by name. A name that fails to resolve keeps its previous endpoints.
 func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[string]error) {
 	fresh, errs := lookUp(ctx, n.Ask, lines)
 	if ctx.Err() != nil {
@@ -69,7 +71,8 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 	return errs
 }
 
-// endpoints are those of a line's name: the ones found now, and missing ones that stay.
+// endpoints returns the new entry of n.known for a line's name: the endpoints just found, and the missing ones that
+// Keep retains.
 func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map[endpoint]time.Time {
 	all := make(map[endpoint]time.Time)
 	for e, since := range n.known[l.Name()] {
@@ -90,9 +93,9 @@ func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map
 	return all
 }
 
-// Members returns the members that lines name, as far as names were looked up: one for a line with
-// URLs, and one for each address of a host name. All names together have at most 1,000 addresses.
-// Missing ones are left out first.
+// Members returns the members of the pool according to the last LookUp: one for each line with URLs, and one for each
+// address of a name. The names are limited to 1,000 addresses in total. Addresses that have disappeared from DNS are
+// dropped first.
 func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -119,7 +122,7 @@ func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 	return resolve(lines, all)
 }
 
-// Unanswered counts the host names in lines that have had no answer yet.
+// Unanswered returns the number of names in lines that have never been resolved successfully.
 func (n *Names) Unanswered(lines []admin.PoolLine) (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
