@@ -1,5 +1,5 @@
-// Package memo remembers what takes long to make: a value for each key that was used lately, or
-// the last answer.
+// Package memo caches values that are expensive to compute. [Memo] is an LRU cache, and [Last] caches a single result
+// for a limited time.
 package memo
 
 import (
@@ -9,25 +9,24 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 )
 
-// Memo has a bounded number of values; those used least recently go first. It is safe for
-// concurrent use.
+// Memo is an LRU cache that creates missing values on demand. It is safe for concurrent use.
 type Memo[K comparable, V any] struct {
 	create func(K) V
 
-	mu sync.Mutex // makes look-up and creation one step
+	mu sync.Mutex // makes lookup and creation atomic
 	*lru.Cache[K, V]
 }
 
-// New returns an empty Memo for so many values, which create makes.
+// New returns an empty Memo that holds up to size values and calls create for missing ones.
 func New[K comparable, V any](size int, create func(K) V) *Memo[K, V] {
 	cache, err := lru.New[K, V](size)
 	if err != nil {
-		panic(err) // only for a size below 1
+		panic(err) // only if size is below 1
 	}
 	return &Memo[K, V]{create: create, Cache: cache}
 }
 
-// Of returns the value of a key, which it creates if there is none.
+// Of returns the value for key, creating it if necessary.
 func (m *Memo[K, V]) Of(key K) V {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -39,19 +38,21 @@ func (m *Memo[K, V]) Of(key K) V {
 	return v
 }
 
-// Last keeps the last answer for Age, and for Rest times as long as it took to make. Other callers
-// wait for the one that makes it. It is safe for concurrent use.
+// Last caches the most recent result of a computation. The result expires after Age, or after Rest times the duration
+// of the computation, whichever is longer. Rest is thus a plain factor, which limits the share of time spent
+// recomputing. Last is safe for concurrent use; callers wait while another caller computes the result.
 type Last[K comparable, T any] struct {
 	Age, Rest time.Duration
 
 	mu   sync.Mutex
 	key  K
 	last T
-	made time.Time // the zero time: never
+	made time.Time // when the last computation started; zero if there was none
 	took time.Duration
 }
 
-// Get returns the last answer if it was about the same, and is good still.
+// Get returns the cached result if it has the same key and has not expired. Otherwise it calls answer and caches the
+// result.
 func (l *Last[K, T]) Get(key K, answer func(now time.Time) T) T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +64,7 @@ func (l *Last[K, T]) Get(key K, answer func(now time.Time) T) T {
 	return l.last
 }
 
-// Kept is the last answer, and when it was made.
+// Kept returns the cached result, even if it has expired, and the time when it was computed.
 func (l *Last[K, T]) Kept() (T, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
