@@ -1,5 +1,4 @@
-// Package outward makes libp2p hosts that dial addresses which strangers wrote into announces and
-// advertisements.
+// Package outward creates libp2p hosts for dialing untrusted addresses from announces and advertisements.
 package outward
 
 import (
@@ -25,15 +24,15 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// muxWindowBytes is what may be in flight on one stream; libp2p's default of
-// 16 MiB would be memory outside any Budget.
+// muxWindowBytes is the maximum amount of data in flight on one stream. No Budget accounts for this memory, so libp2p's
+// default of 16 MiB would be too much.
 const muxWindowBytes = 1 << 20
 
-// A proxy would look up the name in an address by itself, so that no Gater sees where it leads.
+// Disable WebSocket proxies. A proxy would resolve host names itself, so the Gater could not check the addresses.
 func init() { websocket.DefaultDialer.Proxy = nil }
 
-// Host is a host of a new identity that listens nowhere, offers nothing and, unless allowPrivate,
-// dials addresses on the public Internet only.
+// Host returns a dial-only host with a random identity, which does not listen and offers no services. Unless
+// allowPrivate is set, it dials only public addresses.
 func Host(allowPrivate bool, more ...libp2p.Option) (host.Host, error) {
 	mux := *yamux.DefaultTransport
 	mux.MaxStreamWindowSize = muxWindowBytes
@@ -46,19 +45,19 @@ func Host(allowPrivate bool, more ...libp2p.Option) (host.Host, error) {
 		libp2p.Transport(libp2pwebsocket.New),
 		libp2p.Muxer(yamux.ID, &mux),
 		libp2p.ConnectionGater(Gater{allowPrivate}),
-		// Addresses that are dead must not keep the host from trying others.
+		// Disable black hole detection, so that dead addresses do not stop the host from dialing others.
 		libp2p.UDPBlackHoleSuccessCounter(nil),
 		libp2p.IPv6BlackHoleSuccessCounter(nil),
 		libp2p.UserAgent("signpost"),
 		libp2p.DisableRelay(),
 		libp2p.DisableIdentifyAddressDiscovery(),
-		libp2p.DisableMetrics(), // they would go to the process-wide registerer
+		libp2p.DisableMetrics(), // the metrics would be added to the global registry
 		libp2p.Ping(false),
 	}, more...)...)
 }
 
-// Connect connects h to a peer. Of what can be wrong with the addresses, its error matches
-// [ipnihttp.ErrPrivateAddress] or is an *[ipnihttp.DialError].
+// Connect connects h to a peer. If the peer's addresses are private, the error matches [ipnihttp.ErrPrivateAddress]. If
+// they are unusable or lead to a different peer, it wraps an *[ipnihttp.DialError].
 func Connect(ctx context.Context, h host.Host, to peer.AddrInfo) error {
 	err := h.Connect(ctx, to)
 	if err == nil {
@@ -66,7 +65,8 @@ func Connect(ctx context.Context, h host.Host, to peer.AddrInfo) error {
 	}
 	var mismatch sec.ErrPeerIDMismatch
 	switch {
-	case errors.Is(err, swarm.ErrGaterDisallowedConnection) && errors.Is(err, swarm.ErrNoGoodAddresses): // else one was dialled
+	// The Gater blocked an address, and no other address could be dialed.
+	case errors.Is(err, swarm.ErrGaterDisallowedConnection) && errors.Is(err, swarm.ErrNoGoodAddresses):
 		return fmt.Errorf("%w: %w", ipnihttp.ErrPrivateAddress, err)
 	case errors.As(err, &mismatch):
 		err = &ipnihttp.DialError{Problem: ipnihttp.ProblemOtherKey, Peer: mismatch.Actual, Err: err}
@@ -76,10 +76,9 @@ func Connect(ctx context.Context, h host.Host, to peer.AddrInfo) error {
 	return fmt.Errorf("connect: %w", err)
 }
 
-// Gater is the connection gater of a Host: it sees every address just before it is
-// dialled, after names, /dnsaddr included, were resolved, so a name that changes
-// its meaning between check and use does not help an attacker; and addresses that
-// a peer says it has as well.
+// Gater is the connection gater of a Host. It checks each address immediately before it is dialed, including addresses
+// that a peer reports for itself. Names, including /dnsaddr, are already resolved at that point, so DNS rebinding
+// cannot bypass the check.
 type Gater struct{ AllowPrivate bool }
 
 func (Gater) InterceptPeerDial(peer.ID) bool { return true }
@@ -99,8 +98,8 @@ func (Gater) InterceptSecured(network.Direction, peer.ID, network.ConnMultiaddrs
 
 func (Gater) InterceptUpgraded(network.Conn) (bool, control.DisconnectReason) { return true, 0 }
 
-// isPublicAddr reports whether a begins with a public IP address. A name is not
-// one: by the time it matters it has been resolved.
+// isPublicAddr reports whether a starts with a public IP address. It returns false for DNS names, which are resolved
+// before the Gater sees them.
 func isPublicAddr(a multiaddr.Multiaddr) bool {
 	if len(a) == 0 || a[0].Code() != multiaddr.P_IP4 && a[0].Code() != multiaddr.P_IP6 {
 		return false
