@@ -1,10 +1,10 @@
-// Package race spares the race detector tests that do one thing after another. They take
-// it minutes, and it has nothing to say of them.
+// Package race lets tests without concurrency opt out of the race detector, which would slow them down by minutes and
+// could find nothing.
 package race
 
 import "testing"
 
-// SkipSequential skips such a test under the race detector. `make unit` runs it without.
+// SkipSequential skips the test if the race detector is enabled. `make unit` runs such tests without the detector.
 func SkipSequential(t testing.TB) {
 	t.Helper()
 	if Enabled {
