@@ -1,8 +1,9 @@
-// Package rawio reads and writes without telling Go's scheduler, where the call cannot wait.
+// Package rawio performs non-blocking reads and writes as raw system calls, which bypass the Go scheduler.
 //
-// The first ordinary system call after a pause wakes the runtime's monitor thread, which then looks
-// every 20 us for calls that wait, and gives their processors to other threads. A daemon that gets a few
-// lookups at a time pauses thousands of times a second, and spent a quarter of its time on that.
+// The first ordinary system call after an idle period wakes the runtime's sysmon thread, which then polls every 20 µs
+// for blocked calls. A daemon that serves a few lookups at a time goes idle thousands of times per second, and these
+// wakeups can consume a quarter of its CPU time.
 //
-// The package acts on Linux only. The race detector needs ordinary calls to see that a read follows a write.
+// The optimization applies only on Linux. It is also disabled under the race detector, which relies on ordinary calls
+// to see that a read happens after a write.
 package rawio

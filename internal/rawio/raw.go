@@ -13,17 +13,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cache reads what the page cache has of one file. It is safe for concurrent use.
+// Cache reads one file's data from the page cache without blocking. After misses it backs off, by skipping a number of
+// reads. It is safe for concurrent use.
 type Cache struct {
-	pause atomic.Int32 // reads that are not tried after a miss: grows eightfold with a miss, halves with a hit
-	skip  atomic.Int32 // what is left of the pause
+	pause atomic.Int32 // reads to skip after the next miss; grows eightfold on a miss and halves on a hit
+	skip  atomic.Int32 // remaining reads to skip
 }
 
-// longestPause is that of a file that is mostly on disk. A miss has the kernel look for memory, which can
-// take milliseconds: that must be rare in a call that the scheduler does not know of.
+// longestPause is the maximum backoff, which a mostly uncached file reaches. A miss makes the kernel allocate memory,
+// which can take milliseconds. Such delays must be rare in a call that bypasses the scheduler.
 const longestPause = 1024
 
-// Read fills b from the file. If it returns false, the caller has to read in the ordinary way.
+// Read fills b from offset at of the file. If it returns false, the caller must fall back to an ordinary read.
 func (c *Cache) Read(fd uintptr, b []byte, at int64) bool {
 	if c.skip.Load() > 0 {
 		c.skip.Add(-1)
@@ -44,7 +45,8 @@ func (c *Cache) Read(fd uintptr, b []byte, at int64) bool {
 	return true
 }
 
-// Conn returns a connection that behaves as c, with cheaper reads and writes if c is one of TCP.
+// Conn wraps a TCP connection so that its reads and writes use raw system calls. It returns other connections
+// unchanged.
 func Conn(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
@@ -60,19 +62,20 @@ func Conn(c net.Conn) net.Conn {
 	return rc
 }
 
-// ordinaryEvery is how often a read is an ordinary one. If a client sends requests without a pause, the
-// connection's goroutine never waits, and only the monitor thread can interrupt it.
+// One in every ordinaryEvery reads is an ordinary system call, which keeps sysmon awake. If a client sends requests
+// continuously, the connection's goroutine never blocks, and only sysmon can preempt it.
 const ordinaryEvery = 64
 
-// conn leaves to the ordinary calls what is rare: the end, deadlines, a full buffer.
+// conn tries a raw system call first. It falls back to the wrapped connection for the rare cases: EOF, expired
+// deadlines, and a full send buffer.
 type conn struct {
 	net.Conn
 	raw     syscall.RawConn
 	in, out direction
-	reads   uint // under in.mu
+	reads   uint // guarded by in.mu
 }
 
-// direction has the arguments and results of one call at a time, so that a call allocates nothing.
+// direction holds the arguments and results of the current read or write, so that calls do not allocate.
 type direction struct {
 	mu    sync.Mutex
 	try   func(fd uintptr) (done bool)
@@ -87,10 +90,10 @@ func (d *direction) call(trap, fd uintptr) syscall.Errno {
 	return errno
 }
 
-// move returns how many bytes were moved. with is the RawConn's Read or Write.
+// move transfers b and returns the number of bytes transferred. with is the Read or Write method of the RawConn.
 func (d *direction) move(with func(func(uintptr) bool) error, b []byte) int {
 	d.b, d.n, d.errno = b, 0, 0
-	_ = with(d.try) // the ordinary call meets that error again
+	_ = with(d.try) // the fallback call reports the same error
 	d.b = nil
 	return d.n
 }
@@ -102,7 +105,8 @@ func (c *conn) Read(b []byte) (int, error) {
 		if n := c.in.move(c.raw.Read, b); n > 0 {
 			return n, nil
 		}
-		if errno := c.in.errno; errno != 0 && errno != unix.EAGAIN && errno != unix.EINTR { // a socket tells of a reset only once
+		// Report the error now, because a socket reports a reset only once and the fallback would miss it.
+		if errno := c.in.errno; errno != 0 && errno != unix.EAGAIN && errno != unix.EINTR {
 			return 0, &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.NewSyscallError("read", errno)}
 		}
 	}
