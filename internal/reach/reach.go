@@ -1,5 +1,6 @@
-// Package reach asks a provider whether it has a block now, and how fast it answers. The addresses are those
-// of advertisements, which strangers wrote: package ipnihttp and package outward guard them.
+// Package reach checks whether a provider currently has a block, and how fast it responds. The provider's addresses
+// come from advertisements and are untrusted, so all connections go through packages ipnihttp and outward, which block
+// private addresses.
 package reach
 
 import (
@@ -36,23 +37,22 @@ import (
 )
 
 const (
-	// Path, a CID, a slash and the peer ID of one of its providers are what the search page's Check
-	// buttons post to.
+	// Path is the prefix of the URL to which the search page's Check buttons post: Path + CID + "/" + provider ID.
 	Path = "/check/"
-	// Rate is how many checks a second one visitor may ask for; ten may come at once.
+	// Rate is the number of checks per second allowed for each client. The burst size is ten.
 	Rate   = 2
-	atOnce = 32 // checks, of all visitors
+	atOnce = 32 // maximum number of concurrent checks across all clients
 
-	// answerWithin is how long a provider may take, its name and the connection included. The
-	// indexers, which are asked before, have as long.
+	// answerWithin is the timeout for querying a provider, including name resolution and connection setup. The
+	// preceding index lookup has a separate timeout of the same length.
 	answerWithin = 8 * time.Second
-	maxBlock     = 2 << 20 // bytes; IPFS nodes pass on none that are larger
-	maxAddrs     = 16      // of a provider are tried by each protocol
+	maxBlock     = 2 << 20 // in bytes; IPFS nodes do not transfer larger blocks
+	maxAddrs     = 16      // maximum number of a provider's addresses to try per protocol
 	bitswap      = "/ipfs/bitswap/1.2.0"
 )
 
-// NewHandler serves checks at Path. It asks only addresses that finder names for the content, and
-// without allowPrivate only those on the public Internet.
+// NewHandler returns a handler that serves checks at Path. It contacts only addresses that finder returns for the
+// content. Unless allowPrivate is set, the addresses must also be public.
 func NewHandler(finder find.Finder, allowPrivate bool) http.Handler {
 	slots := make(chan struct{}, atOnce)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(w, r, finder, allowPrivate, slots) })
@@ -100,10 +100,10 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 	}
 }
 
-// Finding is what came of asking a provider by one protocol.
+// Finding is the result of checking a provider over one protocol.
 type Finding struct {
-	Status string // as package look shows it: ok only if the provider has the block
-	Text   string // holds nothing that the provider's server sent
+	Status string // status style from package look; "ok" only if the provider has the block
+	Text   string // never contains data sent by the provider
 }
 
 func (f Finding) Error() string { return f.Text }
@@ -115,7 +115,7 @@ var (
 	errNoAddress = Finding{"idle", "no address"}
 )
 
-// ask asks a provider for the block of c by HTTP and by Bitswap, if it offers them, at the same time.
+// ask checks for block c over HTTP and Bitswap concurrently, skipping protocols that the provider does not offer.
 func ask(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo, offers map[metadata.Code]bool) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
@@ -134,7 +134,7 @@ func ask(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrIn
 	return findings
 }
 
-// judge says what an error means.
+// judge converts the outcome of a check to a Finding.
 func judge(err error, took time.Duration) Finding {
 	var known Finding
 	var name *net.DNSError
@@ -163,7 +163,7 @@ func judge(err error, took time.Duration) Finding {
 	return Finding{"bad", "the connection fails"}
 }
 
-// byHTTP fetches the block from the provider's gateway, and compares it with c.
+// byHTTP fetches the block from the provider's gateway and verifies it against c.
 func byHTTP(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
 	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: clients.Roots})
 	defer client.Close()
@@ -197,7 +197,7 @@ func fetchBlock(ctx context.Context, hc *http.Client, at *url.URL, c cid.Cid) er
 	return nil
 }
 
-// byBitswap asks the provider whether it has the block, and does not fetch it.
+// byBitswap asks the provider whether it has the block, without fetching it.
 func byBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
 	h, err := outward.Host(allowPrivate)
 	if err != nil {
@@ -205,8 +205,8 @@ func byBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.
 	}
 	defer h.Close()
 	answers := make(chan error, 1)
-	var reading sync.Mutex                               // a message may have 4 MiB
-	h.SetStreamHandler(bitswap, func(s network.Stream) { // the provider answers in a stream of its own
+	var reading sync.Mutex                               // read one stream at a time, because a message can be 4 MiB
+	h.SetStreamHandler(bitswap, func(s network.Stream) { // the provider responds on a new stream
 		defer s.Reset()
 		reading.Lock()
 		defer reading.Unlock()
