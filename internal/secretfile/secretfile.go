@@ -1,8 +1,8 @@
 // Package secretfile creates and reads files that hold secrets, and keeps them private.
 //
-// A secret file may be readable by its owner and its group, because that is how /etc and Kubernetes hand files to services. Any
-// other permission is removed, with a warning to the default logger. That logger is used because the warning can be given only
-// once, so it must not be lost when the caller discards its own log.
+// A secret file may be readable by its group as well as its owner, because that is how files in /etc and Kubernetes
+// secrets are usually shared with services. Any other permission is removed, and a warning is logged. The warning goes
+// to the default logger because it occurs only once, and must not be lost if the caller discards its own log.
 package secretfile
 
 import (
@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// IndexSecretName is the name of the index secret in a data directory, and IndexSecretBytes is its length.
+	// IndexSecretName is the file name of the index secret in a data directory, and IndexSecretBytes is the secret's
+	// length.
 	IndexSecretName  = "index-secret"
 	IndexSecretBytes = 32
 
