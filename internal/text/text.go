@@ -1,5 +1,4 @@
-// Package text has how peer IDs, rates and errors are shown to people: in the tables
-// of the command line and on the pool page.
+// Package text formats peer IDs, numbers, durations and errors for command-line output and web pages.
 package text
 
 import (
@@ -13,22 +12,21 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// ids finds peer IDs and CIDs, which begin alike.
+// ids matches peer IDs and CIDs by their common prefixes.
 var ids = regexp.MustCompile(`\b(?:12D3KooW|16Uiu2HA|Qm|bafy|bafk|bagu)[0-9A-Za-z]{38,}\b`)
 
-// Short is s with each peer ID and CID in it cut to its first four and last six
-// characters, such as 12D3…aB3xY9. Six tell a hundred thousand peers apart, but for one
-// pair in every seventh pool.
+// Short abbreviates each peer ID and CID in s to its first four and last six characters, such as 12D3…aB3xY9. Among
+// 100,000 peers, the probability that any two abbreviations collide is about 1 in 7.
 func Short(s string) string {
 	return ReplaceIDs(s, func(id string) string { return id[:4] + "…" + id[len(id)-6:] })
 }
 
-// ReplaceIDs is s with each peer ID and CID in it replaced.
+// ReplaceIDs replaces each peer ID and CID in s with the result of calling with on it.
 func ReplaceIDs(s string, with func(id string) string) string {
 	return ids.ReplaceAllStringFunc(s, with)
 }
 
-// Host is the URL of a daemon without its scheme, as people name the daemon.
+// Host returns a daemon's URL without the scheme and trailing slashes, for use as a display name.
 func Host(url string) string {
 	_, host, found := strings.Cut(url, "://")
 	if !found {
@@ -37,8 +35,8 @@ func Host(url string) string {
 	return strings.TrimRight(host, "/")
 }
 
-// Rate is a number of things a second. It has a prefix from a thousand on, and none
-// below one: 570 m would be read as millions.
+// Rate formats a per-second rate, with an SI prefix for values of 1,000 and above. Values below 1 get no prefix,
+// because "570 m" could be misread as millions.
 func Rate(r float64) string {
 	if r < 1 {
 		return humanize.FtoaWithDigits(r, 2)
@@ -46,7 +44,7 @@ func Rate(r float64) string {
 	return strings.TrimSpace(humanize.SIWithDigits(r, 1, ""))
 }
 
-// Count is a number with its noun, which has a plural with s, or with es after h.
+// Count formats n followed by noun. Unless n is 1, it pluralizes the noun by adding "s", or "es" after an "h".
 func Count(n int, noun string) string {
 	if n != 1 && strings.HasSuffix(noun, "h") {
 		noun += "e"
@@ -57,7 +55,7 @@ func Count(n int, noun string) string {
 	return humanize.Comma(int64(n)) + " " + noun
 }
 
-// All has the text of each thing in a list.
+// All returns the result of String for each element of list.
 func All[T fmt.Stringer](list []T) []string {
 	texts := make([]string, len(list))
 	for n, one := range list {
@@ -66,7 +64,7 @@ func All[T fmt.Stringer](list []T) []string {
 	return texts
 }
 
-// Some names the first of a list, up to most, and says how many more there are.
+// Some joins up to most elements of list with separator, and appends "and N more" if any are left out.
 func Some[T any](list []T, most int, separator string) string {
 	var names []string
 	for _, one := range list[:min(len(list), most)] {
@@ -80,18 +78,19 @@ func Some[T any](list []T, most int, separator string) string {
 }
 
 var (
-	// place is in a layer that says at which address or peer something failed.
+	// place matches a URL, path or ID that shows where an operation failed. This and the following patterns apply to
+	// one layer of a wrapped error, which is the text between two colons.
 	place = regexp.MustCompile(`[a-z]+://[^\s"]+|/[a-zA-Z0-9]|` + ids.String())
-	// request is a layer that names an operation and its server, which is followed by a path there, or its file.
+	// request matches a layer that consists of an optional operation and a URL or file path. It captures the URL's
+	// scheme and host, or the file path.
 	request = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)
-	// step is a layer that names a step of a request, and not what was wrong.
+	// step matches a layer that only names a step of a request, without describing the problem.
 	step = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|((dial|read|write) (tcp|udp)|lookup )\S*.*)$`)
 )
 
-// Cause is the text of an error as one sentence that begins with the cause. An error
-// that was wrapped again and again, "fetch head of X: head of X: fetch: Get URL: dial tcp
-// ADDRESS: connect: connection refused", becomes "connection refused (URL)". Errors
-// that were joined, a line each, stay apart.
+// Cause shortens an error message to one sentence that starts with the root cause. For example, "fetch head of X: head
+// of X: fetch: Get URL: dial tcp ADDRESS: connect: connection refused" becomes "connection refused (URL)". Each line of
+// a joined error is shortened separately, and the results are separated by semicolons.
 func Cause(err string) string {
 	var causes []string
 	for line := range strings.Lines(err) {
@@ -102,8 +101,8 @@ func Cause(err string) string {
 	return strings.Join(causes, "; ")
 }
 
-// Once is the text of an error without what a line of it says twice: steps of a request, and requests to a
-// server or operations on a file that is named before.
+// Once removes redundant layers from each line of an error message: those that only name a step of a request, and those
+// that repeat a server or file mentioned earlier in the line. It always keeps the last layer.
 func Once(err string) string {
 	lines := strings.Split(err, "\n")
 	for i, line := range lines {
@@ -130,7 +129,7 @@ func cause(err string) string {
 		at := place.FindString(l)
 		switch {
 		case n < last && strings.Contains(at, "://"):
-			url = at // the innermost says most
+			url = at // the innermost URL is the most specific
 		case n < last && at != "":
 			where = cmp.Or(where, l)
 		case n < last && step.MatchString(l):
@@ -146,7 +145,7 @@ func cause(err string) string {
 	return text
 }
 
-// says reports whether text has all words of part.
+// says reports whether text contains every word of part, ignoring case.
 func says(text, part string) bool {
 	words := strings.Fields(strings.ToLower(text))
 	for _, w := range strings.Fields(strings.ToLower(part)) {
@@ -157,8 +156,8 @@ func says(text, part string) bool {
 	return true
 }
 
-// Took is a length of time in one unit, with two digits where they matter: 0.7 ms, 42 ms,
-// 1.3 s, 12 min, 3 h, 5 days.
+// Took formats a duration in a single unit, with one decimal for small values in ms and s. Examples are 0.7 ms, 42 ms,
+// 1.3 s, 12 min, 3 h and 5 days.
 func Took(d time.Duration) string {
 	d = max(d, 0)
 	for _, u := range []struct {
@@ -177,7 +176,8 @@ func Took(d time.Duration) string {
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
 
-// Tally counts the words for a list, in the order in which they come first: "1 down, 12 active".
+// Tally groups the elements of list by word, and formats the counts in order of first appearance, such as "1 down, 12
+// active".
 func Tally[T any](list []T, word func(T) string) string {
 	var order []string
 	count := make(map[string]int64)
@@ -192,5 +192,5 @@ func Tally[T any](list []T, word func(T) string) string {
 	return strings.Join(order, ", ")
 }
 
-// Seconds is Took of a number of seconds.
+// Seconds is like [Took], for a duration in seconds.
 func Seconds(n float64) string { return Took(time.Duration(n * float64(time.Second))) }
