@@ -8,11 +8,12 @@ import (
 	"strings"
 )
 
-// ExpandHome replaces a leading ~ or ~NAME in a path with the user's home directory, as a shell does. Shells do not expand it in
-// files, in most environment files, or in --flag=~/x. A name such as "~draft.txt", which is no user and has no slash, is unchanged.
+// ExpandHome replaces a leading ~ or ~NAME in a path with the user's home directory, as a shell does. This is needed
+// because no shell expands it in configuration files, in most environment files, or in --flag=~/x. A name such as
+// "~draft.txt", which matches no user and has no slash, is returned unchanged.
 //
-// If the path exists literally, below a directory named ~, ExpandHome logs a warning and returns it with "./" in front. Earlier
-// releases created such directories, and a daemon must not abandon its data there for an empty directory.
+// If the path exists literally, under a directory named ~, ExpandHome logs a warning and returns the path with a "./"
+// prefix. Such a directory may hold a daemon's data, which must not be abandoned for an empty directory.
 func ExpandHome(path string) (string, error) {
 	rest, found := strings.CutPrefix(path, "~")
 	if !found {

@@ -1,5 +1,5 @@
 package userinput
 
-// Published resolves comma-separated lists of names as the method Named of publisher, a *publish.Publisher, does. Paths
-// in the lists are relative to dir. Package publish sets it.
+// Published resolves comma-separated lists of names in the same way as the Named method of publisher, which must be a
+// *publish.Publisher. Paths in the lists are relative to dir. It is set by package publish.
 var Published func(publisher any, dir string, lists []string) (names []string, err error)

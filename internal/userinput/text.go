@@ -1,5 +1,5 @@
-// Package userinput reads what people type, paste and save: text files of any editor, and
-// URLs without a scheme. CIDs are read by package api/find.
+// Package userinput normalizes input from users, such as text files saved by any editor and URLs without a scheme. CIDs
+// are parsed by package api/find.
 package userinput
 
 import (
@@ -17,7 +17,8 @@ import (
 
 var errUTF16 = errors.New("it is UTF-16, or no text: save it as UTF-8")
 
-// ReadFile returns a text file as Clean has it. A file of more than limit bytes is an error. Errors name the file.
+// ReadFile reads a text file and normalizes it with [Clean]. It fails if the file is larger than limit bytes. Its
+// errors include the path.
 func ReadFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -31,7 +32,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	return text, nil
 }
 
-// ReadAll returns all of r as Clean has it. More than limit bytes are an error.
+// ReadAll reads all of r and normalizes it with [Clean]. It fails if there are more than limit bytes.
 func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(text)) > limit {
@@ -43,21 +44,20 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	return Clean(text)
 }
 
-// saved are line ends and blanks as editors write them.
+// saved normalizes the line endings and whitespace that different editors write.
 var saved = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ", "\u00a0", " ")
 
-// Clean returns a text without its byte-order mark, with LF at the end of lines, and with spaces for tabs and
-// non-breaking spaces. UTF-16 is an error.
+// Clean removes a UTF-8 byte-order mark, converts line endings to LF, and replaces tabs and non-breaking spaces with
+// spaces. It returns an error for UTF-16 text.
 func Clean(text []byte) ([]byte, error) {
-	// In UTF-16 one of the first two bytes is 0, unless there is a mark.
+	// UTF-16 text starts with a byte-order mark, or has a zero in its first two bytes if it starts with ASCII.
 	if len(text) > 1 && (text[0] == 0 || text[1] == 0) || bytes.HasPrefix(text, []byte{0xff, 0xfe}) || bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
 		return nil, errUTF16
 	}
 	return []byte(saved.Replace(strings.TrimPrefix(string(text), "\ufeff"))), nil
 }
 
-// Words returns the words of a line without its comment. A comment begins with a # that
-// is the first character of a word: elsewhere a # is part of the word.
+// Words splits a line into words and drops any comment. A # starts a comment only at the start of a word.
 func Words(line string) []string {
 	words := strings.Fields(line)
 	if n := slices.IndexFunc(words, func(w string) bool { return w[0] == '#' }); n >= 0 {
@@ -66,28 +66,28 @@ func Words(line string) []string {
 	return words
 }
 
-// URL returns the URL of a server with http:// in front if it has no scheme: that of
-// "host:3000" and "host/path".
+// URL trims s and adds "http://" if it has no scheme, as in "host:3000" or "host/path".
 func URL(s string) string {
 	s = strings.TrimSpace(s)
 	scheme, _, _ := strings.Cut(s, ":")
 	if s == "" || strings.Contains(s, "://") || strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https") {
-		return s // "http:/host" is a slip, and no host named http
+		return s // "http:/host" is a typo, not a host named http
 	}
 	return "http://" + s
 }
 
-// LocalHost reports whether a host, without port, is this machine only. A name other than localhost
-// may be anything.
+// LocalHost reports whether host, which has no port, is "localhost" or a loopback address. It returns false for other
+// names, because they could resolve to anything.
 func LocalHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
 }
 
-// maxPeerID bounds the text of a peer ID: base58 takes time in the square of its length.
+// maxPeerID is the maximum length of a peer ID to decode. A limit is needed because base58 decoding takes quadratic
+// time.
 const maxPeerID = 512
 
-// PeerID reads the text of a peer ID in any of its forms.
+// PeerID parses a peer ID in any of its text encodings.
 func PeerID(text string) (peer.ID, error) {
 	if len(text) > maxPeerID {
 		return "", errors.New("failed to parse peer ID: too long")
