@@ -2,11 +2,11 @@ package wait
 
 import "time"
 
-// Rebase returns t as an offset from now, which is a result of time.Now.
+// Rebase expresses t as an offset from now, which must come from time.Now.
 //
-// A time that was read from disk or from the network gains a monotonic reading, so later jumps of the
-// wall clock do not move it. A time that this process took before a jump gets the wall reading that
-// matches the current clock, so it can be stored or sent. The zero time stays zero.
+// A time that was read from disk or from the network gains a monotonic clock reading, so later jumps of the wall clock
+// do not affect it. A time that this process recorded before a jump gets a wall clock reading that matches the current
+// clock, so it can be stored or sent. The zero time is returned unchanged.
 func Rebase(t, now time.Time) time.Time {
 	if t.IsZero() {
 		return t
@@ -14,8 +14,8 @@ func Rebase(t, now time.Time) time.Time {
 	return now.Add(t.Sub(now))
 }
 
-// Past is Rebase for the time of an event that has happened. If t is after now, the clock was set back
-// or belongs to another machine, and Past returns now. A period that starts at t then still ends.
+// Past is like [Rebase], for the time of an event that has already happened. If t is after now, the clock was set back
+// or t comes from another machine, and Past returns now. This ensures that a timeout measured from t still expires.
 func Past(t, now time.Time) time.Time {
 	if t.After(now) {
 		return now

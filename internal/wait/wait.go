@@ -1,4 +1,4 @@
-// Package wait has the ways in which background work waits: for a time, for a signal, after failures.
+// Package wait provides cancelable sleeps, wakeups, periodic loops and backoff for background work.
 package wait
 
 import (
@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// For waits for d, and reports whether ctx still goes on.
+// For sleeps for d or until ctx is done. It returns false if ctx is done.
 func For(ctx context.Context, d time.Duration) bool { return Or(ctx, d, nil) }
 
-// Or is For, but a signal on early ends the wait too.
+// Or is like [For], but also returns as soon as it receives from early.
 func Or(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 	if d > 0 {
 		select {
@@ -23,7 +23,7 @@ func Or(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
-// Wake signals a buffered channel, unless it is full: then the receiver has a signal already.
+// Wake sends a signal on a buffered channel without blocking. If the channel is full, a signal is already pending.
 func Wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -31,8 +31,8 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
-// Ticks runs a loop at once, and then every d until ctx ends. If a round takes longer, the next follows
-// at once.
+// Ticks returns an iterator that yields immediately and then every d until ctx is done. If an iteration takes longer
+// than d, the next one starts immediately.
 func Ticks(ctx context.Context, d time.Duration) iter.Seq[struct{}] {
 	return func(yield func(struct{}) bool) {
 		for began := time.Now(); yield(struct{}{}) && For(ctx, d-time.Since(began)); {
@@ -41,8 +41,8 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[struct{}] {
 	}
 }
 
-// Backoff is how long to wait after so many failures in a row: base, doubled with each, up
-// to limit, and up to a quarter more so that waits spread.
+// Backoff returns the delay after the given number of consecutive failures. The delay starts at base and doubles with
+// each further failure, up to limit. Up to 25% of random jitter is then added.
 func Backoff(failures int, base, limit time.Duration) time.Duration {
 	d := limit
 	if shift := max(failures-1, 0); shift < 32 && base<<shift>>shift == base {
