@@ -6,16 +6,16 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Account says how one publisher stands, and what its next steps wait for.
+// Account describes the replication state of one publisher, and what its next steps are waiting for.
 type Account struct {
-	Wished int       // owners and whole copies
-	Whole  int       // copies that were read to be complete; -1 if an indexer without the roles API has a part
-	Bound  []peer.ID // indexers with the publisher in their preset
-	// Waiting says why a plan does not do more; empty if nothing is left to do.
+	Wished int       // desired number of owners and of complete replicas
+	Whole  int       // complete replicas according to the indexers' reports; -1 if a plain indexer has a role
+	Bound  []peer.ID // indexers to which the publisher is pinned
+	// Waiting is the reason why a plan cannot do more. It is empty if nothing is left to do.
 	Waiting Reason
 }
 
-// AccountOf returns the account of p.
+// AccountOf returns the Account of publisher p.
 func AccountOf(v View, p peer.ID) Account {
 	t := newTally(v)
 	a := Account{Wished: t.wishedCopies(p), Whole: -1}
@@ -33,7 +33,7 @@ func AccountOf(v View, p peer.ID) Account {
 	return a
 }
 
-// waiting says why a plan does not do more for p.
+// waiting returns the reason why a plan cannot do more for p. It plans p's steps to find out, which modifies t.
 func (t *tally) waiting(p peer.ID) Reason {
 	switch {
 	case t.denied[p]:

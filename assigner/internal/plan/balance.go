@@ -9,52 +9,52 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Load is even as long as no indexer has more than highTrigger of its share, or
-// of the largest publisher of the pool if that is more: the owner of that
-// publisher has so much anyway. And no indexer has much less than its share.
+// These constants bound the load of an indexer. Lower bounds are multiples of side.share. Upper bounds are multiples
+// of side.most, which is the share or the load of the pool's largest publisher, whichever is greater: a publisher
+// cannot be split, so some indexer has to carry that much.
 const (
-	highFill = 1.045 // moves bring an overloaded indexer down to this, and fill no indexer beyond it
-	// A pool is left alone until an indexer's load passes a trigger, or a doubtful bound
-	// while the load is not measured well. An indexer with too little is brought to lowTrigger.
+	// highFill is the level to which moves reduce an overloaded indexer. No move fills an indexer beyond it.
+	highFill = 1.045
+	// Balancing starts only when the load of some indexer crosses a trigger. The wider "doubtful" bounds apply
+	// instead while less than half of its load is measured well. Moves raise an underloaded indexer to lowTrigger.
 	lowTrigger, lowDoubtful   = 0.8, 0.6
 	highTrigger, highDoubtful = 1.05, 1.4
-	// An indexer is left alone if so much of its publishers is not measured at all.
+	// An indexer is excluded from balancing if more than this fraction of its publishers is unmeasured.
 	mostUnknown = 0.25
-	// beyondShare is what it counts, as a part of its share, that an indexer is beyond
-	// these bounds.
+	// beyondShare is the fixed penalty for being out of bounds, as a fraction of the indexer's share. See side.off.
 	beyondShare = 0.1
 )
 
-// side is an indexer as balance sees it.
+// side is the state of one indexer during balancing. Loads are scaled by loadUnit.
 type side struct {
 	*entry
-	share float64 // load it should have, see setShares
-	most  float64 // load above which it has too much
+	share float64 // target load; see setShares
+	most  float64 // base of the upper bounds: the greater of share and the largest publisher's load
 	rates float64
 	owned []owned
-	gets  map[peer.ID]bool // publishers that a move gives it: no second copy of them can come here
+	gets  map[peer.ID]bool // publishers moved here by this plan, which must not get a second replica here
 
-	count, unknown int     // of publishers owned; of those not measured
-	well           float64 // of rates, what is measured well
+	count, unknown int     // number of owned publishers, and how many of them are unmeasured
+	well           float64 // the part of rates that is measured well
 }
 
 type owned struct {
 	publisher peer.ID
 	rate      float64
-	came      peer.ID // from where its owner has it, "" if from nowhere
+	came      peer.ID // the previous owner, or "" if there was no handoff
 	movable   bool
 }
 
-// move gives a publisher of one side to another one.
+// move transfers one publisher between two indexers.
 type move struct {
 	from, to *side
-	n        int // in from.owned
+	n        int // index in from.owned
 	gain     float64
 }
 
-// balance moves publishers from indexers with too much load to those with too little.
-// Each move is the one that brings most load within bounds, so few are enough. No history
-// moves: the old owner becomes a holder. Publishers that are idle stay where they are.
+// balance appends handoffs that move publishers from overloaded to underloaded indexers. It is greedy: each move is
+// the one that brings the most load within bounds, which keeps the number of moves small. No stored content moves,
+// because the old owner becomes a holder. Idle publishers are never moved.
 func (t *tally) balance(steps []Step) []Step {
 	if t.v.Moves == 0 || t.v.Unread > 0 {
 		return steps
@@ -64,7 +64,8 @@ func (t *tally) balance(steps []Step) []Step {
 		return steps
 	}
 	setShares(sides)
-	// A silent indexer keeps its share for a while. Otherwise the other indexers would move publishers.
+	// Drop unresponsive indexers only after computing the shares. They keep their share until they are lost, so that
+	// a short outage does not cause moves among the others.
 	sides = slices.DeleteFunc(sides, func(s *side) bool { return !s.candidate() })
 	if !slices.ContainsFunc(sides, (*side).uneven) {
 		return steps
@@ -76,7 +77,7 @@ func (t *tally) balance(steps []Step) []Step {
 	}
 	for made := 0; made != t.v.Moves; made++ {
 		m := t.bestMove(sides, false)
-		if m.to == nil { // a publisher goes back where it came from only if nothing else helps
+		if m.to == nil { // return a publisher to its previous owner only if no other move helps
 			m = t.bestMove(sides, true)
 		}
 		if m.to == nil {
@@ -92,11 +93,11 @@ func (t *tally) balance(steps []Step) []Step {
 	return steps
 }
 
-// bestMove finds the move that brings most load within bounds: to the indexer that has
-// least of its share, or from the one that has most too much. With back, a publisher may
-// return to the indexer that it came from.
+// bestMove returns the move that brings the most load within bounds. It considers moves to the indexer that is
+// furthest below its share, and moves from the one that is most overloaded. If back is true, a publisher may return
+// to its previous owner. If no move helps, best.to is nil.
 func (t *tally) bestMove(sides []*side, back bool) (best move) {
-	best.gain = 1 // less is rounding
+	best.gain = 1 // a smaller gain is a rounding error
 	poorest, richest := sides[0], sides[0]
 	for _, s := range sides {
 		if s.rates-s.share < poorest.rates-poorest.share {
@@ -113,7 +114,7 @@ func (t *tally) bestMove(sides []*side, back bool) (best move) {
 	return best
 }
 
-// improve replaces best if a publisher that from gives to to gains more.
+// improve replaces best if moving one of from's publishers to the other indexer has a greater gain.
 func (t *tally) improve(best *move, from, to *side, back bool) {
 	if from == to {
 		return
@@ -121,7 +122,7 @@ func (t *tally) improve(best *move, from, to *side, back bool) {
 	now := from.off(0) + to.off(0)
 	for n, o := range slices.Backward(from.owned) {
 		if to.rates+o.rate > highFill*to.most {
-			return // as are all that are larger
+			return // the remaining publishers are larger, so they do not fit either
 		}
 		gain := now - from.off(-o.rate) - to.off(o.rate)
 		if gain > best.gain && o.movable && (back || o.came != to.ID) && !to.gets[o.publisher] && !to.Plain && t.canTake(to.entry, o.publisher) {
@@ -130,8 +131,8 @@ func (t *tally) improve(best *move, from, to *side, back bool) {
 	}
 }
 
-// off is how much load the indexer would have beyond its bounds with some more. To be
-// beyond them at all counts as well, so that a move that ends this comes first.
+// off returns how far the indexer would be out of bounds if more were added to its load. Being out of bounds adds a
+// fixed penalty, which favors moves that bring an indexer fully within bounds.
 func (s *side) off(more float64) float64 {
 	rates := s.rates + more
 	beyond := max(rates-highFill*s.most, lowTrigger*s.share-rates)
@@ -141,7 +142,7 @@ func (s *side) off(more float64) float64 {
 	return beyond + beyondShare*s.share
 }
 
-// sides are the indexers among which load moves.
+// sides returns the indexers that take part in balancing, each with its publishers in descending order of load.
 func (t *tally) sides() []*side {
 	var sides []*side
 	by := make(map[*entry]*side)
@@ -184,11 +185,12 @@ func (t *tally) sides() []*side {
 	return sides
 }
 
-// setShares spreads load by weight. A publisher that is more than a share is left
-// out, together with an indexer of mean weight that has nothing else to do: so
-// much cannot be spread, and an empty indexer is not to go without as the others
-// are below a mean that only one of them can reach. Shares do not depend
-// on the owners.
+// setShares divides the total load among the indexers in proportion to their weights. The shares do not depend on
+// which indexer owns which publisher.
+//
+// A publisher that is larger than an average share is excluded, together with one indexer of mean weight that would
+// serve only that publisher. Its load cannot be split, so including it would give the other indexers shares that they
+// cannot reach. They would all look underloaded, and none would give publishers to an empty indexer.
 func setShares(sides []*side) {
 	var load, weights float64
 	var rates []float64
@@ -215,7 +217,7 @@ func setShares(sides []*side) {
 	}
 }
 
-// uneven tells whether the indexer is so far off its share that a move is worth while.
+// uneven reports whether the indexer's load is far enough from its share to start balancing.
 func (s *side) uneven() bool {
 	if s.well < s.rates/2 {
 		return s.rates > highDoubtful*s.most || s.rates < lowDoubtful*s.share
@@ -223,7 +225,7 @@ func (s *side) uneven() bool {
 	return s.rates > highTrigger*s.most || s.rates < lowTrigger*s.share
 }
 
-// movable tells whether the owner can give p up, and nothing else is planned for p.
+// movable reports whether from can hand off p, and no other step is needed for p.
 func (t *tally) movable(p peer.ID, from *entry) bool {
 	if from.Plain || t.busy[p] || t.denied[p] || from.refused[p] || t.stale(p) {
 		return false

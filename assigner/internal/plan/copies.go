@@ -10,14 +10,15 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// lacksCopies tells whether the indexers that count have fewer whole copies of a chain
-// than wished. It is false if one of them has no roles API.
+// lacksCopies reports whether the remaining indexers will have fewer than wish complete replicas of p's chain. It
+// returns false if that cannot be determined, because a member is unread or a plain indexer has a role for p.
 func (t *tally) lacksCopies(p peer.ID, wish int) bool {
 	cs := t.copies[p]
 	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.counts() }) {
 		return false
 	}
-	var planned []holdings.Part // once the steps planned so far are done, and owners have fetched what they own
+	// planned is the state after the steps planned so far are done and the owners have caught up.
+	var planned []holdings.Part
 	for _, c := range cs {
 		if c.counts() {
 			planned = append(planned, c.part())
@@ -26,17 +27,17 @@ func (t *tally) lacksCopies(p peer.ID, wish int) bool {
 	return holdings.Copies(planned, admin.Range{}, 0, wish) < wish
 }
 
-// part is h as what the indexer has.
+// part converts h to the form that holdings.Copies expects.
 func (h Held) part() holdings.Part {
 	return holdings.Part{Ranges: h.Ranges, Height: h.Height}
 }
 
-// whole tells whether the indexer has the chain from its beginning on, alone.
+// whole reports whether the indexer has a complete replica on its own.
 func (h Held) whole() bool {
 	return holdings.Copies([]holdings.Part{{Ranges: h.Ranges}}, admin.Range{}, 0, 1) > 0
 }
 
-// drains tells whether something of p is on a draining indexer.
+// drains reports whether a draining indexer has a role for p.
 func (t *tally) drains(p peer.ID) bool {
 	return slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
@@ -77,7 +78,7 @@ func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.counts() })
 }
 
-// fill has owners fetch the beginning of the chain, as long as copies lack.
+// fill appends backfills for owners that are missing the start of the chain, until there will be enough replicas.
 func (t *tally) fill(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	lacks := func() bool { return t.lacksCopies(p, min(s.wish, s.owned)) }
@@ -94,7 +95,7 @@ func (t *tally) fill(s *shortage, steps []Step) []Step {
 	for _, c := range able {
 		if c.Filling {
 			s.waiting = waitsFilling
-			c.Ranges = []admin.Range{{}} // as it will be
+			c.Ranges = []admin.Range{{}} // the state after the backfill
 		}
 	}
 	for _, c := range able {
@@ -110,9 +111,11 @@ func (t *tally) fill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// release lets draining indexers go, and publishers nothing came of. A draining
-// indexer keeps what it has until the others have it: what this plan gives them
-// does not count yet. An indexer without the roles API then stops to follow the publisher.
+// release appends the releases for a stale publisher, or for the publisher's roles on draining indexers. A draining
+// indexer keeps its content until other indexers report that they have it; the steps of this plan do not count. If
+// the drain cannot make progress, release increments the indexer's count in stuck.
+//
+// On an indexer without the roles API, a release only stops it from following the publisher.
 func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step {
 	p := s.publisher
 	for _, c := range t.copies[p] {
@@ -130,14 +133,14 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	return steps
 }
 
-// beginningLost tells whether all indexers that count continue others and cannot fetch
-// older ads.
+// beginningLost reports whether no remaining indexer can get the start of p's chain: each is a plain indexer that
+// took over from another one, and so cannot fetch older ads.
 func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.counts() && (!c.on.Plain || c.Continued == "") })
 }
 
-// without counts the whole copies that lookups find on indexers other than c's: owners that
-// answer and have caught up with c, and holders.
+// without returns the number of complete replicas, up to want, that lookups would find without c's indexer. It counts
+// reachable holders, and reachable owners that have caught up with c.
 func (t *tally) without(p peer.ID, c placement, want int) int {
 	if t.hasUniqueOffChain(c, nil) {
 		return 0
@@ -147,11 +150,11 @@ func (t *tally) without(p peer.ID, c placement, want int) int {
 	}, max(c.Height, c.Top), want)
 }
 
-// lacksBeginning tells whether c is an owner that continues an indexer which leaves the pool,
-// and that cannot fetch older ads.
+// lacksBeginning reports whether c is a plain owner, which cannot fetch older ads, and its older ads are on an
+// indexer that is lost or draining.
 func (t *tally) lacksBeginning(c placement) bool {
 	cs := t.copies[c.Publisher]
-	for range cs { // as handoffs may go round
+	for range cs { // bounded, because handoffs can form a cycle
 		from := slices.IndexFunc(cs, func(d placement) bool { return d.on.ID == c.Continued })
 		if !c.on.Plain || from < 0 {
 			return false
@@ -163,11 +166,11 @@ func (t *tally) lacksBeginning(c placement) bool {
 	return false
 }
 
-// caughtUpWith tells whether d has what c has, where no heights say it: those of
-// indexers with the roles API are compared by copiesOn.
+// caughtUpWith reports whether d has everything that c has, if either is a plain indexer and so reports no height.
+// Otherwise it returns true, and copiesOn compares the heights.
 func (d placement) caughtUpWith(c placement) bool {
 	switch {
-	case d.on.Plain: // after a restart it knows of no more ads than it has applied
+	case d.on.Plain: // Current is not enough: after a restart, it knows only the ads that it has applied
 		return d.was.Current && d.was.Mark == c.Mark
 	case c.on.Plain:
 		return d.was.Current
@@ -175,7 +178,7 @@ func (d placement) caughtUpWith(c placement) bool {
 	return true
 }
 
-// empty tells whether the indexer is sure to have nothing of the publisher.
+// empty reports whether the indexer is known to have no content for the publisher.
 func (h *Held) empty(plain bool) bool {
 	if plain {
 		return !h.Unsure
@@ -183,8 +186,8 @@ func (h *Held) empty(plain bool) bool {
 	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
 }
 
-// copiesOn counts, up to most, the whole copies of p that indexers which count and
-// satisfy which were read to have. Those that grow have to have come up to height.
+// copiesOn returns the number of complete replicas of p, up to most, on the remaining indexers that satisfy which. It
+// uses the reported state and ignores planned steps. An open range counts only if its indexer has reached height.
 func (t *tally) copiesOn(p peer.ID, which func(placement) bool, height uint64, most int) int {
 	var parts []holdings.Part
 	for _, c := range t.copies[p] {

@@ -8,33 +8,34 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// What makes an indexer loaded, each relative to the mean of the candidates:
-// the ingest of the publishers it owns, the ads it lags behind, and the bytes
-// it has. The sum is divided by the indexer's weight: twice the room takes
-// twice the load, so that the disks of a pool become full at the same time; but
-// none is given more than double or less than half of what an average one is.
+// These constants define the load index. It is a weighted sum of three terms, each relative to the mean of the
+// candidate indexers: the ingest rate of the owned publishers, the backlog of ads, and the stored bytes.
+//
+// The sum is divided by the indexer's weight, which is its free space relative to the mean. An indexer with twice the
+// free space gets twice the load, so that the disks of a pool fill up at the same time. The weight is clamped to
+// between leastWeight and mostWeight.
 const (
 	rateShare   = 1.0
 	lagShare    = 0.25
 	storedShare = 0.05
-	maxLag      = 4.0 // times the mean: the most that an indexer which hangs counts for
+	maxLag      = 4.0 // caps the backlog of a stalled indexer, as a multiple of the mean
 
 	leastWeight = 0.5
 	mostWeight  = 2.0
 )
 
-// Loads are sums of whole thousandths of a multihash a second, so that the
-// order of adding does not matter.
+// loadUnit scales loads to integer thousandths of a multihash per second, so that sums do not depend on the order of
+// addition.
 const loadUnit = 1000
 
-// idleShare of the mean is what an idle publisher counts for. A publisher
-// that was never measured counts for the mean.
+// idleShare is the load attributed to an idle publisher, as a fraction of the mean load of a publisher. An unmeasured
+// publisher is attributed the full mean.
 const idleShare = 0.05
 
-// scale are the means an index is relative to, never 0.
+// scale holds the pool-wide means that normalize the terms of the load index. None of them is 0.
 type scale struct{ load, lag, stored float64 }
 
-// weigh works out weights, loads and indexes, and which indexers are candidates.
+// weigh computes the weight, load and load index of every indexer.
 func (t *tally) weigh() {
 	var sum, busyOnes float64
 	for p := range t.copies {
@@ -85,7 +86,7 @@ func (t *tally) weigh() {
 	}
 }
 
-// loadIndex is how loaded an indexer is: about 1 on average.
+// loadIndex returns the relative load of e. The average is about 1.
 func (t *tally) loadIndex(e *entry) float64 {
 	busy := rateShare*float64(e.load)/t.scale.load +
 		lagShare*min(float64(e.Lag)/t.scale.lag, maxLag) +
@@ -93,14 +94,14 @@ func (t *tally) loadIndex(e *entry) float64 {
 	return busy / e.weight
 }
 
-// credit adds to what an indexer owns.
+// credit adjusts the load and the publisher count of e, and recomputes its load index.
 func (t *tally) credit(e *entry, load int64, publishers int) {
 	e.load += load
 	e.publishers += publishers
 	e.index = t.loadIndex(e)
 }
 
-// loadOf is the load that p adds to its owner.
+// loadOf returns the load that p adds to its owner.
 func (t *tally) loadOf(p peer.ID) int64 {
 	rate, _ := t.measured(p)
 	if units(rate) == 0 && !slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.Weight > leastWeighed }) {
@@ -109,16 +110,16 @@ func (t *tally) loadOf(p peer.ID) int64 {
 	return max(units(rate), int64(t.mean*idleShare))
 }
 
-// How much must have been measured, as a share of the twelve hours that a mean
-// is about: some 15 minutes so that little is not taken for much, and two hours
-// so that a mean is relied on, as many publish a few times an hour.
+// These thresholds are fractions of the twelve-hour window over which load is averaged. A rate is averaged over at
+// least leastWeighed (15 minutes), so that a short burst is not mistaken for a high load. It is reliable after
+// wellWeighed (two hours), because many publishers publish only a few times per hour.
 const (
 	leastWeighed = 1.0 / 48
 	wellWeighed  = 1.0 / 6
 )
 
-// measured is what one owner ingests of p: the mean of what all its owners measured in
-// the last hours. So neither a move nor a restart changes it.
+// measured returns the rate at which one owner ingests p, and the total weight of the measurements. The rate is the
+// weighted mean of what all recent owners measured, so it is unaffected by a handoff or a restart.
 func (t *tally) measured(p peer.ID) (rate, weight float64) {
 	var sum float64
 	for _, c := range t.copies[p] {

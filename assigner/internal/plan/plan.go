@@ -1,6 +1,38 @@
-// Package plan decides which indexer does what. Plan takes a View, which is what the
-// indexers reported and the operator requested, and returns the steps that the assigner
-// carries out. All of the package is pure: it calls no indexer, and reads no clock.
+// Package plan decides which indexers ingest and store each publisher's chain. [Plan] takes a [View], which holds
+// what the indexers reported and what the operator requested, and returns the steps for the assigner to execute.
+//
+// # Goals
+//
+// Every publisher should have the configured number of owners, which are the indexers that ingest its new
+// advertisements (ads). Its chain should have the same number of complete replicas. Load should be spread so that the
+// disks of the pool fill up at about the same time. The planner meets these goals with few steps, and avoids moving
+// content that is already stored.
+//
+// A replica need not be on one indexer. After a handoff, the former owner is a holder: it keeps the older range of
+// the chain, and the new owner ingests the rest. Adjoining ranges that cover the chain form one replica, and no range
+// counts toward two replicas. Identifiers call a replica a "copy".
+//
+// # Design
+//
+// The planner keeps no state between plans. Each plan is computed from the roles that the indexers have stored, so
+// the assigner recovers from a failed step or a restart by planning again. [Decide] indexes the View in a tally, and
+// lists the publishers that need attention as shortages. It then runs these phases, updating the tally so that each
+// phase sees the effect of the earlier ones:
+//
+//  1. Close surplus owners (closeSurplus).
+//  2. Replace stopped owners by handoff (handOff).
+//  3. Assign the owners that are still missing (assign).
+//  4. Backfill incomplete replicas (fill, fillLeft), and release what is no longer needed (release).
+//  5. Move publishers to even out the load (balance).
+//
+// # Invariants
+//
+//   - The package is pure: it calls no indexer, reads no clock, and does not modify the View.
+//   - The result does not depend on the order of the lists in the View.
+//   - Content is released only if other indexers have reported that they have it. A planned step is not enough.
+//   - An unreachable indexer keeps its roles until it is lost, so a short outage does not move its publishers.
+//
+// [Plan] lists the properties of the resulting steps.
 package plan
 
 import (
@@ -11,141 +43,135 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// View is the input of Plan: what the indexers reported, and what the operator
-// requested. The order of its lists means nothing, and Plan does not change them.
+// View is the input of Plan: what the indexers reported and what the operator requested. The order of its lists is
+// irrelevant, and Plan does not modify them.
 type View struct {
-	// Indexers are the members of the pool whose facts are known, from the last
-	// look at them or from a pool map. IDs are unique.
+	// Indexers are the pool members whose state is known, from the last poll or from a pool map. IDs are unique.
 	Indexers []Indexer
-	// Wanted are the publishers that have been announced. Publishers that some
-	// indexer has are wanted as well and need not be listed.
+	// Wanted are the publishers that have been announced. Publishers that an indexer already has are planned for too,
+	// and need not be listed.
 	Wanted []peer.ID
-	// Busy are publishers with steps under way. The plan has no steps for them.
+	// Busy are the publishers with steps in progress. The plan has no steps for them.
 	Busy []peer.ID
-	// Bound are the publishers in the preset of any member, read or not: they
-	// go to indexers whose Presets list them and to no other.
+	// Bound are the pinned publishers: those in the presets of any member, including unread members. They are
+	// assigned only to indexers whose Presets list them.
 	Bound []peer.ID
-	// Denied are publishers that get no step.
+	// Denied are the publishers that policy does not allow. The plan has no steps for them.
 	Denied []peer.ID
-	// Replication is how many owners each publisher should have, at least 1. Copies
-	// has the exceptions. If too few indexers can take a publisher, it gets as many as
-	// there are.
+	// Replication is the number of owners that each publisher should have, at least 1. Copies overrides it for
+	// individual publishers. If too few indexers can accept a publisher, it is assigned to all that can.
 	Replication int
 	Copies      map[peer.ID]int
-	// Unread is how many members the assigner has not read yet, and still waits for.
-	// Any of them may have any publisher. So a plan does not assign a publisher that
-	// no indexer has, and takes each unread member for one more copy of the others.
+	// Unread is the number of members whose first report the assigner is still waiting for. Any of them may have any
+	// publisher. A plan therefore does not assign a publisher that no known indexer has, and counts each unread
+	// member as one more replica of every other publisher.
 	Unread int
-	// MaxStrangers is how many publishers may have an owner although no indexer ever
-	// fetched anything of them; 0 is any number.
+	// MaxStrangers limits the number of assigned publishers from which no indexer has ever fetched an ad. Zero means
+	// no limit.
 	MaxStrangers int
-	// Moves is how many publishers may be moved to balance load. Negative is any number.
+	// Moves limits the number of publishers that are moved to balance load. A negative value means no limit.
 	Moves int
 	// Fills has no effect.
 	//
-	// Deprecated: use Plan as it is, which begins any number of backfills.
+	// Deprecated: use Plan without it; a plan starts any number of backfills.
 	Fills int
 }
 
-// Indexer is what the assigner knows of one indexer. Its roles are on its disk, so
-// they count also while it does not answer, until it is Lost.
+// Indexer is the assigner's knowledge of one indexer. An indexer stores its roles on disk, so they remain valid while
+// it is unreachable, until it is Lost.
 type Indexer struct {
 	ID peer.ID
-	// Reachable is true if the indexer answered when it was last read. Only reachable
-	// indexers get steps.
+	// Reachable is true if the indexer answered the last poll. Only reachable indexers get steps.
 	Reachable bool
-	// Resting is true while the indexer is held for maintenance. It is neither Frozen
-	// nor Reachable then.
+	// Resting is true during a planned restart for maintenance. The indexer is then neither Frozen nor Reachable.
 	Resting bool
-	// Crashing is true if the indexer restarts again and again. It is not Reachable
-	// then, and Lost after the grace.
+	// Crashing is true if the indexer is in a crash loop. It is then not Reachable, and becomes Lost after the grace
+	// period.
 	Crashing bool
-	// Frozen: it stores no new content, and its publishers move elsewhere.
+	// Frozen is true if the indexer stores no new content. Its publishers move to other indexers.
 	Frozen bool
-	// Standby: it gets a publisher only when no other indexer can take it.
+	// Standby is true if the indexer gets a publisher only when no other indexer can accept it.
 	Standby bool
-	// Lost is true if the indexer has been down for longer than the grace. Its copies
-	// do not count.
+	// Lost is true if the indexer has been down for longer than the grace period. Its content does not count toward
+	// any replica.
 	Lost bool
-	// Draining is true if the operator retires the indexer. Its publishers and all its
-	// content move to others.
+	// Draining is true if the operator is retiring the indexer. Its publishers and all its content move to other
+	// indexers.
 	Draining bool
-	// NoNew is true while a drain is paused, and for an indexer on standby that may not be
-	// needed. The indexer gets no publishers, and keeps those it has.
+	// NoNew is true if the indexer keeps its publishers but gets no new ones. It is set while a drain is paused, and
+	// for a standby indexer that may not be needed.
 	NoNew bool
-	// Plain is true for an indexer without the roles API, such as the reference
-	// implementation. It cannot close or backfill, and to release a publisher it only
-	// stops to follow it.
+	// Plain is true for an indexer without the roles API, such as the reference implementation. It cannot close or
+	// backfill, and releasing a publisher only makes it stop following the chain.
 	Plain bool
-	// Held are its publishers, each once.
+	// Held lists the indexer's roles, with one entry per publisher.
 	Held []Held
-	// Expected are publishers that the indexer will own after the steps under way.
+	// Expected are the publishers that the indexer will own when the steps in progress finish.
 	Expected []peer.ID
-	// Preferred are publishers without a role on the indexer, of which it has content.
+	// Preferred are the publishers for which the indexer has content but no role.
 	Preferred []peer.ID
-	// Presets are publishers reserved for it by configuration.
+	// Presets are the publishers that the configuration pins to the indexer.
 	Presets []peer.ID
-	// Refused are publishers that the indexer lately refused to take, or to do a step
-	// for.
+	// Refused are the publishers for which the indexer recently refused an assignment or another step.
 	Refused []peer.ID
-	// Spent are publishers whose handoff from this indexer was accepted and did
-	// nothing, as it had no content of them.
+	// Spent are the publishers whose handoff from this indexer was accepted but had no effect, because the indexer
+	// had no content for them.
 	Spent []peer.ID
-	// Room is how many bytes the indexer can store until it freezes; negative is
-	// unknown. Stored is how many it has.
+	// Room is the number of bytes that the indexer can store before it freezes, or negative if unknown. Stored is the
+	// number of bytes in use.
 	Room, Stored int64
-	// Growth is how many bytes a second it stored more lately. It counts if the indexer
-	// was Watched for a day.
+	// Growth is the recent growth of Stored, in bytes per second. It is reliable only if Watched is true, which
+	// requires a day of observation.
 	Growth  float64
 	Watched bool
-	// Exempt is true if the operator wants to keep the indexer, needed or not.
+	// Exempt is true if the operator wants to keep the indexer even if the pool does not need it.
 	Exempt bool
-	// Lag is the number of ads that the indexer knows and has not applied.
+	// Lag is the number of ads that the indexer knows of but has not applied.
 	Lag int
 }
 
-// Held is an indexer's role for one publisher, and its part of the chain. Plain
-// indexers report no Ranges and no Height. A plain indexer that is Current, and continues no other,
-// has the whole chain.
+// Held describes an indexer's role for one publisher, and the part of the chain that it stores. Plain indexers report
+// neither Ranges nor Height. A plain indexer is assumed to have the complete chain if it is Current and did not take
+// over from another indexer.
 type Held struct {
 	Publisher peer.ID
 	Role      admin.Role
 	Continued peer.ID
 	Ranges    []admin.Range
-	LeansOn   []peer.ID // indexers with content within Ranges that is not here, of an indexer that is to be upgraded
-	Height    uint64    // ads at or below its mark
-	Top       uint64    // if above Height: up to where it has something
-	Unsure    bool      // where that is, is not known
-	Mark      string    // the newest ad with nothing undone below it
-	Current   bool      // it has applied all ads that it knows of, and knows some
-	// Loose is true if it has content and no mark: the beginning of the chain is missing.
-	// Pending ads are known and not applied.
+	// LeansOn lists the indexers that store content within Ranges that this indexer is missing. Only an indexer with
+	// data from an older release reports any.
+	LeansOn []peer.ID
+	Height  uint64 // number of ads up to and including Mark
+	Top     uint64 // if above Height, the height up to which the indexer has some content
+	Unsure  bool   // the extent of the indexer's content is unknown
+	Mark    string // checkpoint: the newest ad that is done and has only done ads before it
+	Current bool   // the indexer knows at least one ad, and has applied all that it knows
+	// Loose is true if the indexer has content but no checkpoint, because the start of the chain is missing. Pending
+	// is the number of ads that are known but not applied.
 	Loose   bool
 	Pending int
-	// OffChain is true if it has content that other indexers cannot fetch from the publisher, and
-	// must copy. OffChainParts names that content.
+	// OffChain is true if the indexer has content that other indexers cannot fetch from the publisher and must copy
+	// instead. OffChainParts identifies that content.
 	OffChain      bool
 	OffChainParts []string
-	Filling       bool // a backfill is under way
-	// Load is the mean of multihashes a second. Weight, 0 to 1, is how much of the
-	// last twelve hours it covers.
+	Filling       bool // a backfill is in progress
+	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve
+	// hours that the measurement covers.
 	Load, Weight float64
-	// Stale is true if the indexer has owned the publisher for long, and has no ad and
-	// knows of none.
+	// Stale is true if the indexer has owned the publisher for a long time without learning of any ad.
 	Stale bool
 }
 
-// Kind says what a step does.
+// Kind is the type of a Step.
 type Kind int
 
 const (
-	// Assign gives the publisher to the indexer, which starts at the beginning
-	// of the chain or wherever it stopped before.
+	// Assign makes the indexer an owner of the publisher. It starts at the beginning of the chain, or resumes where
+	// it stopped earlier.
 	Assign Kind = iota + 1
-	// Handoff gives the publisher to the indexer, which goes on where From stops;
-	// From is a holder then.
+	// Handoff makes the indexer an owner that continues the chain where From stops. From becomes a holder.
 	Handoff
-	// Close makes the indexer, one of too many owners, a holder.
+	// Close turns a surplus owner into a holder.
 	Close
 	// Backfill makes the indexer fetch the ads that are older than its ranges.
 	Backfill
@@ -162,10 +188,10 @@ func (k Kind) String() string {
 	return kindNames[k]
 }
 
-// Gives reports whether such a step makes the indexer an owner.
+// Gives reports whether a step of kind k makes the indexer an owner.
 func Gives(k Kind) bool { return k == Assign || k == Handoff }
 
-// Reason says why a step is taken.
+// Reason explains why a step is taken, or why it has to wait.
 type Reason string
 
 const (
@@ -183,69 +209,62 @@ const (
 	ReasonClean   Reason = "other indexers hold as many copies as wished"
 )
 
-// Step is one call to an indexer. Steps of one publisher are carried out in the order
-// of the plan. Those of different publishers are independent. A step can be repeated,
-// or dropped and planned again.
+// Step is one call to an indexer. The steps for one publisher are executed in plan order; steps for different
+// publishers are independent. A step can safely be repeated, or dropped and planned again.
 type Step struct {
 	Kind      Kind
 	Publisher peer.ID
-	Indexer   peer.ID // that is told
-	From      peer.ID // whom a Handoff continues, else empty
+	Indexer   peer.ID // the indexer that is called
+	From      peer.ID // for a Handoff, the previous owner; otherwise empty
 	Why       Reason
 }
 
-// Plan says what to do so that every wanted publisher has as many owners as
-// wished, its whole chain is on as many indexers, and load is spread. It is
-// pure, and the same facts in any order make the same plan, which has these
+// Plan returns the steps that give every wanted publisher the configured number of owners and of complete replicas,
+// and that balance the load. It is pure, and the same facts in any order produce the same plan. The plan has these
 // properties:
 //
-//  1. Nothing is given to an indexer that is frozen, not reachable, draining,
-//     lost, refusing the publisher, or its owner already; a bound publisher goes
-//     to its presets only.
-//  2. A missing owner is made by a handoff from an indexer that stopped
-//     (frozen, closed, draining, or none of the presets) and that no other has
-//     continued, as long as there is one, and else by assignment. A source that
-//     cannot be reached now is waited for until it is lost. So a finished
-//     handoff is neither repeated nor turned round. What a draining indexer has is
-//     assigned to a plain one, which could not fetch older ads after a handoff.
-//  3. The indexer chosen is in this order: not on standby, preferred, with the
-//     lowest load index counting what this plan gives it, with the fewest
-//     publishers, of the lowest ID. See loadIndex.
-//  4. Of too many owners, all of whom can be reached, the highest stay (the
-//     lowest ID if equal) and the others are closed.
-//  5. If fewer copies of the whole chain than wished are on indexers that count,
-//     an owner that lacks the beginning fetches it.
-//  6. Content is taken away only from draining indexers, once the others hold as
-//     many whole copies as wished, and of publishers that never had an advertisement.
-//  7. Load moves from the most to the least loaded indexers, in few moves, until all are
-//     near their share. See balance.
-//  8. If every step succeeds, the next plan has no steps but releases of what
-//     is drained, and the one after has none, until the indexers say that a
-//     backfill has ended or that they have caught up.
+//  1. No publisher is given to an indexer that is frozen, unreachable, draining or lost, that refuses the
+//     publisher, or that already owns it. A pinned publisher is given only to indexers whose presets list it.
+//  2. A missing owner is created by a handoff if there is a source: an indexer that has stopped (it is frozen,
+//     closed or draining, or the publisher is pinned elsewhere) and from which no other has taken over. A
+//     completed handoff is therefore never repeated or reversed. If the source is unreachable, the plan waits
+//     until it returns or is lost. Without a source, the owner is created by assignment. A plain indexer also
+//     gets an assignment if the source is draining, because it could not fetch the older ads after a handoff.
+//  3. The new owner is chosen by these criteria, in order: not on standby, preferred, lowest load index
+//     (including what this plan gives it; see loadIndex), fewest publishers, lowest ID.
+//  4. If there are too many owners and all are reachable, those with the greatest height remain and the others
+//     are closed. Among equal heights, the lowest ID remains.
+//  5. If the indexers that are neither lost nor draining have too few complete replicas, an owner that is missing
+//     the start of the chain backfills it.
+//  6. A release happens in only two cases: on a draining indexer, once the others have enough complete replicas,
+//     and for a publisher that never had an advertisement.
+//  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their
+//     share. See balance.
+//  8. Plans converge. If every step succeeds, the next plan contains only releases on draining indexers, and the
+//     one after that is empty, until the indexers report that a backfill has ended or that they have caught up.
 //
-// Handoffs come before assignments, then closes, backfills and releases, each in
-// the order of publishers, and moves for balance, the largest first.
+// The steps are ordered by kind: handoffs, assignments, closes, backfills and releases, each sorted by publisher.
+// Balancing moves come last, the largest first.
 func Plan(v View) []Step {
 	return Decide(v).Steps
 }
 
-// Decision is a plan together with what it leaves undone.
+// Decision is a plan together with the problems that it cannot solve.
 type Decision struct {
 	Steps      []Step
-	Publishers int // that some indexer has
-	// Unplaced counts the wanted publishers without an owner that takes ads, which Steps gives none
-	// either.
+	Publishers int // number of publishers for which some indexer has a role
+	// Unplaced is the number of wanted publishers that have no active owner, even after Steps.
 	Unplaced int
-	// Homeless are the first of these.
+	// Homeless lists the first few of the unplaced publishers.
 	Homeless []peer.ID
-	// Stuck are draining indexers with publishers that can go nowhere.
+	// Stuck counts, for each draining indexer, the publishers that cannot be moved to another indexer.
 	Stuck map[peer.ID]int
 }
 
-// maxHomeless is how many publishers a Decision names.
+// maxHomeless is the maximum length of Decision.Homeless.
 const maxHomeless = 3
 
-// Decide is Plan that also says what stays undone.
+// Decide is like Plan, but also reports the problems that the plan cannot solve.
 func Decide(v View) Decision {
 	t := newTally(v)
 	d := Decision{Publishers: len(t.copies), Stuck: make(map[peer.ID]int)}

@@ -9,18 +9,18 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// shortage is a publisher about which something is to be done, or waited for.
+// shortage is the planning state of a publisher that needs a step or is waiting for one.
 type shortage struct {
 	publisher peer.ID
 	wish      int
-	missing   int         // owners
-	owned     int         // owners that take ads, with those of this plan
-	sources   []placement // stopped, and continued by no other: to go on from, the most advanced first
-	partial   int         // owners that lack the beginning of the chain, which leaves the pool
-	surplus   int         // owners too many
+	missing   int         // number of owners to add
+	owned     int         // number of active owners, including those that this plan adds
+	sources   []placement // handoff sources: stopped and not yet taken over, the most advanced first
+	partial   int         // number of owners for which lacksBeginning is true
+	surplus   int         // number of owners beyond wish
 	stale     bool        // the publisher never served an ad
-	stepped   bool        // this plan gives it to an indexer, or closes one
-	waiting   Reason      // why a missing owner is not made now
+	stepped   bool        // this plan adds or closes an owner
+	waiting   Reason      // why a missing owner or replica cannot be added now
 }
 
 const (
@@ -35,9 +35,8 @@ const (
 	waitsProof   Reason = "there are too many publishers of whom nothing ever came"
 )
 
-// shortages returns the publishers that need a step or wait for one, in
-// ascending order. They are found before anything is planned, as no step for
-// one publisher changes what another lacks.
+// shortages returns the publishers that need a step or are waiting for one, sorted by ID. They can be determined
+// before any step is planned, because a step for one publisher does not change what another needs.
 func (t *tally) shortages() []shortage {
 	var short []shortage
 	check := func(p peer.ID) {
@@ -86,11 +85,11 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 				s.surplus++
 			}
 		case t.stopped(c) == "" || c.on.spent[p] || continued[c.on]:
-			// Adds no owner and nothing to go on from.
+			// This is neither an owner nor a handoff source.
 		case c.on.Reachable && (c.on.Plain || !c.on.refused[p]):
 			s.sources = append(s.sources, c)
 		default:
-			s.missing-- // its handoff has to wait for it
+			s.missing-- // the handoff must wait for this source
 			s.waiting = WaitsSource
 		}
 	}
@@ -103,8 +102,8 @@ func highestFirst(a, b placement) int {
 	return cmp.Or(cmp.Compare(b.Height, a.Height), cmp.Compare(a.on.ID, b.on.ID))
 }
 
-// countStrangers works out how many more publishers without an advertisement there may
-// be; negative: any number. Indexers without the roles API do not tell.
+// countStrangers sets t.strangers to the number of publishers without an advertisement that may still be assigned, or
+// to -1 if there is no limit. Publishers on a plain indexer are not counted, because it reports no height.
 func (t *tally) countStrangers() {
 	if t.strangers = -1; t.v.MaxStrangers == 0 {
 		return
@@ -117,20 +116,20 @@ func (t *tally) countStrangers() {
 	}
 }
 
-// stale tells whether p has an owner, never had an advertisement, and is not announced.
+// stale reports whether p has an owner, never had an advertisement, and is not currently announced.
 func (t *tally) stale(p peer.ID) bool {
 	cs := t.copies[p]
 	return len(cs) > 0 && !t.wanted[p] && !slices.ContainsFunc(cs, func(c placement) bool { return !c.Stale })
 }
 
-// stopped says why a copy is one to go on from; empty if it is none.
+// stopped returns the reason why c should be the source of a handoff, or "" if it should not.
 func (t *tally) stopped(c placement) Reason {
 	_, holds := c.last()
 	switch {
 	case c.on.Lost || !holds && !c.on.Plain:
 		return ""
 	case c.on.Plain && !c.on.Frozen:
-		return "" // it cannot be made to stop
+		return "" // a plain indexer cannot be closed
 	case c.on.Frozen:
 		return ReasonFrozen
 	case c.Role == admin.RoleHolder:
@@ -143,9 +142,11 @@ func (t *tally) stopped(c placement) Reason {
 	return ""
 }
 
-// continued tells which copies another indexer goes on from. Indexers with roles
-// name the ad: of several that stopped at the same ad, each is continued once.
-// Plain indexers name only the indexer that they continue.
+// continued returns the set of indexers from which another indexer has taken over the publisher.
+//
+// Indexers with the roles API report the ad at which each range starts, which is matched against the ends of other
+// ranges. If several indexers stopped at the same ad, each needs a successor of its own. Plain indexers report only
+// the ID of their predecessor.
 func continued(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -184,8 +185,8 @@ func continued(copies []placement) map[*entry]bool {
 	return done
 }
 
-// runOf is the first of the ranges at the end that follow each other: an indexer that
-// was closed and opened again goes on from itself.
+// runOf returns the index at which the final run of contiguous ranges starts. Such a run arises when an indexer is
+// closed and then reopened where it stopped.
 func runOf(ranges []admin.Range) int {
 	n := max(len(ranges)-1, 0)
 	for n > 0 && ranges[n-1].To == ranges[n].From {
@@ -194,16 +195,16 @@ func runOf(ranges []admin.Range) int {
 	return n
 }
 
-// end is where a range of an indexer stops.
+// end is the end of one of an indexer's ranges.
 type end struct {
 	on        *entry
-	last      bool // it has no newer range
+	last      bool // the indexer has no newer range
 	continued bool
 }
 
-// match finds the end that an indexer goes on from: the end of the named indexer. If the
-// named indexer has left the pool, match prefers an end whose indexer has newer ranges, since
-// some indexer must have continued that end. Otherwise it takes the first end.
+// match returns the end at which the indexer from took over, or nil. If named is set, the end must belong to that
+// indexer. Otherwise, for example if the predecessor has left the pool, match prefers an end whose indexer has newer
+// ranges, because some indexer must have continued from there. Failing that, it returns the first end.
 func match(ends []*end, from *entry, named peer.ID) *end {
 	var best *end
 	for _, e := range ends {
@@ -223,7 +224,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			break
 		}
 		if t.ownsNow(from.on, s.publisher) {
-			continue // this plan gave it to the indexer that had stopped
+			continue // this plan has already made the source an owner again
 		}
 		e := t.choose(s.publisher)
 		if e == nil {
@@ -231,7 +232,8 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			break
 		}
 		why := t.stopped(from)
-		// A holder can go on itself, and an indexer that cannot fetch older ads begins anew.
+		// Assign instead of handing off if the holder resumes its own range, or if the new owner could not fetch the
+		// older ads later and must start from the beginning.
 		if e == from.on || t.lacksBeginning(placement{on: e, Held: Held{Publisher: s.publisher, Continued: from.on.ID}}) {
 			steps = append(steps, t.toAssign(s, e, why))
 			continue
@@ -288,7 +290,7 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 	return Step{Kind: Assign, Publisher: s.publisher, Indexer: e.ID, Why: why}
 }
 
-// closeSurplus closes owners too many, those that are least advanced.
+// closeSurplus appends steps that close the surplus owners, the least advanced first.
 func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	if s.surplus <= 0 {
 		return steps
@@ -297,7 +299,7 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	for i, c := range t.copies[s.publisher] {
 		if t.owns(c) {
 			if !c.on.Reachable {
-				return steps // what it says is old
+				return steps // its reported height is out of date
 			}
 			owners = append(owners, &t.copies[s.publisher][i])
 		}

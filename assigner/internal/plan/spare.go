@@ -13,32 +13,32 @@ import (
 )
 
 const (
-	// enoughDays is for how long the disks of the other indexers have to last.
+	// enoughDays is the number of days for which the disks of the remaining indexers must last.
 	enoughDays = 90
-	// anyTakes is a load, in multihashes a second, that every indexer can take: a
-	// hundredth of what two cores do (doc/reference/benchmarks.md).
+	// anyTakes is a load, in multihashes per second, that any indexer is assumed to sustain. It is one hundredth of
+	// the throughput of two cores (doc/reference/benchmarks.md).
 	anyTakes = 90_000
 )
 
-// Advice is an indexer that the pool could do without, and what its drain would cost.
+// Advice names an indexer that the pool does not need, and estimates the cost of draining it.
 type Advice struct {
 	Indexer peer.ID `json:",omitempty"`
-	Admin   string  `json:",omitempty"` // its admin URL
-	// Why says why there is no such indexer; empty if there is one.
+	Admin   string  `json:",omitempty"` // the indexer's admin URL
+	// Why explains why no indexer can be removed. It is empty if Indexer is set.
 	Why string `json:",omitempty"`
-	// Owned and Held are the publishers that would move. Of Fetched of them others would
-	// have to fetch content, at most Bytes.
+	// Owned and Held are the numbers of publishers that the indexer owns and holds. Fetched is the number of those
+	// for which other indexers would have to fetch content, and Bytes is an upper bound on that content.
 	Owned   int   `json:",omitzero"`
 	Held    int   `json:",omitzero"`
 	Fetched int   `json:",omitzero"`
 	Bytes   int64 `json:",omitzero"`
-	// FullDays is when the other disks would be full, in days; 0 if they do not grow.
+	// FullDays is the number of days until the remaining disks would be full, or 0 if usage is not growing.
 	FullDays float64 `json:",omitzero"`
 }
 
-// Advise finds the indexer with the least content without which the others could go on
-// for 90 days: with as many copies as wished while one of them is down, on their disks at
-// the growth seen, and without more load than an indexer can take. It is pure.
+// Advise finds the indexer with the least content that the pool could do without for 90 days. The remaining indexers
+// must be able to keep the desired number of replicas while one of them is down, have enough disk space at the
+// observed growth rate, and sustain the load. Advise is pure.
 func Advise(v View) Advice {
 	var able []*Indexer
 	var room, growth, load, most float64
@@ -47,7 +47,7 @@ func Advise(v View) Advice {
 		growth += ix.Growth
 		switch {
 		case ix.Lost || ix.Draining:
-			room -= float64(ix.Stored) // others have to take that
+			room -= float64(ix.Stored) // its content must move to the others
 		case !ix.takes() || ix.Standby || ix.Plain || ix.Room < 0:
 		case !ix.Watched:
 			return Advice{Why: fmt.Sprintf("the growth of indexer %s is not known: it takes a day to see", ix.ID)}
@@ -89,7 +89,7 @@ func Advise(v View) Advice {
 	return Advice{Why: fmt.Sprintf("without any of them, the disks of the others would be full in %.0f days", longest)}
 }
 
-// load is that of the publishers it owns, in multihashes a second.
+// load returns the total ingest rate of the publishers that ix owns, in multihashes per second.
 func (ix *Indexer) load() (sum float64) {
 	for i := range ix.Held {
 		if ix.Held[i].Role == admin.RoleOwner {
@@ -99,7 +99,7 @@ func (ix *Indexer) load() (sum float64) {
 	return sum
 }
 
-// daysLeft is how long room lasts, both in bytes, at a growth in bytes a second.
+// daysLeft returns the number of days until room bytes are used up, at growth bytes per second.
 func daysLeft(room, growth float64) float64 {
 	switch {
 	case room <= 0:
@@ -110,8 +110,7 @@ func daysLeft(room, growth float64) float64 {
 	return room / growth / (24 * time.Hour).Seconds()
 }
 
-// retiring is what it costs to drain an indexer. The disks of the others then last for
-// days.
+// retiring returns the Advice to drain ix. days is how long the remaining disks would last.
 func retiring(v View, ix *Indexer, days float64) Advice {
 	a := Advice{Indexer: ix.ID}
 	if !math.IsInf(days, 1) {
@@ -127,7 +126,7 @@ func retiring(v View, ix *Indexer, days float64) Advice {
 		}
 	}
 	v.Indexers = slices.Clone(v.Indexers)
-	for i := range v.Indexers { // only its publishers matter now
+	for i := range v.Indexers { // keep only the publishers of ix
 		all := v.Indexers[i].Held
 		v.Indexers[i].Held = nil
 		for k := range all {

@@ -9,15 +9,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Needing returns the publishers that would have too few whole copies without the
-// indexer. If there are any, drain the indexer before it leaves the pool. Only what other
-// indexers were read to have counts.
+// Needing returns the publishers that would have too few complete replicas without the indexer. If there are any, the
+// indexer must be drained before it leaves the pool. Only content that the other indexers have reported counts.
 func Needing(v View, indexer peer.ID) []peer.ID {
 	t := newTally(v)
 	return t.publishersOn(indexer, func(c placement) bool { return !c.on.Lost && t.needs(c) })
 }
 
-// publishersOn returns, ascending, the publishers that have a wanted placement on the indexer.
+// publishersOn returns the publishers whose placement on the indexer satisfies wanted, sorted by ID.
 func (t *tally) publishersOn(indexer peer.ID, wanted func(placement) bool) (publishers []peer.ID) {
 	for p, cs := range t.copies {
 		if slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == indexer && wanted(c) }) {
@@ -38,9 +37,8 @@ func (t *tally) needs(c placement) bool {
 	return left == 0 || left < wish && (e.Plain || left < t.copiesOn(p, func(placement) bool { return true }, 0, wish))
 }
 
-// Surplus returns the releases that remove what holders keep although others have
-// enough whole copies. An operator has to request them: Plan removes nothing that is
-// in surplus.
+// Surplus returns the releases that remove content from holders where other indexers have enough complete replicas.
+// An operator has to request these steps; Plan never removes surplus content.
 func Surplus(v View) []Step {
 	t := newTally(v)
 	var steps []Step
@@ -56,7 +54,7 @@ func Surplus(v View) []Step {
 	return steps
 }
 
-// surplus goes over the holders of p, the fullest first.
+// surplus appends the releases for p's redundant holders, starting with the one that has the least free space.
 func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	holders := slices.DeleteFunc(slices.Clone(t.copies[p]), func(c placement) bool {
 		return c.Role != admin.RoleHolder || !c.on.Reachable || c.on.refused[p]
@@ -78,9 +76,8 @@ func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	return steps
 }
 
-// LackingCopies returns the publishers that the indexer has a part of, and of which the other
-// indexers that answer have fewer whole copies than asked for, up to the last ad that the
-// indexer has. Frontends count in the same way.
+// LackingCopies returns the publishers for which the indexer has content, and for which the other reachable indexers
+// have fewer than copies complete replicas up to the indexer's newest ad. Frontends count replicas in the same way.
 func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 	if copies == 0 {
 		return nil

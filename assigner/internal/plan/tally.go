@@ -9,16 +9,15 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// maxPublishers bounds what one indexer is given, so that forged announces
-// cannot fill it with roles.
+// maxPublishers limits the number of publishers that one indexer owns, so that forged announces cannot fill it with
+// roles.
 const maxPublishers = 200_000
 
-// tally is a View made ready for questions, and kept up to date with the steps
-// planned so far.
+// tally is a View indexed for planning. It is updated to reflect the steps planned so far.
 type tally struct {
 	v         View
-	indexers  []*entry                // by ID, ascending
-	copies    map[peer.ID][]placement // by publisher, in the order of indexers
+	indexers  []*entry                // sorted by ID
+	copies    map[peer.ID][]placement // the roles for each publisher, in the order of indexers
 	bound     map[peer.ID]bool
 	denied    map[peer.ID]bool
 	busy      map[peer.ID]bool
@@ -26,37 +25,38 @@ type tally struct {
 	prefer    map[peer.ID][]*entry
 	bind      map[peer.ID][]*entry
 	scale     scale
-	strangers int     // how many more there may be; negative: any number
-	mean      float64 // load of a publisher nothing is known of
+	strangers int     // remaining quota under View.MaxStrangers; negative means no limit
+	mean      float64 // mean load of the active publishers; assumed for unmeasured ones
 }
 
-// entry is an Indexer with its lists as sets and its load.
+// entry is an Indexer with its lists converted to sets, and with its computed load.
 type entry struct {
 	Indexer
 	presets, refused, spent map[peer.ID]bool
 
-	weight     float64 // share of load it should have, about 1
-	load       int64   // of publishers owned, with those of this plan, see loadUnit
+	weight     float64 // relative share of the load that it should have; about 1
+	load       int64   // load of the owned publishers, including planned ones; see loadUnit
 	publishers int
 	index      float64 // see loadIndex
 }
 
-// placement is one role seen from its publisher.
+// placement is one indexer's role for one publisher.
 type placement struct {
 	on   *entry
-	Held       // with the steps planned so far
-	was  *Held // as the indexer says; nil: this plan makes it
+	Held       // the state after the steps planned so far
+	was  *Held // the reported state; nil if this plan creates the role
 }
 
-// owns tells whether the indexer takes the publisher's new ads, and is to go on doing so.
+// owns reports whether c is an active owner: its indexer ingests the publisher's new ads and will continue to.
 func (t *tally) owns(c placement) bool {
 	return c.Role == admin.RoleOwner && !c.on.Frozen && !c.on.Lost && !c.on.Draining && t.allowed(c.on, c.Publisher)
 }
 
-// counts tells whether the indexer's part of the chain is there, and will stay.
+// counts reports whether c's content counts toward replicas. It does if the indexer remains in the pool, that is, it
+// is neither lost nor draining.
 func (c placement) counts() bool { return !c.on.Lost && !c.on.Draining }
 
-// last is the newest range of what is held.
+// last returns the newest range of c.
 func (c placement) last() (r admin.Range, ok bool) {
 	if len(c.Ranges) == 0 {
 		return r, false
@@ -101,7 +101,7 @@ func newTally(v View) *tally {
 	return t
 }
 
-// wishedCopies is how many owners p should have.
+// wishedCopies returns the desired number of owners and replicas of p.
 func (t *tally) wishedCopies(p peer.ID) int {
 	if n, ok := t.v.Copies[p]; ok && n > 0 {
 		return n
@@ -109,23 +109,22 @@ func (t *tally) wishedCopies(p peer.ID) int {
 	return t.v.Replication
 }
 
-// allowed reports whether configuration lets the indexer have p.
+// allowed reports whether p is unpinned or pinned to e.
 func (t *tally) allowed(e *entry, p peer.ID) bool {
 	return !t.bound[p] || e.presets[p]
 }
 
-// candidate tells whether an indexer can be given publishers at all.
+// candidate reports whether e can be given another publisher.
 func (e *entry) candidate() bool {
 	return e.takes() && e.publishers < maxPublishers
 }
 
-// takes tells whether the indexer is in a state in which it can get publishers.
+// takes reports whether the indexer's state allows it to accept publishers.
 func (ix *Indexer) takes() bool {
 	return ix.Reachable && !ix.Frozen && !ix.Lost && !ix.Draining && !ix.NoNew
 }
 
-// canTake tells whether the indexer can become an owner of p. An indexer without the roles API that
-// has p already owns it.
+// canTake reports whether e can become an owner of p. A plain indexer that has any role for p already owns it.
 func (t *tally) canTake(e *entry, p peer.ID) bool {
 	return e.candidate() && !e.refused[p] && t.allowed(e, p) &&
 		!slices.ContainsFunc(t.copies[p], func(c placement) bool {
@@ -133,7 +132,7 @@ func (t *tally) canTake(e *entry, p peer.ID) bool {
 		})
 }
 
-// choose returns the indexer that should have p next, or nil.
+// choose returns the best new owner for p, or nil if no indexer can accept it.
 func (t *tally) choose(p peer.ID) *entry {
 	if some := t.among(t.prefer[p], p); some != nil && !some.Standby {
 		return some
@@ -154,15 +153,14 @@ func (t *tally) among(es []*entry, p peer.ID) *entry {
 	return best
 }
 
-// give counts p as owned by the indexer, going on where from stopped. It also
-// makes from a holder.
+// give records e as an owner of p. If from is set, e continues where from stops, and from becomes a holder.
 func (t *tally) give(e *entry, p, from peer.ID) {
 	end := ""
 	cs := t.copies[p]
 	for i := range cs {
 		switch c := &cs[i]; {
 		case from == "" || c.on.ID != from:
-		case c.on.Plain: // it goes on taking ads, unless it is frozen
+		case c.on.Plain: // it keeps ingesting unless it is frozen
 			end = whereStops(from)
 		default:
 			end = t.stop(c)
@@ -173,7 +171,7 @@ func (t *tally) give(e *entry, p, from peer.ID) {
 		c := &cs[i]
 		h.Height, h.Filling, h.Load, h.Weight = c.Height, c.Filling, c.Load, c.Weight
 		h.Ranges = append(slices.Clone(c.Ranges), admin.Range{From: end})
-		if last, ok := c.last(); ok && from == "" { // opened again
+		if last, ok := c.last(); ok && from == "" { // e resumes its own range
 			h.Ranges[len(h.Ranges)-1].From, h.Continued = last.To, c.Continued
 		}
 		c.Held = h
@@ -183,8 +181,8 @@ func (t *tally) give(e *entry, p, from peer.ID) {
 	t.credit(e, t.loadOf(p), 1)
 }
 
-// stop makes the indexer a holder, and returns the ad at which it stops. Only the indexer knows
-// that ad; for the plan, any name that no other ad has will do.
+// stop records c as a holder, and returns the ad at which its last range ends. If the range is still open, only the
+// indexer knows that ad, so the plan uses a unique placeholder.
 func (t *tally) stop(c *placement) (end string) {
 	if c.Role == admin.RoleOwner {
 		t.credit(c.on, -t.loadOf(c.Publisher), -1)
@@ -202,10 +200,10 @@ func (t *tally) stop(c *placement) (end string) {
 	return last.To
 }
 
-// whereStops stands for the ad at which an indexer will stop.
+// whereStops returns a placeholder for the ad at which the indexer will stop.
 func whereStops(indexer peer.ID) string { return "where " + indexer.String() + " stops" }
 
-// before reports whether the assigner chooses e before o.
+// before reports whether e is a better choice for a new owner than o.
 func (e *entry) before(o *entry) bool {
 	switch {
 	case e.Standby != o.Standby:
