@@ -14,30 +14,31 @@ import (
 )
 
 const (
-	bytesPerMultihash = 8.41           // doc/reference/benchmarks.md: settled, of 1e9
-	freezeAt          = 0.95           // of the disk
-	fade              = 12 * time.Hour // of measured loads, as package indexer
-	adEvery           = time.Minute    // for each publisher
+	bytesPerMultihash = 8.41           // for a compacted index of 1e9; see doc/reference/benchmarks.md
+	freezeAt          = 0.95           // fraction of the disk at which a node freezes
+	fade              = 12 * time.Hour // time constant of load measurements, as in package indexer
+	adEvery           = time.Minute    // interval between the ads of a publisher
 )
 
-// publisher has a chain that grows at a steady rate.
+// publisher is a simulated publisher, whose chain grows at a constant rate.
 type publisher struct {
 	id      peer.ID
-	rate    float64       // multihashes a second
-	born    time.Duration // when it is announced
-	before  uint64        // ads in its chain by then
+	rate    float64       // multihashes per second
+	born    time.Duration // time of its first announce
+	before  uint64        // length of its chain at that time
 	roles   []*role
-	wounded bool // a node that had something of it was lost
-	// When the publisher last had an owner, and when it last had no owner too many.
+	wounded bool // a node with a role for it was lost
+	// owned is the last time at which the publisher had an owner, and few the last time at which it had no surplus
+	// owner.
 	owned, few time.Duration
 }
 
-// ads is how many ads the chain has.
+// ads returns the length of the chain at time now.
 func (p *publisher) ads(now time.Duration) uint64 {
 	return p.before + uint64(max(now-p.born, 0)/adEvery)
 }
 
-// at is what a node is to the publisher, nil if nothing.
+// at returns the role of n for the publisher, or nil if it has none.
 func (p *publisher) at(n *node) *role {
 	if i := slices.IndexFunc(p.roles, func(r *role) bool { return r.n == n }); i >= 0 {
 		return p.roles[i]
@@ -45,10 +46,9 @@ func (p *publisher) at(n *node) *role {
 	return nil
 }
 
-// AddPublishers has count publishers announced, evenly over a time from now on.
-// Their rates are Zipf's with exponent s and make total multihashes a second,
-// each has history seconds of them in its chain already, and which is large is
-// chance.
+// AddPublishers adds count publishers, whose first announces are spread evenly from now until now+over. Their rates
+// follow a Zipf distribution with exponent s, in random order, and sum to total multihashes per second. Each chain
+// starts with the ads of a period of length history.
 func (w *World) AddPublishers(count int, s, total float64, history, over time.Duration) {
 	rates, sum := make([]float64, count), 0.0
 	for k := range rates {
@@ -67,31 +67,31 @@ func (w *World) AddPublishers(count int, s, total float64, history, over time.Du
 	}
 }
 
-// node is an indexer.
+// node is a simulated indexer.
 type node struct {
 	id               peer.ID
-	at               int     // in World.nodes
+	at               int     // index in World.nodes
 	disk, used       float64 // bytes
 	up, frozen, lost bool
-	down             time.Duration // since when it is not up
+	down             time.Duration // time at which it went down
 }
 
-// takes tells whether the node takes new ads.
+// takes reports whether the node ingests new ads.
 func (n *node) takes() bool { return n.up && !n.frozen }
 
-// role is what a node is to a publisher.
+// role is the state of one node for one publisher.
 type role struct {
 	n         *node
 	owner     bool
 	continued peer.ID
-	ranges    []admin.Range // replaced, never edited; ads are named by their number
-	height    uint64        // of the newest ad that it has
-	stored    uint64        // ads
-	weight    float64       // how much of the last hours its load was measured
-	filled    time.Duration // when a backfill ends; 0: there is none
+	ranges    []admin.Range // copy-on-write; ads are named by their height
+	height    uint64        // height of the newest ad that the node has
+	stored    uint64        // number of ads stored
+	weight    float64       // fraction of the averaging window in which load was measured
+	filled    time.Duration // time at which the backfill ends; 0 if there is none
 }
 
-// name is that of the ad with a number.
+// name returns the name of the ad at the given height.
 func name(height uint64) string {
 	if height == 0 {
 		return ""
@@ -99,7 +99,7 @@ func name(height uint64) string {
 	return strconv.FormatUint(height, 10)
 }
 
-// held is the role as the node reports it.
+// held returns the role as the node reports it to an assigner.
 func (r *role) held(p *publisher) assigner.Held {
 	h := assigner.Held{
 		Publisher: p.id, Role: admin.RoleHolder, Continued: r.continued, Ranges: r.ranges, Height: r.height, Mark: name(r.height),
@@ -116,13 +116,13 @@ func (r *role) stop() {
 	r.filled = 0
 	if last := len(r.ranges) - 1; last >= 0 && r.ranges[last].To == "" {
 		r.ranges = slices.Clone(r.ranges)
-		if r.ranges[last].To = name(r.height); r.ranges[last].To == r.ranges[last].From { // nothing came
+		if r.ranges[last].To = name(r.height); r.ranges[last].To == r.ranges[last].From { // the range is empty
 			r.ranges = r.ranges[:last]
 		}
 	}
 }
 
-// open makes the node an owner that goes on where it stopped.
+// open makes the node an owner that resumes where it stopped.
 func (r *role) open() {
 	r.owner = true
 	if n := len(r.ranges); n == 0 {
@@ -132,7 +132,7 @@ func (r *role) open() {
 	}
 }
 
-// advance lets all nodes take in what was published during a tick.
+// advance makes all nodes ingest what was published during one tick.
 func (w *World) advance() {
 	kept := math.Exp(-w.cfg.Tick.Seconds() / fade.Seconds())
 	for _, n := range w.nodes {
@@ -168,7 +168,7 @@ func (w *World) freeze(n *node) {
 	}
 }
 
-// thaw gives the node so many times the disk. It goes on with what it still owns.
+// thaw multiplies the node's disk size by times and unfreezes it. It resumes the publishers that it still owns.
 func (w *World) thaw(n *node, times float64) {
 	n.disk *= times
 	n.frozen = false
@@ -181,7 +181,8 @@ func (w *World) thaw(n *node, times float64) {
 
 func (w *World) crash(n *node) { n.up, n.down = false, w.now }
 
-// do does a step, unless a node that it needs cannot.
+// do executes a step and reports whether it succeeded. A step fails if a node that it needs is down or in the wrong
+// state.
 func (w *World) do(s assigner.Step) bool {
 	node := func(id peer.ID) *node {
 		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Table is a table of a report, written as Markdown.
+// Table is a table in a report. String formats it as Markdown.
 type Table struct {
 	Columns []string
 	Rows    [][]string
@@ -43,14 +43,14 @@ func (t *Table) String() string {
 	return b.String()
 }
 
-// Plot is a drawing of curves over virtual time.
+// Plot is a line chart over virtual time.
 type Plot struct {
 	Title, Unit string
 	Curves      []Curve
-	From        float64 // where the vertical axis begins
+	From        float64 // lowest value on the vertical axis
 }
 
-// Curve is one line of a Plot, and Name its legend if not empty.
+// Curve is one line of a Plot. Name, if not empty, appears in the legend.
 type Curve struct {
 	Name string
 	At   []time.Duration
@@ -66,7 +66,7 @@ const (
 
 var plotColours = []string{"#1f77b4", "#d62728", "#2ca02c", "#9467bd", "#ff7f0e", "#8c564b", "#e377c2", "#7f7f7f", "#bcbd22", "#17becf"}
 
-// SVG draws the plot.
+// SVG renders the plot as an SVG image.
 func (p Plot) SVG() []byte {
 	end, top := time.Second, p.From
 	for _, c := range p.Curves {
@@ -99,7 +99,7 @@ func (p Plot) SVG() []byte {
 		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="1.3" points="`, colour)
 		every := max(len(c.At)/maxPoints, 1)
 		for n := 0; n < len(c.At); n += every {
-			peak := c.Y[n] // of what one point stands for
+			peak := c.Y[n] // maximum of the samples that this point represents
 			for _, v := range c.Y[n:min(n+every, len(c.Y))] {
 				peak = max(peak, v)
 			}
@@ -115,7 +115,7 @@ func (p Plot) SVG() []byte {
 	return b.Bytes()
 }
 
-// curve is what of makes of each sample.
+// curve returns a Curve that plots the given function for each sample.
 func (w *World) curve(name string, of func(sample) float64) Curve {
 	c := Curve{Name: name}
 	for _, s := range w.samples {

@@ -9,31 +9,31 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// watch is what was measured of a World.
+// watch holds the measurements of a World.
 type watch struct {
 	samples                          []sample
-	planning                         []time.Duration // what each plan took on this machine
-	moves                            int             // for balance
+	planning                         []time.Duration // real time that each plan took
+	moves                            int             // number of balancing moves
 	longestOwnerless, longestSurplus time.Duration
-	unexplained                      int // publishers without a whole copy although no node was lost that had a part
+	unexplained                      int // number of unexplained losses; see World.chains
 }
 
-// sample is the pool at one time. Loads are in multihashes a second.
+// sample is a snapshot of the pool. Loads are in multihashes per second.
 type sample struct {
 	at                         time.Duration
-	noOwner, oneOwner, surplus int // publishers without owner, with as many as wished, and with more
+	noOwner, oneOwner, surplus int // publishers with no owner, 1 to Replication owners, and more
 	loads                      []float64
-	largest                    float64 // publisher
+	largest                    float64 // load of the largest publisher
 	maxToMean                  float64
 }
 
 func (w *watch) last() sample { return w.samples[len(w.samples)-1] }
 
-// goal is what balance promises for max/mean: 1.05 of an even load, or of what
-// the largest publisher alone makes of it.
+// goal returns the bound on maxToMean that balancing promises: 1.05 times the ratio for an even load, or for the
+// largest publisher alone if that is greater.
 func (s sample) goal() float64 { return 1.05 * max(s.largest*s.maxToMean/slices.Max(s.loads), 1) }
 
-// measure measures the truth, which the assigners may not know.
+// measure records a sample of the pool's actual state, which may differ from the assigners' views.
 func (w *World) measure() {
 	s := sample{at: w.now, loads: make([]float64, len(w.nodes))}
 	for _, p := range w.publishers {
@@ -75,8 +75,8 @@ func (w *World) measure() {
 	w.samples = append(w.samples, s)
 }
 
-// chains counts the publishers that had an owner, and of which no whole copy is left although none of
-// their nodes was lost. It is dear, so not part of a sample.
+// chains adds to w.unexplained the publishers that were ingested but have no complete replica, although none of their
+// nodes was lost. It is too expensive to run for every sample.
 func (w *World) chains() {
 	for _, p := range w.publishers {
 		var parts []holdings.Part
@@ -85,26 +85,27 @@ func (w *World) chains() {
 			parts = append(parts, holdings.Part{Ranges: r.ranges})
 			top = max(top, r.height)
 		}
-		// A copy goes on to the end of the chain, or to the newest ad that a node has taken.
+		// A replica ends either in an open range or at the newest ad that any node has ingested.
 		if top > 0 && !p.wounded && holdings.Copies(parts, admin.Range{}, 0, 1)+holdings.Copies(parts, admin.Range{To: name(top)}, 0, 1) == 0 {
 			w.unexplained++
 		}
 	}
 }
 
-// even tells whether load is as even as Plan promises, at the last sample.
+// even reports whether the load in the last sample is as even as Plan promises.
 func (w *World) even() bool { return w.last().maxToMean <= w.last().goal() }
 
-// allOwned tells whether each publisher has an owner that takes ads.
+// allOwned reports whether every publisher had an active owner in the last sample.
 func (w *World) allOwned() bool { return len(w.samples) > 0 && w.last().noOwner == 0 }
 
-// Shares between which balance in package assigner brings loads.
+// lowShare and highShare are the bounds, relative to an indexer's share, within which the planner brings its load.
 const lowShare, highShare = 0.8, 1.045
 
-// fewestMoves is how many moves are needed at least to bring loads near their mean: of each node with
-// too much the largest publishers that another one has room for, and of all others the largest that fill
-// the nodes with too little. None fills more than the node that lacks most. A publisher that is more than
-// the mean has a node of its own.
+// fewestMoves returns a lower bound on the number of moves needed to bring all loads near the mean.
+//
+// Each overloaded node first gives up its largest publishers that fit on another node. Then the largest of the
+// remaining publishers fill the underloaded nodes. One move fills at most the deficit of the least loaded node. A
+// publisher that is larger than the mean is assumed to have a node to itself.
 func (w *World) fewestMoves() (moves int) {
 	loads, total, nodes := make([][]float64, len(w.nodes)), 0.0, 0.0
 	var all []float64
@@ -154,7 +155,8 @@ func (w *World) fewestMoves() (moves int) {
 	return moves + most(more, lacking)
 }
 
-// most is how many of rates, which it sorts, the largest first, make sum; all if they do not.
+// most sorts rates in descending order, and returns how many of the largest are needed to reach sum. It returns
+// len(rates) if their total is less than sum.
 func most(rates []float64, sum float64) (n int) {
 	slices.SortFunc(rates, func(a, b float64) int { return cmp.Compare(b, a) })
 	for ; n < len(rates) && sum > 0; n++ {

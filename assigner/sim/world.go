@@ -1,16 +1,16 @@
-// Package sim runs pools that are too large, or too unlucky, to be had. The real [assigner.Plan]
-// decides which of the imitated indexers, called nodes, does what.
+// Package sim simulates pools that are too large, or fail too often, to test with real processes. The real
+// [assigner.Plan] assigns publishers to simulated indexers, which are called nodes.
 //
 //	publishers ──▶ nodes ── View ──▶ Plan of each Assigner
 //	                 ▲                  │
 //	                 └────── steps ─────┘
 //
-// Time is virtual and passes in ticks. In each, nodes take in what their publishers have published,
-// and each assigner plans and has its steps done. It plans with what it saw at its last tick, so two
-// assigners may disagree.
+// Time is virtual and advances in ticks. In each tick, the nodes ingest what their publishers have published, and
+// each assigner makes a plan and executes it. An assigner plans from the state that it saw in the previous tick, so
+// two assigners may disagree.
 //
-// A World is not safe for concurrent use. The same Config, seed included, gives the same run. Only the
-// time that plans take is measured on the machine.
+// A World is not safe for concurrent use. A run is determined by its Config, including the seed. Only the time spent
+// planning is measured with the real clock.
 package sim
 
 import (
@@ -24,39 +24,39 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// Config of a World. Zero values are the assigner's defaults where it has some.
+// Config configures a World. Zero values select the assigner's defaults, where it has any.
 type Config struct {
 	Seed        uint64
 	Nodes       int
-	DiskBytes   float64 // of each node
-	Capacity    float64 // multihashes a second that a backfill brings to a node
+	DiskBytes   float64 // disk size of each node
+	Capacity    float64 // backfill throughput of a node, in multihashes per second
 	Replication int
 	Network     Network
-	Poll        time.Duration // Tick, if that is 0
-	Tick        time.Duration // between two plans
+	Poll        time.Duration // used as Tick if Tick is 0
+	Tick        time.Duration // interval between plans
 	Grace       time.Duration
-	Moves       int           // for balance, an hour; negative: none
-	Assigners   int           // at once
-	Sample      time.Duration // between two measurements
-	// Plan makes the steps: assigner.Plan, or what it is compared with.
+	Moves       int           // balancing moves per hour; negative disables balancing
+	Assigners   int           // number of concurrent assigners
+	Sample      time.Duration // interval between measurements
+	// Plan is the planner. It defaults to assigner.Plan; set it to compare another strategy.
 	Plan func(assigner.View) []assigner.Step
 	// CallTimeout has no effect.
 	//
-	// Deprecated: use Tick, which all calls take.
+	// Deprecated: use Tick, which is the duration of every call.
 	CallTimeout time.Duration
 }
 
-// Network is what lies between assigners and nodes.
+// Network describes the network between assigners and nodes.
 type Network struct {
-	// Lost is the share of steps that do not reach their node.
+	// Lost is the fraction of steps that do not reach their node.
 	Lost float64
 	// Least and Most have no effect.
 	//
-	// Deprecated: use Config.Tick, which all calls take.
+	// Deprecated: use Config.Tick, which is the duration of every call.
 	Least, Most time.Duration
 }
 
-// World is a pool, and all that happens in it.
+// World is a simulated pool with its publishers, nodes and assigners.
 type World struct {
 	cfg        Config
 	now        time.Duration
@@ -68,7 +68,7 @@ type World struct {
 	watch
 }
 
-// NewWorld makes a pool of empty nodes and its assigners, at time 0.
+// NewWorld returns a pool of empty nodes and its assigners, at time 0.
 func NewWorld(cfg Config) *World {
 	cfg.Tick = cmp.Or(cfg.Tick, cfg.Poll, assigner.DefaultPollInterval)
 	cfg.Grace = cmp.Or(cfg.Grace, assigner.DefaultGrace)
@@ -98,7 +98,7 @@ func (w *World) Join() *node {
 	return n
 }
 
-// Lose takes a node away for good.
+// Lose removes a node permanently.
 func (w *World) Lose(n *node) {
 	w.crash(n)
 	n.lost = true
@@ -107,10 +107,10 @@ func (w *World) Lose(n *node) {
 	}
 }
 
-// RestartAssigner replaces the i-th by one that knows nothing.
+// RestartAssigner replaces assigner i with a new one that has no state.
 func (w *World) RestartAssigner(i int) { w.assigners[i] = &Assigner{w: w, began: w.now} }
 
-// Run goes on for d, in whole ticks.
+// Run advances the simulation by d, rounded up to a multiple of the tick.
 func (w *World) Run(d time.Duration) {
 	for end := w.now + d; w.now < end; {
 		w.now += w.cfg.Tick
@@ -124,8 +124,8 @@ func (w *World) Run(d time.Duration) {
 	}
 }
 
-// RunUntil goes on until it is so, judged at every sample, for at most limit,
-// and returns how long it took; false: it never was.
+// RunUntil advances the simulation until the given condition is true or limit has elapsed, checking once per sample
+// interval. It returns the elapsed virtual time and whether the condition was met.
 func (w *World) RunUntil(limit time.Duration, so func() bool) (time.Duration, bool) {
 	start := w.now
 	for w.now-start < limit {
@@ -137,15 +137,15 @@ func (w *World) RunUntil(limit time.Duration, so func() bool) (time.Duration, bo
 	return w.now - start, so()
 }
 
-// Assigner plans for the pool, together with others if there are several.
+// Assigner is a simulated assigner. Several can plan for the same pool independently.
 type Assigner struct {
 	w     *World
 	began time.Duration
-	seen  assigner.View // at the end of the last tick
-	moved float64       // moves for balance that it may make by now
+	seen  assigner.View // the pool at the end of the previous tick
+	moved float64       // token bucket of balancing moves that it may make
 }
 
-// act makes a plan and has it done. What does not reach a node is planned again.
+// act makes a plan and executes it. Steps that do not reach their node are planned again in a later tick.
 func (a *Assigner) act() {
 	w := a.w
 	if a.moved = min(a.moved+float64(w.cfg.Moves)*w.cfg.Tick.Hours(), float64(max(w.cfg.Moves/60, 1))); a.moved > 0 {
@@ -163,8 +163,8 @@ func (a *Assigner) act() {
 	a.seen = a.look()
 }
 
-// look is what the assigner knows of the pool. A node that was down when the assigner began is unread,
-// and counts as lost after the grace.
+// look returns the assigner's view of the pool. A node that has been down since before the assigner started is
+// reported as lost, and also contributes to View.Unread until the grace period ends.
 func (a *Assigner) look() assigner.View {
 	w := a.w
 	v := assigner.View{Replication: w.cfg.Replication, Indexers: make([]assigner.Indexer, len(w.nodes))}
@@ -191,7 +191,7 @@ func (a *Assigner) look() assigner.View {
 	return v
 }
 
-// FewestPublishers is Plan without moves for balance.
+// FewestPublishers is like Plan, but makes no balancing moves.
 //
 // Deprecated: use Plan.
 func FewestPublishers(v assigner.View) []assigner.Step {
