@@ -1,5 +1,5 @@
-// Package screen lays out what commands print for people: tables and running text, lines that
-// fit a terminal, and progress bars.
+// Package screen formats human-readable command output: tables, text wrapped to the width of the terminal, and
+// progress lines.
 package screen
 
 import (
@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	// Width is how many characters a line has at most on a terminal that does not tell its width.
+	// Width is the default width, in characters, of a terminal that does not report its size.
 	Width = 80
 
-	// Marks in front of a column's name. Where a terminal has no room for such a column, it is left
-	// out, or its cells stand below their rows.
+	// WideOnly and Below are prefixes for column names. If a table does not fit the terminal, a WideOnly column is
+	// omitted, and each cell of a Below column is printed under its row.
 	WideOnly = "-"
 	Below    = "+"
 )
 
-// Layout is how text is laid out. That for programs, the zero value, shortens nothing, leaves nothing out,
-// and has a line for each row of a table.
+// Layout controls how output is formatted. The zero value is for output that other programs read: it abbreviates and
+// omits nothing, and prints each table row on one line.
 type Layout struct {
-	Width  int // of a terminal's lines; 0: as for programs
+	Width  int // terminal width; 0 disables abbreviation and omission
 	Colors bool
-	Names  map[string]string // what a terminal shows in place of peer IDs
+	Names  map[string]string // names to show instead of peer IDs on a terminal
 }
 
-// For is the layout of what is written to w. With wide a terminal shows all that programs get.
+// For returns the Layout for output to w. If wide is true, nothing is abbreviated or omitted, even on a terminal.
 func For(w io.Writer, wide bool) (s Layout) {
 	if t, ok := w.(*terminal); ok {
 		s.Colors = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
@@ -43,13 +43,13 @@ func For(w io.Writer, wide bool) (s Layout) {
 	return s
 }
 
-// IsTerminal tells whether Open made w for a terminal.
+// IsTerminal reports whether w is a terminal writer returned by Open.
 func IsTerminal(w io.Writer) bool {
 	_, ok := w.(*terminal)
 	return ok
 }
 
-// Lines is running text.
+// Lines formats free-form text. On a terminal, it replaces peer IDs with their names or abbreviations.
 func (s Layout) Lines(all string) string {
 	if s.Width == 0 {
 		return all
@@ -57,7 +57,7 @@ func (s Layout) Lines(all string) string {
 	return text.ReplaceIDs(all, func(id string) string { return cmp.Or(s.Names[id], text.Short(id)) })
 }
 
-// Cut is a text that others wrote. A terminal shows at most so many characters of it.
+// Cut sanitizes untrusted text. On a terminal, it also truncates the text to the given number of characters.
 func (s Layout) Cut(all string, most int) string {
 	if s.Width == 0 {
 		most = 0
@@ -65,19 +65,19 @@ func (s Layout) Cut(all string, most int) string {
 	return api.PlainText(all, most)
 }
 
-// Cause is an error in a table.
+// Cause formats an error message for a table cell.
 func (s Layout) Cause(err string) string { return s.Cut(text.Cause(err), 2*s.Width) }
 
 const red, yellow, green = "31", "33", "32"
 
-// colors of words for states.
+// colors maps state names to ANSI color codes.
 var colors = map[string]string{
 	"critical": red, "failed": red, "down": red, "lost": red, "crashing": red, "refusing-token": red, "standalone": red, "not findable": red,
 	"warning": yellow, "frozen": yellow, "unknown": yellow, "inactive": yellow, "waiting": yellow, "not fetched": yellow, "never fetched": yellow, "takes nothing new": yellow,
 	"active": green, "indexed": green, "ok": green,
 }
 
-// Paint gives a word for a state its colour.
+// Paint colors word if it is a state name and colors are enabled.
 func (s Layout) Paint(word string) string {
 	if color := colors[word]; s.Colors && color != "" {
 		return "\x1b[" + color + "m" + word + "\x1b[0m"
@@ -85,8 +85,9 @@ func (s Layout) Paint(word string) string {
 	return word
 }
 
-// Table is a table with a line at its end. head names the columns, which may be marked; nil: they have no
-// names. Of cells only what prints is shown, and each of their lines if they stand below a row.
+// Table formats rows as a table that ends with a newline. head holds the column names, each optionally prefixed with
+// WideOnly or Below; if it is nil, there is no header. Unprintable characters are removed from the cells. A cell
+// keeps its line breaks only if it is printed under its row.
 func (s Layout) Table(head []string, rows [][]any) string {
 	if head != nil {
 		names := make([]any, len(head))
@@ -106,7 +107,8 @@ func (s Layout) Table(head []string, rows [][]any) string {
 			value := strings.Join(parts, "\n")
 			cells[r] = append(cells[r], value)
 			widths[n] = max(widths[n], utf8.RuneCountInString(value))
-			apart[n] = s.Width > 0 && marked(n, WideOnly+Below) && (r == 0 || apart[n] && value == "") // it is empty
+			// On a terminal, omit an optional column if all its cells are empty.
+			apart[n] = s.Width > 0 && marked(n, WideOnly+Below) && (r == 0 || apart[n] && value == "")
 		}
 	}
 	for s.Width > 0 {
@@ -142,24 +144,24 @@ func (s Layout) Table(head []string, rows [][]any) string {
 	return out.String()
 }
 
-// gap is between two columns.
+// gap is the number of spaces between columns.
 const gap = 2
 
-// plain is what prints of a line, with its indentation.
+// plain removes unprintable characters from line, and preserves its indentation.
 func plain(line string) string {
 	return line[:len(line)-len(strings.TrimLeft(line, " "))] + api.PlainText(line, 0)
 }
 
-// Text is made of lines for people. Of what others wrote, only what prints is in them.
+// Text builds human-readable output line by line. Line removes unprintable characters, so its arguments may be
+// untrusted.
 type Text struct{ strings.Builder }
 
-// Line adds a line.
+// Line appends a formatted line.
 func (t *Text) Line(format string, args ...any) {
 	t.WriteString(plain(fmt.Sprintf(format, args...)) + "\n")
 }
 
-// foldTo breaks a line at spaces so that it fits. What follows the first break is indented. A word that fits
-// no line stays whole.
+// foldTo wraps line at spaces to fit width, and indents the continuation lines. It never splits a word.
 func foldTo(line string, indent, width int) string {
 	all, last := "", ""
 	for word := range strings.SplitAfterSeq(line, " ") {

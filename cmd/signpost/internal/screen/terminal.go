@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// terminal is a writer to a terminal that breaks long lines at spaces, and keeps the line of Progress below them.
+// terminal writes to a terminal. It wraps long lines at spaces, and keeps the progress line below all other output.
 // It is safe for concurrent use.
 type terminal struct {
 	file *os.File
@@ -26,11 +26,11 @@ type terminal struct {
 
 const (
 	clearLine = "\r\x1b[K"
-	// cutLine has a terminal leave out what would be beyond its edge, until wrapLine.
+	// cutLine turns off the terminal's automatic wrapping, so that long lines are clipped. wrapLine turns it back on.
 	cutLine, wrapLine = "\x1b[?7l", "\x1b[?7h"
 )
 
-// Open returns w, and if it is a terminal, a writer that breaks long lines for it.
+// Open returns a writer that wraps long lines if w is a terminal. Otherwise it returns w.
 func Open(w io.Writer) io.Writer {
 	if f, ok := w.(*os.File); ok {
 		if _, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
@@ -40,7 +40,7 @@ func Open(w io.Writer) io.Writer {
 	return w
 }
 
-// Verbatim returns the file of a terminal, which breaks no lines, and any other w itself.
+// Verbatim undoes Open: it returns the underlying writer, which does not wrap lines.
 func Verbatim(w io.Writer) io.Writer {
 	if t, ok := w.(*terminal); ok {
 		return t.file
@@ -71,11 +71,11 @@ func (t *terminal) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// coloring is what Layout.Paint adds to words.
+// coloring matches the escape sequences that Layout.Paint adds.
 var coloring = regexp.MustCompile("\x1b\\[[0-9]+m")
 
-// Fold breaks whole lines at spaces so that they fit, and takes their colours. JSON and lines with other
-// control characters stay as they are.
+// Fold wraps newline-terminated lines at spaces to fit width. A line that is wrapped loses its colors. JSON, and
+// lines with carriage returns or other escape sequences, are left unchanged.
 func Fold(all string, width int) string {
 	var b strings.Builder
 	for line := range strings.Lines(all) {
@@ -89,7 +89,7 @@ func Fold(all string, width int) string {
 	return b.String()
 }
 
-// Help writes the text of --help, which fills the lines of a terminal.
+// Help writes the output of --help. On a terminal, it reflows the text to the terminal's width.
 func Help(w io.Writer, template string, data any) {
 	var functions map[string]any
 	if t, ok := w.(*terminal); ok {
@@ -98,17 +98,17 @@ func Help(w io.Writer, template string, data any) {
 	cli.HelpPrinterCustom(Verbatim(w), template, data, functions)
 }
 
-// lineEnd is one within a paragraph: lines of an example are indented.
+// lineEnd matches a line break within a paragraph. It does not match in examples, whose lines are indented.
 var lineEnd = regexp.MustCompile(`(\S)\n(\S)`)
 
-// FillHelp returns the function that breaks lines in the templates of help. It joins the lines of a paragraph
-// before, and has what a flag does stand below its name.
+// FillHelp returns the "wrap" function for help templates. The function reflows each paragraph to width, and puts the
+// description of a flag below its name.
 func FillHelp(width int) func(text string, indent int) string {
 	return func(text string, indent int) string {
 		text = strings.Replace(lineEnd.ReplaceAllString(text, "$1 $2"), "\t", "\n", 1)
 		lines := strings.Split(text, "\n")
 		for n, line := range lines {
-			if !strings.HasPrefix(line, "  ") { // else it is to be copied as it is
+			if !strings.HasPrefix(line, "  ") { // indented examples stay intact for copying
 				lines[n] = foldTo(line, 0, width-indent)
 			}
 		}
@@ -116,8 +116,8 @@ func FillHelp(width int) func(text string, indent int) string {
 	}
 }
 
-// Progress shows text in a line below all that is written to w, in place of the text before. An empty one ends
-// that. shown is false if w is no terminal.
+// Progress displays text on a line below all other output to w, replacing the previous progress text. An empty text
+// removes the line. Progress does nothing and returns false if w is not a terminal.
 func Progress(w io.Writer, text string) (shown bool) {
 	t, shown := w.(*terminal)
 	if !shown {
