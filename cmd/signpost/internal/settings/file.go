@@ -18,45 +18,45 @@ import (
 
 const (
 	FlagConfig = "config"
-	// MaxFileBytes is far beyond what all settings of all roles take.
+	// MaxFileBytes limits the size of a settings file. It is far more than all settings of all roles need.
 	MaxFileBytes = 1 << 20
 )
 
-// EnvPrefix begins the names of all environment variables.
+// EnvPrefix is the prefix of all environment variables.
 const EnvPrefix = "SIGNPOST_"
 
-// Env is the environment variable of a flag.
+// Env returns the environment variable for the named flag, in the form of a flag's EnvVars field.
 func Env(name string) []string {
 	return []string{EnvPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))}
 }
 
-// ConfigFlag names the settings file.
+// ConfigFlag returns the --config flag, which names the settings file.
 func ConfigFlag() cli.Flag {
 	return &cli.StringFlag{Name: FlagConfig, EnvVars: Env(FlagConfig), Usage: "YAML `FILE` with settings; flags and environment variables win; read again on SIGHUP"}
 }
 
-// JSONFlag has a command print JSON.
+// JSONFlag returns the --json flag, which makes a command print JSON.
 func JSONFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "json", EnvVars: Env("json"), Usage: "print JSON"}
 }
 
-// File is what a file says: a section for each role, in it the names of
-// that role's flags, and their values as they would stand on the command line.
+// File is a parsed settings file. It has one section per role, which maps the names of that role's flags to values in
+// command-line syntax.
 type File struct {
 	path     string
 	roles    Roles
 	lines    []string
-	sections map[string]map[string]fileValue // by role and name
+	sections map[string]map[string]fileValue // by role, then by flag name
 }
 
-// fileValue is one value, or the items of a list, and the line of its key.
+// fileValue holds a single value or the items of a list, and the line number of its key.
 type fileValue struct {
 	texts []string
 	line  int
 }
 
-// ReadFile reads a settings file. Every section and key must be known. A file may have several YAML documents, whose sections are
-// combined. The error lists all problems, each with its line.
+// ReadFile reads a settings file. Every section and key must be known. A file may have several YAML documents, whose
+// sections are combined. The error lists all problems, each with its line.
 func (rs Roles) ReadFile(path string) (*File, error) {
 	raw, text, err := readText(path)
 	if err != nil {
@@ -108,13 +108,13 @@ func (f *File) checkTags(n *yaml.Node) (errs []error) {
 	return errs
 }
 
-// continues reports whether n is an unquoted value that spans several lines. YAML joins them, so a setting that is indented too far
-// would become part of the previous value.
+// continues reports whether n is an unquoted value that spans several lines. YAML joins them, so a setting that is
+// indented too far would become part of the previous value.
 func (f *File) continues(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Line <= len(f.lines) && !strings.Contains(f.lines[n.Line-1], n.Value)
 }
 
-// Has tells whether the file has a section for a role.
+// Has reports whether the file has a section for role.
 func (f *File) Has(role string) bool { return f.sections[role] != nil }
 
 func (f *File) at(line int) string { return fmt.Sprintf("%s:%d", f.path, line) }
@@ -177,7 +177,8 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 	return errs
 }
 
-// unknownKey names the nearest key of the section, and the role that has it.
+// unknownKey returns the error for an unknown key. It suggests the most similar key of the section, and names another
+// section that has the key, if there is one.
 func (f *File) unknownKey(r Role, name string) error {
 	if name == FlagConfig {
 		return fmt.Errorf("%s.%s: a file names no other file; give --%s or %s", r.Name, name, FlagConfig, Env(FlagConfig)[0])
@@ -218,7 +219,7 @@ func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 	return fileValue{}, fmt.Errorf("give %s", ValueKind(f))
 }
 
-// Nearest is the known word most like another one.
+// Nearest returns the element of known that is most similar to word.
 func Nearest(known []string, word string) string {
 	flags := make([]cli.Flag, len(known))
 	for n, k := range known {
@@ -230,7 +231,7 @@ func Nearest(known []string, word string) string {
 	return slices.Min(known)
 }
 
-// ValueKind says in words what a flag takes.
+// ValueKind describes the type of value that f accepts, for use in messages.
 func ValueKind(f cli.Flag) string {
 	switch f.(type) {
 	case *cli.BoolFlag:

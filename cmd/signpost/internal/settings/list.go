@@ -9,26 +9,26 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// List is a flag that takes several values. It may be repeated, and commas may stand
-// between values. The list flag of cli cuts at each comma, also at one within a value.
+// List is a flag with several values, given by repeating the flag or separated by commas. Unlike cli.StringSliceFlag,
+// it does not split at a comma that is part of a value.
 type List struct {
 	cli.StringSliceFlag
-	cut func(text string) []string // returns the values in a text
+	cut func(text string) []string // splits an argument into values
 }
 
-// ListFlag takes addresses: URLs, multiaddrs, or ranges of IP addresses.
+// ListFlag returns a List of addresses: URLs, multiaddrs, or IP address ranges.
 func ListFlag(name, usage string) *List {
 	return &List{cli.StringSliceFlag{Name: name, Usage: usage, EnvVars: Env(name)}, cutAddresses}
 }
 
-// NameListFlag takes names, in which any comma may stand: the caller cuts them.
+// NameListFlag returns a List of names. Names may contain commas, so splitting is left to the caller.
 func NameListFlag(name, usage string) *List {
 	f := ListFlag(name, usage)
 	f.cut = func(text string) []string { return []string{text} }
 	return f
 }
 
-// listOf returns the values of a List, which Context.StringSlice does not know.
+// ListOf returns the values of the named List. Context.StringSlice does not work for a List.
 func ListOf(c *cli.Context, name string) []string {
 	if v, ok := c.Generic(name).(*listValue); ok {
 		return v.values
@@ -36,7 +36,7 @@ func ListOf(c *cli.Context, name string) []string {
 	return nil
 }
 
-// Apply is that of a cli.Flag.
+// Apply implements cli.Flag.
 func (f *List) Apply(set *flag.FlagSet) error {
 	v := &listValue{cut: f.cut}
 	if variable := envOf(f); variable != "" {
@@ -50,7 +50,7 @@ func (f *List) Apply(set *flag.FlagSet) error {
 type listValue struct {
 	cut    func(string) []string
 	values []string
-	set    bool // by Set, not by the environment
+	set    bool // values come from Set, not from the environment
 }
 
 func (v *listValue) String() string { return strings.Join(v.values, ",") }
@@ -64,13 +64,13 @@ func (v *listValue) Set(text string) error {
 }
 
 var (
-	// hasPath tells of a multiaddr or URL in whose path or query the next comma would stand.
+	// hasPath matches a multiaddr, or a URL with a path or query. A comma after it may be part of the address.
 	hasPath = regexp.MustCompile(`^([a-zA-Z][a-zA-Z0-9+.-]*://[^/?]*[/?]|/)`)
-	// beginsAddress tells of a multiaddr, a URL, or a host with a dot, a colon or nothing after it.
+	// beginsAddress matches the start of a new address: a multiaddr, a URL, a host with a dot or colon, or "none".
 	beginsAddress = regexp.MustCompile(`^(/|[^/]*[.:]|none$)`)
 )
 
-// cutAddresses cuts at the commas before which an address ends: not at one in a path.
+// cutAddresses splits text at the commas between addresses, but not at a comma within a path or query.
 func cutAddresses(text string) (values []string) {
 	for n, part := range strings.Split(text, ",") {
 		next := strings.TrimSpace(part)

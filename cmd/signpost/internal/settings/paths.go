@@ -26,7 +26,7 @@ func ExpandPaths(c *cli.Context) error {
 func expandFlag(c *cli.Context, f cli.Flag) error {
 	name := f.Names()[0]
 	if _, isList := f.(*List); isList {
-		paths := ListOf(c, name) // the flag's own slice
+		paths := ListOf(c, name) // aliases the flag's slice, so it is updated in place
 		for n, path := range paths {
 			expanded, err := userinput.ExpandHome(path)
 			if err != nil {

@@ -10,26 +10,26 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Live has, by flag, what puts a new value in force in a running process. The
-// values it is called with have been checked.
+// Live maps the name of each reloadable flag to the function that applies a new value to the running process. The
+// values are validated before the function is called.
 type Live map[string]func(*cli.Context)
 
-// Reloader knows the values in force. One goroutine uses it.
+// Reloader tracks the settings in effect and applies changes from the file. It is not safe for concurrent use.
 type Reloader struct {
-	settings *Settings // as they were read last
-	start    *Settings // as the process has started with them
+	settings *Settings // the most recently read settings
+	start    *Settings // the settings at startup
 	log      *slog.Logger
 	live     Live
-	running  map[string]*Settings // by flag: whose value is in force, if not that of start
+	running  map[string]*Settings // for each flag changed since startup, the settings whose value is in effect
 }
 
-// NewReloader takes the settings that a process has started with.
+// NewReloader returns a Reloader for a process that started with the settings s.
 func NewReloader(s *Settings, log *slog.Logger, live Live) *Reloader {
 	return &Reloader{settings: s, log: log, live: live, start: s, running: make(map[string]*Settings)}
 }
 
-// Reload reads the file and puts in force what differs and can be changed. All
-// of the file must be good, or nothing is changed.
+// Reload reads the file again and applies the changed settings that are reloadable. It logs the changes that need a
+// restart. If any part of the file is invalid, nothing is changed.
 func (r *Reloader) Reload() {
 	if r.settings.File == nil {
 		r.log.Info("no settings read again: there is no --" + FlagConfig + "; flags and variables change with a restart")
@@ -54,7 +54,9 @@ func (r *Reloader) Reload() {
 			r.log.Warn("setting differs: it needs a restart", "setting", name, "running", old, "new", new, "from", from)
 		default:
 			tell := func() { r.log.Info("setting changed", "setting", name, "old", old, "new", new, "from", from) }
-			told := r.log.Enabled(context.Background(), slog.LevelInfo) // a change of the log level is told at the lower one
+			// Log before the change if Info is enabled, and otherwise after it. A change of the log level is then
+			// reported if either the old or the new level allows it.
+			told := r.log.Enabled(context.Background(), slog.LevelInfo)
 			if told {
 				tell()
 			}
@@ -69,7 +71,7 @@ func (r *Reloader) Reload() {
 	r.settings = next
 }
 
-// read has what the file says now below the same flags and environment.
+// read resolves and validates the settings again, from the current file and the original flags and environment.
 func (r *Reloader) read() (*Settings, error) {
 	s := r.settings
 	file, err := s.File.roles.ReadFile(s.File.path)
@@ -83,7 +85,7 @@ func (r *Reloader) read() (*Settings, error) {
 	return next, next.Explain(s.Role.Check(next.Ctx))
 }
 
-// fileDiffers tells of a flag whether the file gives it another value than before.
+// fileDiffers reports whether the file's value for the named flag has changed since the previous read.
 func (r *Reloader) fileDiffers(next *Settings, name string) bool {
 	section := next.Role.Name
 	return !slices.Equal(r.settings.File.sections[section][name].texts, next.File.sections[section][name].texts)

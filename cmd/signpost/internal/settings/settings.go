@@ -1,6 +1,6 @@
-// Package settings gives a command its values from flags, environment variables and a YAML file,
-// in this order, and knows where each value is from. When the file changes, a Reloader puts the
-// new values in force that a running process can take.
+// Package settings resolves a command's settings from flags, environment variables and a YAML file, in that order of
+// precedence, and records the source of each value. A Reloader rereads the file and applies the changes that do not
+// need a restart.
 package settings
 
 import (
@@ -16,22 +16,21 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Role is a command whose settings may stand in a file.
+// Role is a command that can read its settings from a file.
 type Role struct {
 	Name string
 	Make func() *cli.Command
-	// Terminal: people may run it by hand. It then ends with its terminal, by SIGHUP, unless it
-	// has a file to read again.
+	// Terminal is true if the command may be run interactively. SIGHUP then ends it when its terminal closes, unless
+	// it has a settings file to reload.
 	Terminal bool
-	// Check finds what is wrong with the values without making, opening or announcing
-	// anything.
+	// Check validates the settings. It must not create, open or announce anything.
 	Check func(*cli.Context) error
 }
 
-// Roles are all roles that a file may have a section for.
+// Roles lists the roles for which a file may have a section.
 type Roles []Role
 
-// Names are those of all roles.
+// Names returns the names of all roles.
 func (rs Roles) Names() []string {
 	var names []string
 	for _, r := range rs {
@@ -40,7 +39,7 @@ func (rs Roles) Names() []string {
 	return names
 }
 
-// Named returns the role with a name.
+// Named returns the role with the given name, and whether it exists.
 func (rs Roles) Named(name string) (Role, bool) {
 	n := slices.IndexFunc(rs, func(r Role) bool { return r.Name == name })
 	if n < 0 {
@@ -49,7 +48,7 @@ func (rs Roles) Named(name string) (Role, bool) {
 	return rs[n], true
 }
 
-// Flags are the role's flags by name.
+// Flags returns the role's flags by name.
 func (r Role) Flags() map[string]cli.Flag {
 	flags := make(map[string]cli.Flag)
 	for _, f := range r.Make().Flags {
@@ -58,22 +57,22 @@ func (r Role) Flags() map[string]cli.Flag {
 	return flags
 }
 
-// Settings are the values in force for a role, and where each is from.
+// Settings holds the resolved values for a role, and the source of each.
 type Settings struct {
 	Role    Role
 	Command *cli.Command
-	Ctx     *cli.Context // has the values
-	File    *File        // nil: there is none
+	Ctx     *cli.Context // holds the values
+	File    *File        // nil if there is no settings file
 
-	parent  *cli.Context      // of Ctx: that of the command line
+	parent  *cli.Context      // the context of the command line; parent of Ctx
 	args    []string          // flags and arguments, as given
-	sources map[string]string // "flag", "env VARIABLE" or path:line; not there: the default
+	sources map[string]string // "flag", "env VARIABLE" or path:line; absent for a default
 }
 
-// Source is where the value of a flag is from.
+// Source returns the source of a flag's value: "flag", "env VARIABLE", path:line or "default".
 func (s *Settings) Source(flag string) string { return cmp.Or(s.sources[flag], "default") }
 
-// Given is how many values are not defaults.
+// Given returns the number of settings that were set explicitly.
 func (s *Settings) Given() (n int) {
 	for _, f := range s.Command.Flags {
 		if _, set := s.sources[f.Names()[0]]; set {
@@ -83,8 +82,8 @@ func (s *Settings) Given() (n int) {
 	return n
 }
 
-// Resolve takes args, which are those after the command's name, the environment
-// and the file together. extra are flags of a command about the role.
+// Resolve combines args, the environment and file, which may be nil, into the role's settings. args are the arguments
+// after the command's name. extra are additional flags to accept, for commands that inspect the role's settings.
 func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...cli.Flag) (*Settings, error) {
 	cmd := r.Make()
 	cmd.HelpName = parent.Command.HelpName
@@ -115,7 +114,7 @@ func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...c
 	return s, s.Explain(ExpandPaths(s.Ctx))
 }
 
-// envOf is the variable that has set a flag.
+// envOf returns the name of the environment variable that sets f, or "" if none does.
 func envOf(f cli.Flag) string {
 	for _, name := range f.(cli.DocGenerationFlag).GetEnvVars() {
 		if _, found := os.LookupEnv(name); found {
@@ -125,8 +124,8 @@ func envOf(f cli.Flag) string {
 	return ""
 }
 
-// takeFile applies the values in the file that no flag or environment variable overrides. It warns if the file has sections only for
-// other roles.
+// takeFile applies the values in the file that no flag or environment variable overrides. It warns if the file has
+// sections only for other roles.
 func (s *Settings) takeFile() error {
 	if s.File == nil {
 		return nil
@@ -155,7 +154,7 @@ func (s *Settings) takeFile() error {
 	return nil
 }
 
-// Texts is the value of a flag as text; a list has any number of them.
+// Texts returns the value of f as text: one string per item for a List, and a single string otherwise.
 func (s *Settings) Texts(f cli.Flag) []string {
 	name := f.Names()[0]
 	if _, list := f.(*List); list {
@@ -164,7 +163,8 @@ func (s *Settings) Texts(f cli.Flag) []string {
 	return []string{fmt.Sprint(s.Ctx.Value(name))}
 }
 
-// Shown is Texts without what is secret in URLs. All other secrets are in files, which flags name.
+// Shown is like Texts, but redacts credentials in URLs. Flags contain no other secrets, only the names of files that
+// hold them.
 func (s *Settings) Shown(f cli.Flag) []string {
 	var out []string
 	for _, text := range s.Texts(f) {
@@ -176,7 +176,7 @@ func (s *Settings) Shown(f cli.Flag) []string {
 const hidden = "(hidden)"
 
 var (
-	// userInfo is what stands before the host in a URL, also in one within another.
+	// userInfo matches the user information in a URL, including a percent-encoded URL nested in another.
 	userInfo    = regexp.MustCompile(`(?i)(://|%3A%2F%2F)[^/@\s?#]*?(@|%40)`)
 	secretQuery = regexp.MustCompile(`(?i)([?&][^=&]*(?:token|secret|password|key|signature)[^=&]*=)[^&]*`)
 )
@@ -185,8 +185,8 @@ func withoutSecrets(text string) string {
 	return secretQuery.ReplaceAllString(userInfo.ReplaceAllString(text, "${1}"+hidden+"${2}"), "${1}"+hidden)
 }
 
-// Explain adds to an error that names flags where their values are from, if not
-// from the command line.
+// Explain annotates err with the source of each flag that it mentions, if the value came from the environment or the
+// file.
 func (s *Settings) Explain(err error) error {
 	if err == nil {
 		return nil
@@ -206,11 +206,11 @@ func (s *Settings) Explain(err error) error {
 
 var namedFlag = regexp.MustCompile(`--([a-z0-9]+(?:-[a-z0-9]+)*)`)
 
-// Misused is an error of the person at the keyboard; it names the flag and the remedy and makes the exit
-// code 2.
+// Misused returns a usage error, which makes the process exit with code 2. The message should name the flag and the
+// remedy.
 func Misused(format string, args ...any) error { return cli.Exit(fmt.Sprintf(format, args...), 2) }
 
-// UsageError is the OnUsageError of all commands.
+// UsageError is the OnUsageError handler of all commands.
 func UsageError(c *cli.Context, err error, _ bool) error {
 	if _, name, unknown := strings.Cut(err.Error(), "not defined: -"); unknown {
 		return Misused("unknown flag --%s; did you mean %s? %s --help lists all", name, cmp.Or(cli.SuggestFlag(c.Command.Flags, name, false), "--help"), c.Command.HelpName)
@@ -218,7 +218,7 @@ func UsageError(c *cli.Context, err error, _ bool) error {
 	return Misused("%v%s; see %s --help", err, remedy(c, err), c.Command.HelpName)
 }
 
-// remedy says what the flag takes whose value could not be read.
+// remedy returns a hint about the expected type of value if err is a flag parse error, and "" otherwise.
 func remedy(c *cli.Context, err error) string {
 	name := badFlag.FindStringSubmatch(err.Error())
 	if name == nil {
@@ -232,6 +232,5 @@ func remedy(c *cli.Context, err error) string {
 	return ""
 }
 
-// badFlag finds the flag in errors of flag parsers: of the command line, and of
-// the environment.
+// badFlag extracts the flag name from the parse error for a command-line or environment value.
 var badFlag = regexp.MustCompile(`for (?:flag )?-{0,2}([a-z0-9-]+): `)

@@ -45,8 +45,8 @@ func syntaxProblem(text []byte) string {
 
 // findSyntaxError returns the first syntax error in text and its line, or 0 if there is none.
 //
-// The parser often reports the start of the enclosing section, or no line at all. The line is therefore found by bisection, as the
-// end of the shortest prefix that has the same error.
+// The parser often reports the start of the enclosing section, or no line at all. The line is therefore found by
+// bisection, as the end of the shortest prefix that has the same error.
 func findSyntaxError(text []byte) (line int, problem string) {
 	problem = syntaxProblem(text)
 	if problem == "" {
@@ -61,17 +61,19 @@ func findSyntaxError(text []byte) (line int, problem string) {
 	return 1 + sort.Search(len(ends), func(n int) bool { return syntaxProblem(text[:ends[n]]) == problem }), problem
 }
 
-// causedByTabs reports whether the error in a line disappears with one of the usual tab widths. A tab normally counts as one space,
-// which works unless a file mixes tabs and spaces.
+// causedByTabs reports whether the error in a line disappears with one of the usual tab widths. A tab is normally
+// treated as one space, which works unless a file mixes tabs and spaces.
 func causedByTabs(raw []byte, line int) bool {
 	return bytes.ContainsRune(raw, '\t') && slices.ContainsFunc([]int{2, 3, 4, 8}, func(width int) bool {
-		text, _ := userinput.Clean(bytes.ReplaceAll(raw, []byte("\t"), bytes.Repeat([]byte(" "), width))) // raw has passed Clean
+		// Clean cannot fail here, because it has already accepted raw.
+		text, _ := userinput.Clean(bytes.ReplaceAll(raw, []byte("\t"), bytes.Repeat([]byte(" "), width)))
 		next, _ := findSyntaxError(text)
 		return next == 0 || next > line
 	})
 }
 
-// syntaxError explains why text is not valid YAML. raw is the file as it was saved, and text is the result of userinput.Clean.
+// syntaxError explains why text is not valid YAML. raw is the file as it was saved, and text is the result of
+// userinput.Clean.
 func syntaxError(path string, raw, text []byte) error {
 	line := 0
 	for l := range bytes.Lines(text) {
