@@ -70,7 +70,7 @@ func (l *PeerList) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &l.Addrs)
 }
 
-// Discovery says which publishers an indexer accepts and how it polls them.
+// Discovery configures which publishers an indexer accepts and how it polls them.
 type Discovery struct {
 	FilterIPs   bool
 	UseAssigner bool // restricts the publishers further; Policy still applies
@@ -86,7 +86,8 @@ type PollOverride struct {
 	Interval, RetryAfter, StopAfter, DeactivateAfter admin.Duration
 }
 
-// PeerSet is all peers but Except if Allow is true, and only those in Except otherwise.
+// PeerSet is a set of peers. If Allow is true, it contains all peers except those in Except. Otherwise it contains
+// only those in Except.
 type PeerSet struct {
 	Allow  bool
 	Except []peer.ID
@@ -95,13 +96,13 @@ type PeerSet struct {
 // Contains reports whether id is in the set.
 func (s PeerSet) Contains(id peer.ID) bool { return s.Allow != slices.Contains(s.Except, id) }
 
-// Policy is Discovery.Policy.
+// Policy is the Discovery.Policy section of the configuration.
 type Policy struct {
 	PeerSet // the peers that are accepted as publishers and providers
 	// Publish and PublishExcept form the set of peers that may publish for other providers.
 	Publish       bool
 	PublishExcept []peer.ID
-	// PublishersForProvider replaces that set for single providers.
+	// PublishersForProvider overrides that set for individual providers.
 	PublishersForProvider []struct {
 		Provider peer.ID
 		PeerSet
@@ -127,7 +128,7 @@ func (p Policy) Rules() admin.Policy {
 	return rules
 }
 
-// Mirror is Ingest.AdvertisementMirror.
+// Mirror is the Ingest.AdvertisementMirror section of the configuration.
 type Mirror struct {
 	Read, Write        bool
 	Retrieval, Storage FileStore

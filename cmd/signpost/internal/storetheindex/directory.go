@@ -22,10 +22,10 @@ const MaxConfigBytes = 16 << 20
 // Dir is an open data directory. Its methods may be called concurrently.
 type Dir struct {
 	Config *Config
-	// Notes name the stores that are not read from the configured place inside the directory.
+	// Notes has a message for each store that is not read from its configured location inside the directory.
 	Notes     []string
-	Undecoded atomic.Int64 // multihashes that were left out
-	paths     [2]string    // of the datastore and the index
+	Undecoded atomic.Int64 // number of multihashes skipped because their values cannot be decoded
+	paths     [2]string    // paths of the datastore and the index
 	rows      *leveldb.DB
 	index     index
 }
@@ -97,7 +97,7 @@ func (d *Dir) openStores() (err error) {
 	return nil
 }
 
-// Close closes what Open has opened.
+// Close closes the datastore and the index.
 func (d *Dir) Close() error { return errors.Join(d.index.Close(), d.rows.Close()) }
 
 // checkIndexType returns an error unless the index is in a Pebble database that the import can reach.
@@ -115,7 +115,7 @@ func checkIndexType(kind, relayx string) error {
 	return nil
 }
 
-// explain says what people can do about a store that does not open or read.
+// explain adds the likely remedy to an error from opening or reading the store at path.
 func explain(path string, err error) error {
 	switch {
 	case err == nil:
@@ -128,7 +128,7 @@ func explain(path string, err error) error {
 	return fmt.Errorf("read %s: %w; if this is a copy, make it anew while storetheindex is stopped", path, err)
 }
 
-// Stamp changes when the daemon has run again.
+// Stamp returns a fingerprint of the stores' manifest and log files. It changes if the daemon has run again.
 func (d *Dir) Stamp() (stamp string, err error) {
 	for _, dir := range d.paths {
 		files, err := os.ReadDir(dir)
@@ -144,8 +144,9 @@ func (d *Dir) Stamp() (stamp string, err error) {
 	return stamp, nil
 }
 
-// lock takes the lock that a Pebble database has when it is open, shared with other readers. The
-// file stays as it is, so a read-only file system will do. A copy may have none.
+// lock acquires a shared lock on a Pebble lock file, which fails while the daemon has the database open. It does not
+// write to the file, so it works on a read-only file system. A missing file is not an error, because a copy may omit
+// it.
 func lock(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, os.ErrNotExist) {

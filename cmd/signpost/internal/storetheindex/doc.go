@@ -1,9 +1,10 @@
-// Package storetheindex reads the data directory of a storetheindex daemon that does not run, or a
-// copy of it. It changes nothing there, and does not read the daemon's private key.
+// Package storetheindex reads the data directory of a stopped storetheindex daemon, or a copy of it. It never
+// modifies the directory, and does not read the daemon's private key.
 //
-//	config      the settings (config.go), which also say where the stores are (locate.go)
-//	datastore/  LevelDB: providers, and how far each publisher's chain is applied (registry.go)
-//	valuestore/ Pebble (pebble.go): which multihashes belong to which records (index.go)
+//	config      the settings (config.go), including the locations of the stores (locate.go)
+//	datastore/  LevelDB: providers, and the progress of each publisher's chain (registry.go)
+//	valuestore/ Pebble (pebble.go): the mapping from multihashes to records (index.go)
 //
-// Everything there is foreign: what does not decode is left out and counted.
+// The data is treated as untrusted. Entries that cannot be decoded are skipped, and skipped multihashes are counted
+// in Dir.Undecoded.
 package storetheindex

@@ -9,38 +9,38 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
-	_ "github.com/multiformats/go-multihash/register/blake3" // record IDs
+	_ "github.com/multiformats/go-multihash/register/blake3" // the hash function of record IDs
 )
 
-// The first byte of a key of the index says what the rest is.
+// The first byte of an index key identifies its type.
 const (
-	keyMultihash = 1 // multihash → pieces, see idsOf
+	keyMultihash = 1 // multihash → log of record IDs; see idsOf
 	keyRecord    = 2 // ID → provider, context ID and metadata
 	keyContext   = 6 // hashes of provider and context ID → token
 )
 
-// halfID is the length of each part of an ID.
+// halfID is the length in bytes of each half of an ID.
 const halfID = 10
 
-// ID names a record: a hash of the provider, and a token for the context ID.
+// ID identifies a record. It consists of a hash of the provider and a token for the context ID.
 type ID [2 * halfID]byte
 
-// Record is what the index knows of a provider's context.
+// Record is the index entry for one provider and context ID.
 type Record struct {
 	ID                  ID
 	Provider            peer.ID
 	ContextID, Metadata []byte
 }
 
-// Records calls fn with the records that count, in the order of their IDs. fn must not keep the
-// slices.
+// Records calls fn for each live record, in ID order. fn must not retain the slices.
 func (d *Dir) Records(fn func(Record) error) error {
 	return d.each(Key{keyRecord}, Key{keyRecord + 1}, func(key Key, value []byte) error {
 		r, ok := decodeRecord(key[1:], value)
 		if !ok {
 			return nil
 		}
-		// A context that was added again after a removal has another token, if a newer program wrote the index.
+		// Newer versions of storetheindex give a context a new token if it is added again after a removal. Only the
+		// record with the current token is live.
 		id := idOf(r.Provider, r.ContextID)
 		token, err := d.get(keyContext, id[:])
 		if token != nil {
@@ -53,7 +53,7 @@ func (d *Dir) Records(fn func(Record) error) error {
 	})
 }
 
-// each calls fn with the keys from one on, below end, and their values. fn must not keep either.
+// each calls fn for each key in [from, end) and its value. fn must not retain either.
 func (d *Dir) each(from, end Key, fn func(key Key, value []byte) error) error {
 	it, err := d.index.iterate(from, end)
 	if err != nil {
@@ -71,7 +71,7 @@ func (d *Dir) each(from, end Key, fn func(key Key, value []byte) error) error {
 	return explain(d.paths[1], errors.Join(it.Error(), it.Close()))
 }
 
-// get returns a value of the index, nil if there is none.
+// get returns the value of an index key, or nil if the key does not exist.
 func (d *Dir) get(kind byte, key []byte) ([]byte, error) {
 	value, closer, err := d.index.Get(append([]byte{kind}, key...))
 	if notFound(err) {
@@ -99,7 +99,7 @@ func decodeRecord(id, value []byte) (r Record, ok bool) {
 	return Record{ID(id), provider, fields[1], fields[2]}, true
 }
 
-// idOf is the ID of a context that was never removed.
+// idOf returns the ID that a context has if it was never removed.
 func idOf(provider peer.ID, contextID []byte) ID {
 	return ID(append(hash([]byte(provider)), hash(contextID)...))
 }
@@ -107,13 +107,13 @@ func idOf(provider peer.ID, contextID []byte) ID {
 func hash(b []byte) []byte {
 	mh, err := multihash.Sum(b, multihash.BLAKE3, halfID)
 	if err != nil {
-		panic(err) // the function is registered
+		panic(err) // unreachable: BLAKE3 is registered
 	}
 	return mh[len(mh)-halfID:]
 }
 
-// Multihashes calls fn with each multihash from a place on, below end, and the IDs of its records,
-// which need not exist. fn must not keep the slices.
+// Multihashes calls fn for each multihash in [from, end), with the IDs of its records. The records may no longer
+// exist. fn must not retain the slices.
 func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error {
 	var ids []ID
 	return d.each(from, end, func(key Key, value []byte) error {
@@ -129,14 +129,16 @@ func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error 
 	})
 }
 
-// idsOf appends the IDs of a value to ids. The value has a piece for each time that the multihash
-// came into a record or left it:
+// idsOf decodes the value of a multihash key, appends the IDs of its current records to ids, and reports whether the
+// value is valid. The value is a log with one entry for each time that the multihash was added to or removed from a
+// record:
 //
-//	02 ID      it is in the record
-//	05 ID      no longer
-//	03 02 ID   no longer, older form
+//	02 ID      added
+//	05 ID      removed
+//	03 02 ID   removed (older encoding)
 //
-// Before a piece there may be the length of this and maybe more. The last piece of an ID counts.
+// An entry may be preceded by a varint, which is the length of one or more entries and is ignored. The last entry for
+// an ID wins.
 func idsOf(value []byte, ids []ID) ([]ID, bool) {
 	type piece struct {
 		id ID
@@ -171,7 +173,7 @@ func idsOf(value []byte, ids []ID) ([]ID, bool) {
 	return ids, true
 }
 
-// RecordsOf returns the records of a multihash, looked up as the daemon does.
+// RecordsOf returns the records for mh, using the same lookup as the daemon.
 func (d *Dir) RecordsOf(mh multihash.Multihash) (all []Record, err error) {
 	value, err := d.get(keyMultihash, mh)
 	if err != nil {
@@ -190,10 +192,10 @@ func (d *Dir) RecordsOf(mh multihash.Multihash) (all []Record, err error) {
 	return all, nil
 }
 
-// Key is a multihash in the index, or a place between them.
+// Key is the index key of a multihash, or a boundary between such keys.
 type Key []byte
 
-// Multihash returns a part of the key.
+// Multihash returns the multihash in k. The result aliases k.
 func (k Key) Multihash() multihash.Multihash { return multihash.Multihash(k[1:]) }
 
 func (k Key) valid() bool {
@@ -201,8 +203,8 @@ func (k Key) valid() bool {
 	return err == nil && n == len(k)-1
 }
 
-// Places divide the multihashes into 16 parts, each from one place to the next. Nearly all are SHA-256, by
-// the first digit of which they are divided, so the parts are of about the same size.
+// Places returns the 17 boundaries that divide the multihash keys into 16 partitions. Nearly all multihashes are
+// SHA-256, so splitting on the first hex digit of the digest gives partitions of similar size.
 func Places() []Key {
 	places := []Key{{keyMultihash}}
 	for digit := byte(1); digit < 16; digit++ {
@@ -211,18 +213,18 @@ func Places() []Key {
 	return append(places, Key{keyMultihash + 1})
 }
 
-// Left is about how many bytes the index has on disk from places on, each up to the end of its part.
+// Left estimates the bytes on disk that remain to be read, given the current position in each partition.
 func (d *Dir) Left(places []Key) (left uint64) {
 	for n, end := range Places()[1:] {
 		if bytes.Compare(places[n], end) < 0 {
-			bytes, _ := d.index.EstimateDiskUsage(places[n], end) // it fails only if the store is closed
+			bytes, _ := d.index.EstimateDiskUsage(places[n], end) // fails only if the store is closed
 			left += bytes
 		}
 	}
 	return left
 }
 
-// Sample returns up to n multihashes by chance, each once.
+// Sample returns up to n distinct multihashes, chosen at random.
 func (d *Dir) Sample(n int) (sample [][]byte, err error) {
 	it, err := d.index.iterate(Key{keyMultihash}, Key{keyMultihash + 1})
 	if err != nil {

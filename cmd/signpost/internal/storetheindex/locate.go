@@ -70,7 +70,7 @@ func localSuffixes(path string) (suffixes []string) {
 	return suffixes
 }
 
-// isStore reports whether dir holds a LevelDB or Pebble database. An unreadable directory counts as one, so
+// isStore reports whether dir holds a LevelDB or Pebble database. It returns true for an unreadable directory, so
 // that the import reports the permission error instead of opening the original.
 func isStore(dir string) bool {
 	entries, err := os.ReadDir(dir)
@@ -102,7 +102,7 @@ func checkComplete(dir string, stores []location) error {
 	return nil
 }
 
-// note tells the operator if the store is not simply the configured one inside dir. It is empty otherwise.
+// note returns a message for the operator, or "" if the store is read from its configured location inside dir.
 func (l location) note(dir string) string {
 	if l.outside {
 		return fmt.Sprintf("%s: reading %s, which is outside %s, because that directory has no copy of it", l.setting, l.path, dir)

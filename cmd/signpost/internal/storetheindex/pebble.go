@@ -12,11 +12,11 @@ import (
 	oldvfs "github.com/cockroachdb/pebble/vfs"
 )
 
-// mergerName is that of the daemon's merge function. Pebble opens a database only with that name. To read,
-// Pebble's own function will do: it joins all that was written for a key, the oldest first.
+// mergerName is the name of the daemon's merge operator, which Pebble requires in order to open the database. For
+// reading, Pebble's default operator is sufficient: it concatenates the values of a key, oldest first.
 const mergerName = "indexer.v1.binary.valueKeysMerger"
 
-// index is a database of one of Pebble's two major versions.
+// index is a database opened with either Pebble v1 or Pebble v2.
 type index struct {
 	database
 	iterate func(lower, upper []byte) (iterator, error)
@@ -38,8 +38,8 @@ type iterator interface {
 	Close() error
 }
 
-// openIndex opens a Pebble database of any format: the new version reads those from 13 on, and the
-// old one those before.
+// openIndex opens a Pebble database read-only. It uses Pebble v2 for format versions 13 and later, and Pebble v1 for
+// earlier ones.
 func openIndex(dir string) (index, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return index{}, err
@@ -70,7 +70,7 @@ type (
 func (files) Lock(name string) (io.Closer, error)    { return lock(name) }
 func (oldFiles) Lock(name string) (io.Closer, error) { return lock(name) }
 
-// quiet drops Pebble's messages. What it cannot go on after is a panic.
+// quiet is a Pebble logger that discards messages, and panics on fatal errors.
 type quiet struct{}
 
 func (quiet) Infof(string, ...any)              {}

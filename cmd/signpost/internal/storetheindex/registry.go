@@ -17,27 +17,27 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Registry is what the daemon knows besides its index.
+// Registry holds the daemon's state other than the index.
 type Registry struct {
-	Providers  []store.Provider // that lookups return; the last that was published for is the last
+	Providers  []store.Provider // the providers that lookups return, in ascending order of LastAdTime
 	Publishers map[peer.ID]Publisher
-	// Frozen: the daemon did not take content any more.
+	// Frozen is true if the daemon had stopped ingesting content.
 	Frozen bool
-	// Continued are frozen indexers from which the daemon took publishers over. They still have
-	// the older content.
+	// Continued lists the frozen indexers that handed publishers off to the daemon. They still have the older
+	// content.
 	Continued []peer.ID
 }
 
-// Publisher is what the daemon knows of a publisher.
+// Publisher is the daemon's state for one publisher.
 type Publisher struct {
-	// At is the last advertisement with which the daemon was done. It is undefined if the chain has to be
-	// applied from the first advertisement.
+	// At is the last advertisement that the daemon fully processed. It is undefined if the chain has to be applied
+	// from the first advertisement.
 	At      cid.Cid
-	Last    bool // it was the last to publish for some provider
+	Last    bool // it is the most recent publisher of some provider
 	Reached bool // its address is known
 }
 
-// Registry reads the datastore.
+// Registry reads the Registry from the datastore.
 func (d *Dir) Registry() (Registry, error) {
 	r := Registry{Publishers: make(map[peer.ID]Publisher)}
 	var rows []providerRow
@@ -46,7 +46,7 @@ func (d *Dir) Registry() (Registry, error) {
 	r.Frozen = frozen != nil
 	err = errors.Join(err, d.eachRow("/registry/pinfo/", func(id peer.ID, value []byte) {
 		var row providerRow
-		_ = json.Unmarshal(value, &row) // the key names the provider all the same
+		_ = json.Unmarshal(value, &row) // on error, the key still identifies the provider
 		if row.Publisher == id && row.PublisherAddr == "" && len(row.AddrInfo.Addrs) > 0 {
 			row.PublisherAddr = row.AddrInfo.Addrs[0] // as storetheindex does when it loads the row
 		}
@@ -66,8 +66,9 @@ func (d *Dir) Registry() (Registry, error) {
 	}))
 	slices.SortStableFunc(r.Providers, func(a, b store.Provider) int { return a.LastAdTime.Compare(b.LastAdTime) })
 
-	// A frozen daemon passes advertisements without their content, so a chain goes on from the last one
-	// before. That of a provider can be in the chain of an earlier publisher.
+	// A frozen daemon processes advertisements without storing their content, so a chain must resume from the last
+	// advertisement before the freeze. A provider's FrozenAt is ignored if it is in the chain of an earlier
+	// publisher.
 	slices.SortStableFunc(rows, func(a, b providerRow) int { return b.FrozenAtTime.Compare(a.FrozenAtTime) })
 	frozenAt := make(map[peer.ID][]cid.Cid)
 	for _, row := range rows {
@@ -94,7 +95,7 @@ func (d *Dir) Registry() (Registry, error) {
 	return r, err
 }
 
-// eachRow calls fn with the rows below a path whose last element is a peer ID.
+// eachRow calls fn for each row whose key has the given prefix and ends in a peer ID.
 func (d *Dir) eachRow(below string, fn func(id peer.ID, value []byte)) error {
 	it := d.rows.NewIterator(util.BytesPrefix([]byte(below)), nil)
 	defer it.Release()
@@ -106,7 +107,7 @@ func (d *Dir) eachRow(below string, fn func(id peer.ID, value []byte)) error {
 	return explain(d.paths[0], it.Error())
 }
 
-// row is nil if there is none.
+// row returns the value of a datastore key, or nil if the key does not exist.
 func (d *Dir) row(key string) ([]byte, error) {
 	value, err := d.rows.Get([]byte(key), nil)
 	if errors.Is(err, leveldb.ErrNotFound) {
@@ -115,7 +116,7 @@ func (d *Dir) row(key string) ([]byte, error) {
 	return value, explain(d.paths[0], err)
 }
 
-// providerRow is the JSON of a provider.
+// providerRow is the JSON form of a provider in the datastore.
 type providerRow struct {
 	AddrInfo              struct{ Addrs []string }
 	LastAdvertisement     cid.Cid
@@ -136,7 +137,7 @@ type extended struct {
 	Metadata []byte
 }
 
-// contexts are the values of an object whose keys say nothing: two contexts can have the same.
+// contexts holds the values of a JSON object. Its keys are ignored, because two contexts can have the same key.
 type contexts []struct {
 	Providers []extended
 	Override  bool
