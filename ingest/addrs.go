@@ -1,14 +1,14 @@
 package ingest
 
-// This file decides at which address a publisher is fetched.
+// This file selects the address from which a publisher's chain is fetched.
 //
-// Announces are unsigned, and anyone can replay a signed head, so neither proves that a publisher has
-// moved. The store keeps a short list of addresses for each publisher. The first is the primary address.
+// Announces are unsigned, and anyone can replay a signed head, so neither proves that a publisher has moved. The
+// store keeps a short list of addresses for each publisher. The first is the primary address.
 //
 //  1. The primary address stays in use as long as it serves the newest head.
 //  2. Another address replaces it if the primary fails, or if that address serves a newer head.
 //  3. An announced address that serves the same head is kept as a fallback. It never evicts one that works.
-//  4. A primary that was replaced because it failed gets its place back if it recovers within a day.
+//  4. A primary that was replaced because it failed is reinstated if it recovers within a day.
 
 import (
 	"context"
@@ -35,7 +35,7 @@ const (
 	maxAskedAddrs = maxPublisherAddrs + 2*maxAnnouncedAddrs
 	// hedgeDelay is how long the first address has to respond before the others are asked too.
 	hedgeDelay = time.Second
-	// reinstateWithin is how long a primary address that failed can get its place back.
+	// reinstateWithin is how long a failed primary address remains eligible to be reinstated.
 	reinstateWithin = 24 * time.Hour
 )
 
@@ -223,7 +223,7 @@ func isHTTP(addr multiaddr.Multiaddr) bool {
 	return len(httpath.Servers([]multiaddr.Multiaddr{addr})) > 0
 }
 
-// mergeAddrs returns first, followed by the addresses of then that it does not contain.
+// mergeAddrs returns the addresses in the first list, followed by those in the second that are not duplicates.
 func mergeAddrs(first, then []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	out := slices.Clone(first)
 	for _, a := range then {
@@ -257,8 +257,8 @@ func (a *addrState) failedOver(from, to multiaddr.Multiaddr) {
 	}
 }
 
-// reinstates reports whether addr becomes the primary address again as soon as it serves the head.
-// Otherwise a forged address could keep the place that it won during a short outage.
+// reinstates reports whether addr becomes the primary address again as soon as it serves the head. Without this rule,
+// a forged address could remain primary after a short outage.
 func (a *addrState) reinstates(addr multiaddr.Multiaddr) bool {
 	return a.replaced != nil && a.replaced.Equal(addr) && time.Since(a.replacedAt) < reinstateWithin
 }

@@ -11,30 +11,32 @@ import (
 )
 
 const (
-	// listAfter is how many ads a walk loads one after the other before it asks for a list, and
-	// listEvery after how many more it asks again: the server's list may end at older ads.
+	// A walk requests a list of the chain after it has loaded listAfter ads one by one. It tries again every
+	// listEvery ads, because the server's list may not include the newest ads yet.
 	listAfter, listEvery = 2, 64
-	// maxAhead ads are under way at once. They hide 128 ms of round trip at 4,000 ads a second.
+	// maxAhead is the maximum number of prefetched ads. At 4,000 ads per second, it hides a round-trip time of 128
+	// ms.
 	maxAhead = 512
-	// maxAheadAd bounds an ad that is kept until the walk comes to it. Usual ones have less
-	// than 1 KiB; a larger one is fetched again.
+	// maxAheadAd is the size limit for keeping a prefetched ad until the walk reaches it. A larger ad is fetched
+	// again. Typical ads are smaller than 1 KiB.
 	maxAheadAd = 8 << 10
 )
 
-// ahead loads the ads of a chain for walks back along it. With a list of the chain it
-// fetches many at once before the walk comes to them. The list is a hint: the walk goes from
-// each ad to the one that this ad names, and what the list says besides costs time only.
-// It belongs to the scanner of a session.
+// ahead prefetches ads for walks along a chain. A walk alone needs one round trip per ad, because each ad names its
+// predecessor. Given a list of the chain's CIDs, ahead fetches many ads concurrently before the walk reaches them.
+//
+// The list is only a hint. The walk still follows the links in the ads, so a wrong list costs only time. Only the
+// session's scanner uses ahead.
 type ahead struct {
 	s      *session
-	ctx    context.Context // of all that is fetched early
+	ctx    context.Context // context of all prefetches
 	cancel context.CancelFunc
 
-	alone int                     // ads loaded one after the other
-	none  bool                    // the publisher serves no lists, or need not be asked
-	list  []cid.Cid               // to be fetched, in the order of the walk
-	last  cid.Cid                 // where the list goes on; undefined: it does not
-	under map[cid.Cid]chan []byte // gives the block; nil: it is still to be fetched
+	alone int                     // consecutive ads loaded without prefetching
+	none  bool                    // do not ask the publisher for lists
+	list  []cid.Cid               // ads still to be prefetched, in walk order
+	last  cid.Cid                 // where the next list request starts; undefined if none is needed
+	under map[cid.Cid]chan []byte // started prefetches; a nil block means that the walk must fetch it
 }
 
 func newAhead(ctx context.Context, s *session) *ahead {
@@ -42,7 +44,8 @@ func newAhead(ctx context.Context, s *session) *ahead {
 	return &ahead{s: s, ctx: ctx, cancel: cancel, none: s.i.cfg.MirrorFrom != nil, under: make(map[cid.Cid]chan []byte)}
 }
 
-// ad is session.loadAd. known tells where the walk will end; nil: it does not say.
+// ad is like session.loadAd, but uses prefetched blocks and starts further prefetches. known, if not nil, reports
+// whether the walk will stop at an ad.
 func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, error)) (*schema.Advertisement, []byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
@@ -61,7 +64,7 @@ func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, er
 	if listed {
 		select {
 		case block := <-came:
-			if ad, err := a.s.decodeAd(ctx, c, block); err == nil { // else a mirror may have it
+			if ad, err := a.s.decodeAd(ctx, c, block); err == nil { // on error, fall back to loadAd
 				return ad, block, nil
 			}
 		case <-ctx.Done():
@@ -70,9 +73,10 @@ func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, er
 	return a.s.loadAd(ctx, c)
 }
 
-// fetch begins to fetch the next ads of the list, many at once.
+// fetch starts prefetching the next ads of the list, in batches.
 func (a *ahead) fetch(ctx context.Context, known func(cid.Cid) (bool, error)) {
-	if len(a.list) < ipnihttp.MaxBlocks && a.last.Defined() { // once a step: a false list may have no end
+	// Request at most one list per step of the walk, because a malicious list could be endless.
+	if len(a.list) < ipnihttp.MaxBlocks && a.last.Defined() {
 		a.more(ctx, known)
 	}
 	for len(a.list) > 0 && len(a.under) <= maxAhead-ipnihttp.MaxBlocks {
@@ -82,7 +86,7 @@ func (a *ahead) fetch(ctx context.Context, known func(cid.Cid) (bool, error)) {
 	}
 }
 
-// begin begins to fetch ads: with one request if the publisher serves that, and otherwise each with one.
+// begin starts fetching ads, in one batch request if the publisher supports that, and otherwise in one request each.
 func (a *ahead) begin(ads []cid.Cid) {
 	came := make([]chan []byte, len(ads))
 	for n, ad := range ads {
@@ -97,7 +101,7 @@ func (a *ahead) begin(ads []cid.Cid) {
 				continue
 			}
 			a.s.fetches.Go(func() {
-				_, block, _ := a.s.loadAd(a.ctx, ad) // the walk asks again, and gets the error
+				_, block, _ := a.s.loadAd(a.ctx, ad) // on error, the walk fetches the ad again and reports the error
 				if len(block) > maxAheadAd {
 					block = nil
 				}
@@ -107,7 +111,7 @@ func (a *ahead) begin(ads []cid.Cid) {
 	})
 }
 
-// more asks for the next part of the list: the publisher's, or what others know of the chain.
+// more requests the next part of the list from the publisher, or from Config.List if the publisher serves none.
 func (a *ahead) more(ctx context.Context, known func(cid.Cid) (bool, error)) {
 	source, before := a.s.pub.Load(), a.last
 	a.last = cid.Undef
@@ -122,10 +126,10 @@ func (a *ahead) more(ctx context.Context, known func(cid.Cid) (bool, error)) {
 		a.none = err != nil
 	}
 	if others := a.s.i.cfg.List; others != nil && a.none {
-		ads, _ = others(ctx, a.s.publisher, before) // without one the walk goes on as before
+		ads, _ = others(ctx, a.s.publisher, before) // without a list, the walk loads ads one by one
 	}
 	end := len(ads)
-	if known != nil { // below a known ad, usually all are
+	if known != nil { // binary search works because the ancestors of a known ad are usually known
 		end = sort.Search(len(ads), func(n int) bool { is, err := known(ads[n]); return is || err != nil })
 	}
 	if end > 0 && end == len(ads) {

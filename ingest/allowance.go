@@ -12,22 +12,21 @@ import (
 )
 
 const (
-	// allowancesKept bounds the publishers whose use is remembered, those used
-	// least recently go first.
+	// allowancesKept limits the number of publishers whose usage is tracked. The least recently used are evicted.
 	allowancesKept = 20_000
-	// leastHold is how long a publisher over its allowance is left alone at least,
-	// so that it does not come back for every ad.
+	// leastHold is the minimum pause for a publisher that has exceeded its quota, so that it does not start a new
+	// session for every ad.
 	leastHold = 10 * time.Second
 )
 
-// Allowance is how much an indexer takes from one publisher, as a mean over an hour; 0
-// is no limit. A publisher may use the share of a minute at once.
+// Allowance is the ingest quota of each publisher, as an hourly rate. Zero means no limit. A publisher may use one
+// minute's worth in a burst.
 type Allowance struct {
-	AdsAnHour   int64 // new ads taken on
-	BytesAnHour int64 // of blocks fetched
+	AdsAnHour   int64 // new ads per hour
+	BytesAnHour int64 // bytes fetched per hour
 }
 
-// overAllowance ends a session with a publisher that has used its allowance.
+// overAllowance is the error that ends a session when the publisher has exceeded its quota.
 type overAllowance struct {
 	error
 	until time.Time
@@ -35,13 +34,13 @@ type overAllowance struct {
 
 func (o *overAllowance) Unwrap() error { return o.error }
 
-// allowances counts what publishers use. Safe for concurrent use.
+// allowances tracks the publishers' usage of their quotas. It is safe for concurrent use.
 type allowances struct {
 	limit Allowance
 	of    *memo.Memo[peer.ID, allowance]
 }
 
-// allowance is that of one publisher.
+// allowance holds the rate limiters of one publisher.
 type allowance struct{ ads, bytes *rate.Limiter }
 
 func newAllowances(limit Allowance) *allowances {
@@ -50,7 +49,7 @@ func newAllowances(limit Allowance) *allowances {
 	})}
 }
 
-// use counts ads and bytes, and returns why the publisher has to pause, if so.
+// use charges ads and bytes to the publisher. It returns an *overAllowance if the publisher has to pause.
 func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
 	if a.limit == (Allowance{}) {
 		return nil
@@ -74,8 +73,8 @@ func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
 	return nil
 }
 
-// hourly is a limiter of n an hour, or without a limit, that lets a minute's worth, and not less than
-// one, be used at once.
+// hourly returns a limiter of n per hour, or an unlimited one if n is not positive. Its burst is one minute's worth,
+// but at least the parameter one, which is the cost of the largest single item.
 func hourly(n, one int64) *rate.Limiter {
 	limit := rate.Limit(float64(n) / time.Hour.Seconds())
 	if n <= 0 {

@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// rejection is an ad that can never be applied; its text is kept as the reason.
+// rejection is the error for an ad that can never be applied. Its text is stored as the reason.
 type rejection struct{ error }
 
 func (r *rejection) Unwrap() error { return r.error }
@@ -28,8 +28,7 @@ func reject(format string, args ...any) error {
 	return &rejection{fmt.Errorf(format, args...)}
 }
 
-// do applies one ad as far as that is possible. again is when it is to be tried
-// again if it was not, zero if it was.
+// do makes one attempt to apply an ad. It returns the time of the retry, or zero if none is needed.
 func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	err := l.apply(ctx, j)
 	if err == nil {
@@ -38,7 +37,8 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	if ctx.Err() != nil {
 		return time.Now()
 	}
-	if errors.Is(err, store.ErrNoSpace) { // removals and updates go on, and nothing is held against the ad
+	// A full disk does not count as a failed attempt. The session continues, because removals and updates still work.
+	if errors.Is(err, store.ErrNoSpace) {
 		return l.delayed(time.Now().Add(wait.Backoff(1, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMin)), err)
 	}
 	k := kindOf(err)
@@ -77,7 +77,7 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 	return l.delayed(t.Next, err)
 }
 
-// delayed counts an ad that is tried again, and notes why.
+// delayed records err in the metrics and as the publisher's last error, and returns next.
 func (l *lane) delayed(next time.Time, err error) time.Time {
 	l.i.metrics.adsDelayed.Inc()
 	l.st.failed()
@@ -87,8 +87,8 @@ func (l *lane) delayed(next time.Time, err error) time.Time {
 	return next
 }
 
-// apply gives one ad its verdict and, unless it is rejected, its effect. An
-// error means nothing was decided: the ad stays pending.
+// apply commits the outcome of one ad and, unless the ad is rejected, its effect. If apply returns an error, the ad
+// stays pending.
 func (l *lane) apply(ctx context.Context, j job) (err error) {
 	ctx, span := l.i.span(ctx, "apply ad", "ad", j.Ad)
 	defer func() { endSpan(span, err) }()
@@ -119,12 +119,12 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	return nil
 }
 
-// rolesWait is when an ad is begun again after the store began or ceased to take its
-// content: Put follows a sync of the disk after Plan.
+// rolesWait is the delay before an ad is restarted because the store has started or stopped accepting its content.
+// Plan sees such a change first; Put sees it only after a disk sync.
 const rolesWait = 10 * time.Millisecond
 
-// beginsAgain tells whether an ad is to be begun again at once because its plan does not hold any
-// more: a removal took what was put along, or the store began or ceased to take content.
+// beginsAgain reports whether to restart an ad immediately because its plan is out of date: either a removal deleted
+// the multihashes written so far, or the store started or stopped accepting content.
 func (l *lane) beginsAgain(ctx context.Context, err error) bool {
 	if err != nil {
 		l.endTurn()
@@ -139,8 +139,8 @@ func (l *lane) beginsAgain(ctx context.Context, err error) bool {
 	return ctx.Err() == nil
 }
 
-// giveUp rejects an ad whose entries do not come. If it is to be applied again, and its content
-// is here, that stays.
+// giveUp rejects an ad whose entries cannot be fetched. If the ad was being reprocessed and its content is already
+// indexed, that content is kept instead.
 func (l *lane) giveUp(j job, no *rejection) error {
 	if j.Again {
 		kept, err := l.i.cfg.Store.GiveUpAgain(l.publisher, j.AdRef)
@@ -155,8 +155,8 @@ func (l *lane) giveUp(j job, no *rejection) error {
 	return l.reject(j, no)
 }
 
-// reject records that an ad is not applied, and why. An ad without a usable provider is booked
-// under its publisher.
+// reject commits the rejection of an ad, with its reason. An ad without a valid provider is recorded under its
+// publisher.
 func (l *lane) reject(j job, no *rejection) error {
 	l.i.log.Warn("ad rejected", "publisher", l.publisher, "ad", j.Ad, "err", no)
 	bare := *cmp.Or(j.ad, &schema.Advertisement{})
@@ -179,7 +179,7 @@ func (l *lane) reject(j job, no *rejection) error {
 	return nil
 }
 
-// hasVerdict counts an ad with its verdict, in the metrics and in what the APIs tell.
+// hasVerdict records the outcome of an ad in the metrics and the sync status.
 func (s *session) hasVerdict(ad cid.Cid, v store.Verdict) {
 	s.i.metrics.applied(v)
 	s.st.applied()
@@ -188,7 +188,7 @@ func (s *session) hasVerdict(ad cid.Cid, v store.Verdict) {
 	}
 }
 
-// applyAd verifies an ad, asks the store what is left to do of it, and does that.
+// applyAd verifies an ad, asks the store which work remains for it, and does that work.
 func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs int, err error) {
 	ad := j.ad
 	if err := l.takeTurn(ctx); err != nil {
@@ -211,7 +211,7 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 		return 0, 0, err
 	}
 	if plan.Passed {
-		l.feed.noteOnDisk() // if the publisher has left the ad's branch, the ad is to be applied again
+		l.feed.noteOnDisk() // if the publisher has abandoned the ad's branch, the ad must be reprocessed
 		return store.MarkedDone, 0, nil
 	}
 	if plan.KnownFrom != "" {
@@ -234,12 +234,12 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 	return w.Verdict(), 0, err
 }
 
-// effectOf is what an ad would do to its record if nothing stood against it.
+// effectOf returns the effect that an ad asks for. The store may reduce it, for example if the ad is superseded.
 func effectOf(ad *schema.Advertisement) store.EffectKind {
 	switch {
 	case ad.IsRm:
 		return store.EffectRemove
-	case len(ad.Metadata) == 0: // CheckIngest has refused entries without metadata
+	case len(ad.Metadata) == 0: // CheckIngest rejects entries without metadata
 		return store.EffectNone
 	case ad.Entries == schema.NoEntries:
 		return store.EffectMetadata
@@ -247,7 +247,7 @@ func effectOf(ad *schema.Advertisement) store.EffectKind {
 	return store.EffectContent
 }
 
-// judge decides whether the ad may be applied at all.
+// judge checks an ad's signature, its fields and the publishing policy. It returns the provider, or a *rejection.
 func (s *session) judge(ad *schema.Advertisement) (peer.ID, error) {
 	signer, err := ad.Verify()
 	if err != nil {
@@ -269,10 +269,9 @@ func (s *session) judge(ad *schema.Advertisement) (peer.ID, error) {
 	return provider, nil
 }
 
-// begin begins an ad as long as the store is the one the session began with:
-// once it has recovered from a failure, older ads that were done may not be, and
-// this one would stand above a gap that no later scan would find. A writer
-// begun before that does no harm: its Put and Commit fail.
+// begin returns a writer for an ad, unless the store has recovered from a failure since the session started. Recovery
+// may have lost older ads that the session considers done, and committing this one would leave a gap that no later
+// walk would find. A writer created before the recovery is harmless, because its Put and Commit fail.
 func (s *session) begin(j job, provider peer.ID) (*store.AdWriter, error) {
 	w, err := s.i.cfg.Store.Begin(store.Ad{
 		AdRef: j.AdRef, Publisher: s.publisher, Provider: provider,
@@ -299,19 +298,20 @@ func (s *session) commit(j job, provider peer.ID, e store.Effect) error {
 	return err
 }
 
-// putEntries fetches the entries that are not here yet, puts them, and commits the ad.
+// putEntries fetches and stores the entries that are not stored yet, and commits the ad. It returns the number of
+// multihashes read.
 func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan store.Plan) (int, error) {
 	from := decodeEntriesCursor(plan.Cursor, j.ad.Entries)
 	if from.chunks > 0 {
 		l.i.log.Info("ad is resumed", "publisher", l.publisher, "ad", j.Ad, "chunks", from.chunks)
 	}
-	if err := w.Put(nil); err != nil { // frozen or full: nothing need be fetched
+	if err := w.Put(nil); err != nil { // fail before fetching anything if the store is frozen or full
 		return 0, err
 	}
 	if from.chunks == 0 {
 		l.file = l.mirrorOf(j, j.ad.Entries)
 	} else {
-		l.file = &mirrored{l: l, ad: j.Ad} // it can be read from the middle, not written
+		l.file = &mirrored{l: l, ad: j.Ad} // a mirror file can be read from the middle, but not written
 	}
 	defer func() {
 		l.file.close()
@@ -340,9 +340,9 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	return n, err
 }
 
-// countRepeated counts the multihashes of an ad that may be stored elsewhere too:
-// its chain was taken over in the middle and its context is new here, so it may
-// be an update of what the other indexer holds that repeats the entries.
+// countRepeated counts an ad's multihashes if another indexer may store them too. That is possible if this indexer
+// took over the chain and the context is new here: the ad may be an update that repeats entries which the previous
+// owner has.
 func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	if !w.Fresh() {
 		return
@@ -352,9 +352,9 @@ func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	}
 }
 
-// registryUpdate returns what the ad says about its provider. Malformed addresses are left out. As the specification requires, an
-// extended provider without any address has no effect, unless it is the ad's own provider in any spelling of its peer ID.
-// The publisher's address is not part of the update; see session.usePublisher.
+// registryUpdate returns the provider information in an ad, omitting malformed addresses. As the specification
+// requires, an extended provider without any address has no effect, unless it is the ad's own provider in any
+// encoding of its peer ID. The publisher's address is not part of the update; see session.usePublisher.
 func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	u := &store.ProviderUpdate{Addrs: validAddrs(ad.Addresses), Time: time.Now()}
 	if ad.ExtendedProvider == nil {

@@ -13,18 +13,17 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// entriesCursor is a place between two chunks of an ad's entries.
+// entriesCursor is a position between two chunks of an ad's entries.
 type entriesCursor struct {
-	chunks uint64  // passed
-	next   cid.Cid // undefined: there are no more
+	chunks uint64  // number of chunks before the position
+	next   cid.Cid // the next chunk; undefined at the end
 }
 
 func (c entriesCursor) encode() []byte {
 	return append(binary.AppendUvarint(nil, c.chunks), c.next.Bytes()...)
 }
 
-// decodeEntriesCursor returns the place a cursor says, or the start of the
-// entries for one that says nothing.
+// decodeEntriesCursor decodes a stored cursor. It returns the start of the entries if b is empty or invalid.
 func decodeEntriesCursor(b []byte, root cid.Cid) entriesCursor {
 	start := entriesCursor{next: root}
 	chunks, n := binary.Uvarint(b)
@@ -41,10 +40,8 @@ func decodeEntriesCursor(b []byte, root cid.Cid) entriesCursor {
 	return entriesCursor{chunks: chunks, next: next}
 }
 
-// fetchEntries hands the multihashes from a place on to put, chunk by chunk,
-// with the place behind them; that is nil where none can be named, in a HAMT.
-// The slice and its elements are valid only during the call. A rejection means
-// the entries can never be read; any other error may pass.
+// fetchEntries fetches an ad's entries starting at from, and calls put for each chunk. A *rejection means that the
+// entries can never be read; any other error may be transient.
 func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc) error {
 	for at := from; at.next.Defined(); {
 		if at.chunks >= maxEntryChunks {
@@ -59,12 +56,13 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 	return nil
 }
 
-// putFunc takes multihashes and the place behind them.
+// putFunc receives a chunk's multihashes and the cursor after them. The cursor is nil in a HAMT, which cannot be
+// resumed. The slice and its elements are valid only during the call.
 type putFunc func([]multihash.Multihash, *entriesCursor) error
 
-// chunkBuffers are what one chunk is decoded with. They are taken while a lane has the processor, so
-// there are about as many as processors. After a block of maxPooled bytes, twice a usual chunk, they
-// are dropped.
+// chunkBuffers are the pooled buffers for decoding one chunk. A lane uses them only while it holds a CPU turn, so
+// there are about as many as CPUs. They are not reused after a block of maxPooled bytes or more, which is twice the
+// size of a typical chunk.
 type chunkBuffers struct {
 	decoder *schema.ChunkDecoder
 	mhs     []multihash.Multihash
@@ -72,8 +70,8 @@ type chunkBuffers struct {
 
 const maxPooled = 2 << 20
 
-// fetchChunk fetches, decodes and puts one chunk and returns the place behind
-// it. Its memory is held meanwhile, and the processor waited for.
+// fetchChunk fetches, decodes and stores one chunk, and returns the cursor after it. The block is charged to the
+// memory budget throughout, including while the lane waits for a CPU turn.
 func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (behind entriesCursor, err error) {
 	var block ipnihttp.Block
 	if l.entries != nil && at.chunks == 0 {
@@ -91,12 +89,12 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	}
 	defer l.passTurn()
 	b := l.i.buffers.Get().(*chunkBuffers)
-	if len(block.Bytes) < maxPooled { // larger buffers would stay in the pool, outside of all budgets
+	if len(block.Bytes) < maxPooled { // larger buffers would stay in the pool, outside any memory budget
 		defer l.i.buffers.Put(b)
 	}
 	chunk, err := b.decoder.Decode(at.next, block.Bytes)
 	if err != nil && at.chunks == 0 && errors.Is(err, schema.ErrMalformed) {
-		l.endTurn() // a walk over a HAMT takes turns of its own
+		l.endTurn() // the HAMT walk acquires its own turns
 		return behind, l.fetchOther(ctx, at.next, block, err, put)
 	}
 	if err != nil {
@@ -114,13 +112,14 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	return behind, put(b.mhs, &behind)
 }
 
-// fetchOther handles a first entries block that is not an entry chunk.
+// fetchOther handles a first entries block that is not an entry chunk. It reads the entries if the block is the root
+// of a HAMT, and otherwise returns the decoding error notChunk.
 func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Block, notChunk error, put putFunc) error {
 	kind, err := schema.Classify(root, first.Bytes)
 	if err != nil || kind != schema.KindHAMT {
 		return entryError(notChunk)
 	}
-	last := ipnihttp.Block{} // the walk is done with it when it asks for the next one
+	last := ipnihttp.Block{} // released when the walk requests the next block
 	defer func() { last.Release() }()
 	fetch := func(ctx context.Context, c cid.Cid, _ []cid.Cid) ([]byte, error) {
 		last.Release()
@@ -130,7 +129,7 @@ func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Bloc
 				return nil, err
 			}
 		}
-		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // else the walk says so
+		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // otherwise WalkHAMT reports the mismatch
 			l.file.wrote(c, last.Bytes)
 		}
 		return last.Bytes, nil
@@ -150,7 +149,7 @@ func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Bloc
 	return nil
 }
 
-// entryBlock fetches a block of entries, to be released.
+// entryBlock fetches an entries block from the mirror or the publisher. The caller must release it.
 func (l *lane) entryBlock(ctx context.Context, c cid.Cid) (ipnihttp.Block, error) {
 	if block, ok := l.file.fetch(ctx, c); ok {
 		return block, nil
@@ -158,8 +157,8 @@ func (l *lane) entryBlock(ctx context.Context, c cid.Cid) (ipnihttp.Block, error
 	return l.fetch(ctx, c, ipnihttp.HintEntryChunk)
 }
 
-// entryError sorts decode errors: bytes that match their CID and still do not
-// decode never will; a wrong hash may be a fault on the way.
+// entryError turns permanent decoding errors into rejections. A block that matches its CID but does not decode never
+// will, whereas a hash mismatch may be a transport error.
 func entryError(err error) error {
 	for _, never := range []error{schema.ErrMalformed, schema.ErrUnsupported, schema.ErrTooLarge} {
 		if errors.Is(err, never) {

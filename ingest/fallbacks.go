@@ -22,7 +22,7 @@ const (
 	checkBurst    = 8
 	checkInterval = 10 * time.Second
 	checkTimeout  = 5 * time.Second
-	// checkYieldsAfter is how often a check looks for a waiting announce.
+	// checkYieldsAfter is the interval at which a running check polls for a waiting announce.
 	checkYieldsAfter = 500 * time.Millisecond
 	// recheckAfter is how long a check stays valid for further announces with the same addresses.
 	recheckAfter = time.Hour
@@ -197,8 +197,8 @@ func (r headResult) serves(head cid.Cid) bool {
 	return r.err == nil && r.head == head && r.addr.Equal(r.pub.Addr())
 }
 
-// rankFallbacks returns the addresses of asked that are worth storing, the best first. If the check was not
-// complete, stored addresses without a result count as working.
+// rankFallbacks returns the addresses in asked that are worth storing, the best first. If the check was not complete,
+// stored addresses without a result are assumed to work.
 func rankFallbacks(asked, stored []multiaddr.Multiaddr, results []headResult, head cid.Cid, complete bool) []multiaddr.Multiaddr {
 	const (
 		storedWorking = iota

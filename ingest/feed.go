@@ -11,82 +11,87 @@ import (
 )
 
 const (
-	// backlogPage is how many ads of the backlog are read from the store at once.
+	// backlogPage is the number of backlog ads read from the store at a time.
 	backlogPage = 512
-	// maxFresh and maxFreshBytes bound the decoded ads that wait in memory
-	// between scan and apply. What is above is read from the backlog later.
+	// maxFresh and maxFreshBytes limit the decoded ads that are queued in memory between the walk and the lanes. Ads
+	// beyond the limit are read from the backlog later.
 	maxFresh      = 4096
 	maxFreshBytes = 16 << 20
-	// maxHurried is how often announces may have delayed ads tried at once, and in each AdRetryMin.
+	// maxHurried is the maximum number of early retries that announces can trigger per Config.AdRetryMin. It is also
+	// the burst size.
 	maxHurried = 16
 )
 
 // job is one ad to be applied.
 type job struct {
 	store.PendingAd
-	ad    *schema.Advertisement // nil: to be fetched
-	raw   []byte                // its block, if it is to be mirrored
-	bytes int                   // of its block in memory
+	ad    *schema.Advertisement // nil if not fetched yet
+	raw   []byte                // the ad's block, if it is to be mirrored
+	bytes int                   // size of the ad's block, for maxFreshBytes
 
-	entries []byte // the first block; nil: to be fetched
+	entries []byte // the first entries block; nil if not fetched yet
 }
 
-// feedState is how far a session has come.
+// feedState is the phase of a session's feed.
 type feedState int
 
 const (
 	feedScanning feedState = iota // the scanner may find more ads
-	feedDraining                  // only ads on disk, and what lanes put there, are left
-	feedClosed                    // no ad is given any more
+	feedDraining                  // only ads on disk remain, including any that lanes add
+	feedClosed                    // no more ads are handed out
 )
 
-// feed chooses which ad of a publisher is applied next: first those a scan has
-// just passed, so that new content does not wait behind a backlog, then the
-// backlog on disk, oldest first. Ads whose next try is in the future are
-// passed over. Safe for concurrent use by a session's scanner and lanes.
+// feed is the work queue of a session's lanes. It first hands out the fresh ads, which a walk has just passed, so
+// that new content does not wait behind a backlog. Then it hands out the backlog on disk, oldest first, skipping ads
+// whose retry is not due.
+//
+// Every ad is on disk before it is handed out, so a feed can be discarded at any time. An ad stays in busy until its
+// lane calls done, which prevents two lanes from applying it concurrently. The backlog is read in passes; if ads are
+// added behind the current pass, another pass follows.
+//
+// A feed is safe for concurrent use by the session's scanner and lanes.
 type feed struct {
 	read func(again bool, after store.Position, limit int) ([]store.PendingAd, error)
-	over func() bool // the session has had its time
+	over func() bool // reports whether the session's time slice has ended
 
 	mu         sync.Mutex
-	changed    chan struct{} // closed and replaced when a waiting lane should look again
-	drained    chan struct{} // closed with the feed
+	changed    chan struct{} // closed and replaced to wake the waiting lanes
+	drained    chan struct{} // closed when the feed closes
 	state      feedState
 	busy       map[store.Position]*busyAd
-	writing    bool // a walk is writing ads to disk, to be pushed or applied by itself: no page is read
+	writing    bool // set between expect and push; no backlog page is read while it is set
 	fresh      []job
 	freshBytes int
 	pass       pass
-	missed     bool // something came on disk that the pass may have missed
-	hurried    bool // the next pass also gives ads before their time
+	missed     bool // ads were written that the current pass may have missed
+	hurried    bool // the next pass ignores retry times
 	err        error
 }
 
-// busyAd is an ad that a lane works on.
+// busyAd is the state of an ad that a lane is working on.
 type busyAd struct {
-	again bool // it is applied again
-	noted bool // the feed looks at it once more after that
+	again bool // the ad is being reprocessed
+	noted bool // another pass must check the ad after the lane is done
 }
 
-// pass reads the ads on disk once: those that were never applied, then those to
-// be applied again.
+// pass is one scan over the two backlogs on disk: first the ads that were never applied, then the ads to reprocess.
 type pass struct {
-	page    []store.PendingAd // read and not looked at, by position
-	again   bool              // the second list is being read
-	after   store.Position    // the last ad read of the list
-	ended   bool              // both lists are read
-	hurried bool              // the pass also gives ads before their time
-	next    time.Time         // the earliest next try of the ads left on disk; zero: none is left
+	page    []store.PendingAd // read but not yet examined, sorted by position
+	again   bool              // reading the second backlog
+	after   store.Position    // position of the last ad read from the current backlog
+	ended   bool              // both backlogs have been read
+	hurried bool              // ignore retry times
+	next    time.Time         // earliest retry time of the ads left on disk; zero if there are none
 }
 
-// stays notes that an ad stays on disk, and when it is due.
+// stays records that an ad remains on disk, to be retried at the given time.
 func (p *pass) stays(due time.Time) {
 	if p.next.IsZero() || due.Before(p.next) {
 		p.next = due
 	}
 }
 
-// drop leaves out an ad with which a lane is done since the page was read.
+// drop removes an ad from the page if a lane finished it after the page was read.
 func (p *pass) drop(done store.PendingAd) {
 	n, found := slices.BinarySearchFunc(p.page, done.Pos, func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
 	if found && p.page[n].Again == done.Again {
@@ -98,16 +103,16 @@ func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), ov
 	return &feed{read: read, over: over, changed: make(chan struct{}), drained: make(chan struct{}), busy: make(map[store.Position]*busyAd)}
 }
 
-// expect announces ads that are about to be written to disk and then pushed: a pass over the disk must
-// not find them before.
+// expect tells the feed that a walk is about to write ads to disk, which it will then push or apply itself. It
+// suspends backlog reads until push is called, so that a pass does not also find those ads.
 func (f *feed) expect() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = true
 }
 
-// push offers expected ads that are on disk now, in the order they should be
-// applied: before those that wait already, or behind.
+// push queues ads that have been written to disk since expect, in the order in which they should be applied. If
+// before is true, they go to the front of the queue. Ads that do not fit in memory are left for a backlog pass.
 func (f *feed) push(jobs []job, before bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,8 +130,8 @@ func (f *feed) push(jobs []job, before bool) {
 	f.wakeLanes()
 }
 
-// noteOnDisk says that ads were written to disk and not pushed. again are those to be
-// applied again: a lane may still be busy with one of them.
+// noteOnDisk tells the feed that ads were written to disk without being pushed. again lists those that are to be
+// reprocessed, because a lane may still be working on one of them.
 func (f *feed) noteOnDisk(again ...store.AdRef) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -139,19 +144,18 @@ func (f *feed) noteOnDisk(again ...store.AdRef) {
 	f.wakeLanes()
 }
 
-// hurry has delayed ads tried before their time, each once.
+// hurry makes the feed retry each delayed ad once, without waiting for its backoff.
 func (f *feed) hurry() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.missed, f.hurried = true, true
 	for _, b := range f.busy {
-		b.noted = true // the publisher may have mended what the try still finds
+		b.noted = true // the attempt in progress may predate the publisher's fix
 	}
 	f.wakeLanes()
 }
 
-// setState says whether the scanner may still find ads. It returns false if the
-// feed is closed already: the scanner is too late.
+// setState records whether the scanner may still find ads. It returns false if the feed is already closed.
 func (f *feed) setState(s feedState) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -163,9 +167,8 @@ func (f *feed) setState(s feedState) bool {
 	return true
 }
 
-// next returns up to so many ads to be applied, to be given back with done. When there is
-// none, wait is closed once there may be one, or nil when the session has come
-// to its end.
+// next returns a batch of ads to apply, no larger than most. The caller must call done for each. If no ad is
+// available, next returns a channel that is closed when there may be one, or a nil channel if the feed is closed.
 func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -175,7 +178,7 @@ func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 	}
 	for len(f.fresh) > 0 && len(jobs) < most {
 		j := f.fresh[0]
-		f.fresh[0] = job{} // else the array keeps its blocks
+		f.fresh[0] = job{} // let the blocks be garbage collected
 		f.fresh = f.fresh[1:]
 		f.freshBytes -= j.bytes
 		f.busy[j.Pos] = &busyAd{}
@@ -197,29 +200,29 @@ func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 	return nil, nil
 }
 
-// more says whether another lane would have something to do at once.
+// more reports whether an additional lane might find work immediately.
 func (f *feed) more() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state != feedClosed && (len(f.fresh) > 0 || len(f.pass.page) > 0 || !f.pass.ended)
 }
 
-// hasMany says whether a good part of the room in memory is used.
+// hasMany reports whether the in-memory queue is at least a quarter full.
 func (f *feed) hasMany() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.fresh) >= maxFresh/4 || f.freshBytes >= maxFreshBytes/4
 }
 
-// fromBacklog goes on with the pass over what is on disk, and with another one if
-// that may have missed something.
+// fromBacklog returns the next due ad of the current pass. When the pass ends, it starts another if ads may have been
+// missed. The caller must hold mu.
 func (f *feed) fromBacklog() (job, bool, error) {
 	for {
 		for len(f.pass.page) > 0 {
 			a := f.pass.page[0]
 			f.pass.page = f.pass.page[1:]
 			if b := f.busy[a.Pos]; b != nil {
-				b.noted = b.noted || b.again != a.Again // the store has moved it to the other list
+				b.noted = b.noted || b.again != a.Again // the store has moved it to the other backlog
 				continue
 			}
 			if a.Trouble.Next.After(time.Now()) && !f.pass.hurried {
@@ -251,14 +254,13 @@ func (f *feed) readPage() error {
 	p.page = page
 	if len(page) == backlogPage {
 		p.after = page[len(page)-1].Pos
-	} else { // nothing behind it
+	} else { // end of this backlog
 		p.ended, p.again, p.after = p.again, true, 0
 	}
 	return nil
 }
 
-// done gives an ad back. again is when it is due if it was not applied, zero
-// if it was.
+// done reports that a lane has finished with an ad. again is the time of the retry, or zero if none is needed.
 func (f *feed) done(j job, again time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -270,12 +272,12 @@ func (f *feed) done(j job, again time.Time) {
 		f.pass.stays(again)
 		f.hurried = f.hurried || noted
 	}
-	if f.missed || len(f.busy) == 0 { // else the lanes that wait would find nothing
+	if f.missed || len(f.busy) == 0 { // otherwise the waiting lanes would find nothing
 		f.wakeLanes()
 	}
 }
 
-// stop ends the feed before everything was given.
+// stop closes the feed, even if ads remain.
 func (f *feed) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -296,8 +298,8 @@ func (f *feed) wakeLanes() {
 	f.changed = make(chan struct{})
 }
 
-// remaining tells whether ads are left on disk, and when the first is due. The zero
-// time means at once: the feed was closed early.
+// remaining reports whether ads remain on disk, and when the first is due. If the feed was closed early, next is the
+// zero time, which means immediately.
 func (f *feed) remaining() (next time.Time, left bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,20 +1,20 @@
-// Package ingest takes a publisher's chain from an announced head to applied
-// advertisements.
+// Package ingest fetches the advertisement chains of publishers and applies their advertisements (ads) to the store.
 //
-// # The way of one advertisement
+// # Pipeline
 //
-//	Notify ──► worker (one a publisher, exists only while there is work)
-//	             └► session (a time slice)
-//	                  scanner:  head  signed, verified against the publisher's peer ID
-//	                            walk  back along PreviousID to a known ad; CIDs,
-//	                                  positions and the place of the walk go to disk;
-//	                                  removals are applied at once
+//	Notify ──► worker (one per publisher, exists only while there is work)
+//	             └► session (one time slice)
+//	                  scanner:  head  fetch the signed head, and verify it against the publisher's peer ID
+//	                            walk  follow PreviousID back to a known ad; store the CIDs, their
+//	                                  positions and the walk's cursor; apply removals immediately
 //	                  lanes:    one ad each: verify, fetch entries, AdWriter.Put … Commit
 //
-// doc/engineers/indexer.md tells what is guaranteed, the order, the verdicts and the limits.
+// The comment at the top of slots.go describes how publishers share the indexer, and the one in addrs.go how their
+// addresses are chosen. doc/engineers/indexer.md lists the guarantees, the order of work, the possible outcomes of an
+// ad, and the limits.
 //
-// Package store keeps the postings, and package ingest/ipnisync fetches blocks.
-// Config.Allow and Config.MayPublish decide which publishers are accepted.
+// Package store holds the index, and package ingest/ipnisync fetches blocks. Config.Allow and Config.MayPublish
+// decide which publishers are accepted.
 package ingest
 
 import (
@@ -46,121 +46,111 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Sentinels a caller may test for.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrBusy: the bound on publishers with work waiting is reached, or the
-	// publisher already has a sync in progress. Nothing was queued.
+	// ErrBusy means that nothing was queued, because too many publishers have work waiting or the publisher already
+	// has an explicit sync in progress.
 	ErrBusy = errors.New("too much work waiting")
-	// ErrClosed: the ingester has stopped.
+	// ErrClosed means that the ingester has stopped.
 	ErrClosed = errors.New("ingester is closed")
-	// ErrUnknownPublisher: no address is known and none was given.
+	// ErrUnknownPublisher means that no address was given and none is stored for the publisher.
 	ErrUnknownPublisher = errors.New("no address known for publisher")
-	// ErrNotRejected: only an ad that was given up can be requeued.
+	// ErrNotRejected is returned by Requeue for an ad that was neither rejected nor marked done.
 	ErrNotRejected = errors.New("advertisement is not rejected")
-	// ErrNotPending: only what waits can be skipped.
+	// ErrNotPending is returned by Skip for an ad that is neither pending nor the cause of a gap.
 	ErrNotPending = errors.New("advertisement is not waiting")
-	// ErrNotInChain: the announced CID is neither the signed head nor an
-	// ancestor of it.
+	// ErrNotInChain means that the announced CID is neither the signed head nor one of its ancestors.
 	ErrNotInChain = errors.New("announced advertisement is not in the publisher's chain")
 )
 
-// Limits of one sync.
+// Limits on ingestion.
 const (
-	// maxScanAds bounds one walk: with more, the publisher backs off before it
-	// goes on. The reference's AdvertisementDepthLimit is the same.
+	// maxScanAds limits the ads in one walk. A longer walk resumes after a backoff. The value equals
+	// AdvertisementDepthLimit in the reference implementation.
 	maxScanAds = 33_554_432
-	// maxEntryChunks bounds the chunks of one ad; the reference's EntriesDepthLimit.
+	// maxEntryChunks limits the chunks of one ad. It equals EntriesDepthLimit in the reference implementation.
 	maxEntryChunks = 65_536
-	// cursorEvery is the number of multihashes after which an ad in work leaves
-	// a cursor with its next chunk: a quarter of a usual chunk, so that chunks
-	// with a handful do not cost a row each.
+	// cursorEvery is the minimum number of multihashes between two stored cursors, from which an interrupted ad
+	// resumes. It is a quarter of a typical chunk, so that tiny chunks do not cost a row each.
 	cursorEvery = 4096
-	// positionStride is the room between two scans' positions, so that the ads
-	// of a gap of unknown length fit below the head found first.
+	// positionStride is the distance between the starting positions of successive walks. A walk numbers ads downward
+	// from its head without knowing how many there are, so it needs enough unused positions below.
 	positionStride = store.Position(1) << 32
-	// minMemoryBytes is what one block at its largest takes while it is decoded.
+	// minMemoryBytes is the memory needed to decode one block of the maximum size.
 	minMemoryBytes = 32 << 20
-	// maxWaiting bounds the publishers that have work running or queued.
+	// maxWaiting limits the number of publishers with running or queued work.
 	maxWaiting = 100_000
-	// maxSeats is how many publishers have a session at once, and slice how long
-	// one lasts while others wait.
+	// maxSessions and maxUnverifiedSessions limit the concurrent sessions of verified and unverified publishers.
+	// slice is the duration of a session while others are waiting.
 	maxSessions           = 256
 	maxUnverifiedSessions = 64
 	slice                 = 5 * time.Second
-	// maxAllLanes bounds the lanes of all publishers besides the first of each.
+	// maxAllLanes limits the lanes across all publishers, not counting the first lane of each.
 	maxAllLanes = 2048
 )
 
-// DefaultMemoryBytes is the ingest memory when none is configured, 512 MiB.
+// DefaultMemoryBytes is the default of Config.MemoryBytes, 512 MiB.
 const DefaultMemoryBytes = 512 << 20
 
-// Publisher is one publisher as the ingester sees it: an HTTP client
-// (*ipnihttp.Publisher) or an in-memory chain (FromSource).
+// Publisher gives access to one publisher's chain. It is either an HTTP client (*ipnihttp.Publisher) or an in-memory
+// chain (FromSource).
 type Publisher interface {
-	// ID is the peer whose signature the head must carry.
+	// ID returns the peer that must have signed the head.
 	ID() peer.ID
-	// Head returns the verified signed head; ipnihttp.ErrNoHead if the chain is empty.
+	// Head returns the verified signed head, or ipnihttp.ErrNoHead if the chain is empty.
 	Head(ctx context.Context) (*schema.SignedHead, error)
-	// Fetch returns a block, bounded in size but not yet checked against the
-	// CID, for which memory is taken from the budget until it is released;
-	// ipnihttp.ErrNotFound if the publisher does not have it.
+	// Fetch returns a block, or ipnihttp.ErrNotFound if the publisher does not have it. The block's size is bounded,
+	// but it has not been checked against the CID. Its memory is charged to budget until it is released.
 	Fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint, budget *ipnihttp.Budget) (ipnihttp.Block, error)
-	// Addr is the address that answered last, nil if there is none.
+	// Addr returns the address that responded last, or nil if there is none.
 	Addr() multiaddr.Multiaddr
 }
 
-// Config of an Ingester. Store and Dial are required.
+// Config configures an Ingester. Store and Dial are required.
 type Config struct {
 	Store *store.Store
-	// Dial returns the publisher at its addresses. It does no I/O.
+	// Dial returns a Publisher for the given addresses. It does no I/O.
 	Dial func(peer.AddrInfo) (Publisher, error)
-	// Allow says whether this node ingests from a publisher; nil allows all.
-	// Its error is returned by Notify and Sync.
+	// Allow returns an error if this indexer must not ingest from a publisher. Notify and Sync return that error. If
+	// Allow is nil, all publishers are allowed.
 	Allow func(publisher peer.ID) error
-	// MayPublish says whether id, the publisher of a chain or the signer of an
-	// ad, may publish for provider. Nil: only the provider itself may, so that
-	// genuine ads replayed or altered in another publisher's chain change nothing
-	// (a context ID is not covered by the ad's signature).
+	// MayPublish reports whether id, which is the publisher of a chain or the signer of an ad, may publish for
+	// provider. If it is nil, only the provider itself may. Genuine ads then have no effect if they are replayed in
+	// another publisher's chain, or altered there: the signature does not cover the context ID.
 	MayPublish func(id, provider peer.ID) bool
-	// Failed is called with each announce whose sync failed, as Notify got it, so that
-	// the caller can take a repetition for a new announce. It must not block nor call
-	// the Ingester. May be nil.
+	// Failed is called for each announce whose sync failed, with the arguments that Notify received, so that the
+	// caller can stop treating a repeat of it as a duplicate. It must not block or call the Ingester. It may be nil.
 	Failed func(info peer.AddrInfo, head cid.Cid)
-	// Mirror, if not nil, gets every applied ad with its entries as a CAR file;
-	// MirrorFrom, if not nil, is read before the publisher is asked for blocks.
-	// They may be the same, and belong to the caller.
+	// Mirror, if not nil, receives every applied ad and its entries as a CAR file. MirrorFrom, if not nil, is checked
+	// for blocks before the publisher. They may be the same mirror, and the caller owns both.
 	Mirror, MirrorFrom *mirror.Mirror
-	// List returns some advertisements of a publisher's chain before a given one, the
-	// newest first, for publishers that serve no lists themselves (ipnihttp.ListPath).
-	// Nil: there are none.
+	// List returns the CIDs of some ads that precede the given one in a publisher's chain, newest first. It is used
+	// for prefetching if the publisher does not serve lists itself (ipnihttp.ListPath). It may be nil.
 	List func(ctx context.Context, publisher peer.ID, before cid.Cid) ([]cid.Cid, error)
-	// Walked is called with the ads that are looked at again, if all are, from the newest
-	// to the first, and with the ad looked at before, which names this one; that is
-	// undefined for the newest. It must not block. May be nil.
+	// Walked is called for each ad, from newest to oldest, when an entire chain is reprocessed or backfilled. after
+	// is the ad's successor in the chain, and is undefined for the newest ad. Walked must not block. It may be nil.
 	Walked func(publisher peer.ID, ad, after cid.Cid)
-	// MemoryBytes bounds what running syncs hold together; 0 means DefaultMemoryBytes.
+	// MemoryBytes limits the total memory of running syncs. 0 means DefaultMemoryBytes.
 	MemoryBytes int64
 	// Processors is the number of CPUs that the process may use, which bounds how many blocks are
 	// processed concurrently. 0 means runtime.GOMAXPROCS, which respects container CPU limits.
 	Processors int
-	// RetryMin and RetryMax bound the back-off after a failed sync; 0 means
-	// 500 ms and 5 min.
+	// RetryMin and RetryMax bound the backoff after a failed sync. The defaults are 500 ms and 5 min.
 	RetryMin, RetryMax time.Duration
-	// AdRetryMin and AdRetryMax bound the back-off after a failed ad or gap of a
-	// publisher that serves others; 0 means 1 min and 1 h.
+	// AdRetryMin and AdRetryMax bound the backoff for a failed ad or a gap, while the publisher serves other blocks.
+	// The defaults are 1 min and 1 h.
 	AdRetryMin, AdRetryMax time.Duration
-	// GiveUpAfter is how long entries that the publisher does not have are asked
-	// for, while it serves others, before the ad is rejected; 0 means 6 h.
+	// GiveUpAfter is how long missing entries are retried before their ad is rejected. An ad is rejected only while
+	// the publisher serves other blocks. The default is 6 h.
 	GiveUpAfter time.Duration
-	// Allowance bounds what is taken from one publisher.
+	// Allowance is the quota of each publisher.
 	Allowance Allowance
-	// Reached is called after each attempt to fetch a publisher's head; err is nil if
-	// the head was fetched and verified. It must not block nor call the Ingester. May
-	// be nil.
+	// Reached is called after each attempt to fetch a publisher's head. err is nil if the head was fetched and
+	// verified. Reached must not block or call the Ingester. It may be nil.
 	Reached    func(publisher peer.ID, err error)
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// Tracers make spans of sessions, heads and ads; nil makes none.
+	// Tracers provides the tracer for spans of sessions, head requests and ads. If it is nil, tracing is off.
 	Tracers trace.TracerProvider
 }
 
@@ -171,19 +161,19 @@ type Ingester struct {
 	metrics *counts
 	tracer  trace.Tracer
 
-	slots           *slots              // of publishers that have shown a valid head
-	unverifiedSlots *slots              // of the others, which an attacker can forge in any number
-	turns           *slots              // of the processor, for a block or some small ads
+	slots           *slots              // session slots for publishers that have served a valid head
+	unverifiedSlots *slots              // session slots for the others, which an attacker can forge in any number
+	turns           *slots              // CPU turns, each for one block or several small ads
 	lanes           *semaphore.Weighted // see maxAllLanes
-	memory          *ipnihttp.Budget    // of blocks in work
+	memory          *ipnihttp.Budget    // memory for the blocks being processed
 	buffers         sync.Pool           // of *chunkBuffers
 	stages          *stageBook
-	// allowances is what publishers have had of Config.Allowance.
+	// allowances tracks each publisher's usage of Config.Allowance.
 	allowances                *allowances
 	limits                    *tryLimits
-	uploads                   *semaphore.Weighted // mirror files on their way
+	uploads                   *semaphore.Weighted // see maxUploads
 	mirrorWrites, mirrorReads wait.Streak         // failures; a mirror that is down fails for every advertisement
-	syncShortly               func()              // the store's; tests replace it
+	syncShortly               func()              // Store.SyncShortly; replaced in tests
 
 	cursorEvery, maxLanes, maxWalk, maxUnverified int // tests lower them
 	tryUnverifiedFor, lagsFor, olderFor           time.Duration
@@ -194,11 +184,11 @@ type Ingester struct {
 
 	mu         sync.Mutex // guards the fields below; never held across I/O
 	workers    map[peer.ID]*worker
-	unverified map[peer.ID]*worker // those of workers
+	unverified map[peer.ID]*worker // the subset of workers whose publishers are unverified
 	status     *memo.Memo[peer.ID, *statusEntry]
 }
 
-// Open returns an Ingester that is ready for Notify. Run or Close ends it.
+// Open returns an Ingester that is ready for Notify. To stop it, call Close or cancel the context passed to Run.
 func Open(cfg Config) (*Ingester, error) {
 	if cfg.Store == nil || cfg.Dial == nil {
 		return nil, errors.New("open ingester: Store and Dial are required")
@@ -254,8 +244,8 @@ func Open(cfg Config) (*Ingester, error) {
 	}, nil
 }
 
-// Run resumes every known publisher, now and each time the store has recovered
-// from a failure, and returns nil once ctx has ended and all work has stopped.
+// Run resumes syncing every known publisher, at startup and each time the store recovers from a failure. It returns
+// nil after ctx is canceled and all work has stopped.
 func (i *Ingester) Run(ctx context.Context) error {
 	for {
 		recovered := i.cfg.Store.Recovered()
@@ -289,18 +279,18 @@ func (i *Ingester) resume() {
 	}
 }
 
-// Close stops all syncs and waits for them. It is safe to call twice.
+// Close stops all syncs and waits for them to end. It is idempotent.
 func (i *Ingester) Close() error {
 	i.mu.Lock()
-	i.cancel() // under the lock, so that no worker begins after it
+	i.cancel() // under the lock, so that no worker starts afterwards
 	i.mu.Unlock()
 	i.wg.Wait()
 	return nil
 }
 
-// Notify says that publisher may have a new head, reachable at info.Addrs. It returns
-// at once, and merges calls for one publisher into one sync. Errors: that of
-// Config.Allow, ErrBusy, ErrClosed.
+// Notify tells the ingester that a publisher, reachable at info.Addrs, may have a new head. It returns immediately,
+// and coalesces calls for the same publisher into one sync. It returns ErrBusy, ErrClosed or the error from
+// Config.Allow if it queues nothing.
 func (i *Ingester) Notify(info peer.AddrInfo, head cid.Cid) error {
 	return i.notify(info, head, time.Now())
 }
@@ -313,9 +303,9 @@ func (i *Ingester) notify(info peer.AddrInfo, head cid.Cid, at time.Time) error 
 	return i.enqueue(info.ID, t)
 }
 
-// Announce is Notify for an announce whose sender waits for an answer. When it returns
-// nil, the announce is on disk and survives a crash. ctx bounds the wait for the disk.
-// Errors: those of Notify, of the store (store.ErrFull as ErrBusy) and of ctx.
+// Announce is like Notify, but also makes the announce durable: if it returns nil, the announce survives a crash. ctx
+// limits the wait for the disk. Besides the errors of Notify, it can return those of ctx and of the store.
+// store.ErrFull is reported as ErrBusy.
 func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Cid) error {
 	if err := i.cfg.Allow(info.ID); err != nil {
 		return err
@@ -341,11 +331,11 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 	return i.cfg.Store.WaitDurable(ctx, seq)
 }
 
-// flush has what was committed survive a kill of the process. A store that has failed says so at the
-// next write.
+// flush makes committed writes survive a kill of the process. The error is ignored because a failed store reports it
+// again at the next write.
 func (i *Ingester) flush() { _ = i.cfg.Store.Flush() }
 
-// toMirror is block if ads are mirrored, else nil: it need not be kept.
+// toMirror returns block if it must be kept for the mirror, and nil otherwise.
 func (i *Ingester) toMirror(block []byte) []byte {
 	if i.cfg.Mirror == nil {
 		return nil
@@ -353,19 +343,18 @@ func (i *Ingester) toMirror(block []byte) []byte {
 	return block
 }
 
-// SyncOptions of an explicit sync, as POST /ingest/sync/{publisher} takes them.
+// SyncOptions are the options of an explicit sync, as accepted by POST /ingest/sync/{publisher}.
 type SyncOptions struct {
 	Addrs []multiaddr.Multiaddr
-	// Depth limits the walk to so many ads from the head; older ads then count
-	// as done. 0 or negative: no limit.
+	// Depth limits the walk to this many ads from the head. Older ads are marked done. Zero or a negative value means
+	// no limit.
 	Depth int
-	// Resync applies ads again that were applied before: the newest Depth, or all.
-	// It goes on after a restart.
+	// Resync reprocesses ads that were already applied: the newest Depth ads, or all of them. The request survives a
+	// restart.
 	Resync bool
 }
 
-// Sync starts a sync of publisher, in the background. ErrBusy if an explicit one
-// is running.
+// Sync starts an explicit sync of publisher in the background. It returns ErrBusy if one is already in progress.
 func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if len(o.Addrs) == 0 && len(i.cfg.Store.PublisherAddrs(publisher)) == 0 {
 		return ErrUnknownPublisher
@@ -386,7 +375,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	return i.enqueue(publisher, t)
 }
 
-// explicit says whether an explicit sync of a publisher is queued or running.
+// explicit reports whether an explicit sync of a publisher is queued or running.
 func (i *Ingester) explicit(publisher peer.ID) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -394,8 +383,7 @@ func (i *Ingester) explicit(publisher peer.ID) bool {
 	return w != nil && w.explicit
 }
 
-// Syncing lists the publishers with an explicit sync running or queued, or ads to
-// be looked at again.
+// Syncing returns the publishers that have an explicit sync running or queued, or ads to reprocess.
 func (i *Ingester) Syncing() []peer.ID {
 	ids, err := i.cfg.Store.Revisits()
 	if err != nil {
@@ -411,9 +399,8 @@ func (i *Ingester) Syncing() []peer.ID {
 	return ids
 }
 
-// Forget ends the publisher's sync and drops its queued announces, for example because
-// the publisher was unassigned. When it returns, the sync writes nothing more. What is
-// on disk stays.
+// Forget stops the publisher's sync and drops its queued announces, for example because the publisher was unassigned.
+// After it returns, the sync makes no more writes. Stored data is kept.
 func (i *Ingester) Forget(publisher peer.ID) {
 	i.mu.Lock()
 	w := i.workers[publisher]
@@ -462,7 +449,7 @@ func (i *Ingester) enqueue(publisher peer.ID, t target) error {
 	return nil
 }
 
-// failed reports announces whose sync failed or never came.
+// failed reports to Config.Failed the announces whose sync failed or was dropped.
 func (i *Ingester) failed(publisher peer.ID, notices []notice) {
 	if i.cfg.Failed == nil {
 		return

@@ -11,28 +11,27 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lane applies ads of a session, one after the other. If the entries of an ad are here, it has
-// one turn of the processor from the signature to the commit.
+// lane is a goroutine of a session that applies ads sequentially. If an ad's entries are already in memory, the lane
+// holds one CPU turn from signature verification to commit.
 type lane struct {
 	*session
-	file    *mirrored  // of the ad in work; nil if it has none
-	entries []byte     // the first block of entries of the ad in work; nil if it is to be fetched
-	turn    *slot      // of the processor; nil if the lane has none
-	paced   store.Turn // is taken with turn, and makes the lane give way to lookups
+	file    *mirrored  // mirror files of the current ad; may be nil
+	entries []byte     // first entries block of the current ad; nil if not fetched yet
+	turn    *slot      // the CPU turn; nil if the lane does not hold one
+	paced   store.Turn // acquired together with turn; makes the lane yield to lookups
 }
 
 const (
-	// turnLasts is how long a lane keeps the processor over small ads while others wait: to pass it
-	// on takes longer than one of them.
+	// turnLasts is the time slice of a CPU turn. A lane keeps its turn across several small ads, because handing it
+	// over costs more than applying one.
 	turnLasts = time.Millisecond
-	// spareTurns are lanes more than processors, as lanes wait for the store, too.
+	// spareTurns is the number of turns beyond the number of CPUs, because a lane with a turn can block on the store.
 	spareTurns = 2
-	// smallEntries is the average size of a block of entries up to which a lane takes many ads
-	// at once, and fetches what they need with few requests.
+	// smallEntries is the average size of an entries block up to which a lane processes ads in batches.
 	smallEntries = 4 << 10
 )
 
-// run applies ads until none are left, or there are too many lanes.
+// run applies ads until none remain or the session has too many lanes.
 func (l *lane) run(ctx context.Context) {
 	defer l.endTurn()
 	left := true
@@ -58,8 +57,8 @@ func (l *lane) run(ctx context.Context) {
 	}
 }
 
-// load fetches small ads of the backlog with one request, and the entries of all with another one.
-// What does not come is fetched when it is needed.
+// load prefetches a batch: one request for the ads that are not in memory, and one for the first entries block of
+// each ad. Blocks that do not arrive are fetched individually when they are needed.
 func (l *lane) load(ctx context.Context, jobs []job) {
 	if len(jobs) == 1 {
 		return
@@ -93,7 +92,7 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 	}
 }
 
-// takeTurn waits for the processor if the lane does not have it.
+// takeTurn waits for a CPU turn, unless the lane already holds one.
 func (l *lane) takeTurn(ctx context.Context) (err error) {
 	if l.turn == nil {
 		if l.turn, err = l.i.turns.take(ctx, &l.used); err != nil {
@@ -105,7 +104,7 @@ func (l *lane) takeTurn(ctx context.Context) (err error) {
 	return nil
 }
 
-// endTurn is called before each wait.
+// endTurn releases the CPU turn, if the lane holds one. It must be called before the lane blocks.
 func (l *lane) endTurn() {
 	if l.turn != nil {
 		l.paced.End()
@@ -114,7 +113,8 @@ func (l *lane) endTurn() {
 	}
 }
 
-// passTurn is endTurn after a step of an ad, unless the turn can go on.
+// passTurn is called between the steps of an ad. It releases the CPU turn unless the entries are in memory and the
+// time slice allows the lane to continue.
 func (l *lane) passTurn() {
 	if l.turn != nil && (l.entries == nil || l.turn.over()) {
 		l.endTurn()

@@ -30,7 +30,7 @@ type counts struct {
 	mirrorFailed       prometheus.Counter       `metric:"signpost_ingest_mirror_failed_total" help:"Failed writes to --mirror: these advertisements are missing there. Check its directory or bucket."`
 	mirrorBlocks       prometheus.Counter       `metric:"signpost_ingest_mirror_blocks_total" help:"Blocks read from --mirror-from, which the publisher need not serve."`
 	mirrorUnread       prometheus.Counter       `metric:"signpost_ingest_mirror_unread_total" help:"Failed reads of --mirror-from; a block that is not there does not count. Check its directory, bucket or server."`
-	multihashes        atomic.Uint64            // of multihashes_total
+	multihashes        atomic.Uint64            // value of signpost_ingest_multihashes_total
 }
 
 func newCounts(reg prometheus.Registerer) *counts {
@@ -41,14 +41,13 @@ func newCounts(reg prometheus.Registerer) *counts {
 	return m
 }
 
-// applied counts an ad with its verdict.
+// applied counts an ad under its outcome.
 func (m *counts) applied(v store.Verdict) { m.ads.WithLabelValues(v.String()).Inc() }
 
-// MirrorFailures count advertisements not written to the mirror, and reads of one
-// that failed.
+// MirrorFailures returns the counters of failed mirror writes and failed mirror reads.
 func (i *Ingester) MirrorFailures() []prometheus.Collector {
 	return []prometheus.Collector{i.metrics.mirrorFailed, i.metrics.mirrorUnread}
 }
 
-// Multihashes is the number of multihashes taken from entries since Open.
+// Multihashes returns the number of multihashes read from entries since Open.
 func (i *Ingester) Multihashes() uint64 { return i.metrics.multihashes.Load() }

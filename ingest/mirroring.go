@@ -13,26 +13,25 @@ import (
 )
 
 const (
-	// maxUploads bounds the mirror files on their way at once; the next waits, and
-	// the lane with it.
+	// maxUploads limits the concurrent uploads of mirror files. At the limit, a lane waits for one to finish.
 	maxUploads = 8
-	// uploadTimeout bounds one of them.
+	// uploadTimeout limits the duration of one upload.
 	uploadTimeout = 10 * time.Minute
 )
 
-// mirrored is an ad that a lane reads from one mirror and writes to another. There may be neither.
-// If the lane cannot read a block from the mirror, it fetches the block from the publisher. If it
-// cannot write one, the ad is missing in the other mirror.
+// mirrored holds the mirror files of one ad: one to read from Config.MirrorFrom and one to write to Config.Mirror.
+// Both are optional, and mirror errors never fail the ad. After a read error, the lane fetches the block from the
+// publisher. After a write error, the ad is missing from the mirror.
 type mirrored struct {
 	l     *lane
 	ad    cid.Cid
 	read  *mirror.Entries
-	tried bool // to open read
+	tried bool // an attempt was made to open read
 	write *mirror.Writer
 }
 
-// mirrorOf opens the file of an ad to be written. entries is undefined for an ad
-// whose entries, if any, have no effect.
+// mirrorOf starts the mirror file for an ad, if a mirror is configured. entries is schema.NoEntries for an ad whose
+// entries, if any, have no effect.
 func (l *lane) mirrorOf(j job, entries cid.Cid) *mirrored {
 	m := &mirrored{l: l, ad: j.Ad}
 	if l.i.cfg.Mirror == nil || j.raw == nil {
@@ -47,7 +46,7 @@ func (l *lane) mirrorOf(j job, entries cid.Cid) *mirrored {
 	return m
 }
 
-// fetch returns a block of the entries from the mirror, if it is there.
+// fetch returns an entries block from the mirror, and reports whether it was found.
 func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) {
 	if m == nil || m.l.i.cfg.MirrorFrom == nil {
 		return ipnihttp.Block{}, false
@@ -71,7 +70,7 @@ func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) 
 	return ipnihttp.Block{Bytes: b}, true
 }
 
-// wrote adds a block, verified by the caller, to the file.
+// wrote appends a block to the mirror file. The caller must have verified the block.
 func (m *mirrored) wrote(c cid.Cid, block []byte) {
 	if m == nil || m.write == nil {
 		return
@@ -83,7 +82,7 @@ func (m *mirrored) wrote(c cid.Cid, block []byte) {
 	}
 }
 
-// keep makes the file visible, in the background: the ad was applied.
+// keep commits the mirror file in the background. It is called after the ad has been applied.
 func (m *mirrored) keep(ctx context.Context) {
 	if m.write == nil {
 		return
@@ -108,7 +107,7 @@ func (m *mirrored) keep(ctx context.Context) {
 	})
 }
 
-// close gives up what was not kept.
+// close closes the reader, and discards the written file unless keep was called.
 func (m *mirrored) close() {
 	if m.write != nil {
 		m.write.Abort()
@@ -137,7 +136,7 @@ func (i *Ingester) unread(c cid.Cid, err error) {
 	i.log.Log(i.ctx, i.mirrorReads.Fail(slog.LevelWarn), "mirror not read, the publisher is asked", "cid", c, "err", err)
 }
 
-// mirrorAd returns an ad's block from the mirror, if it is there.
+// mirrorAd returns an ad's block from the mirror, and reports whether it was found.
 func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 	if s.i.cfg.MirrorFrom == nil {
 		return nil, false
@@ -152,7 +151,7 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 	return b, true
 }
 
-// mirrorHead writes down how far the chain is applied.
+// mirrorHead writes the publisher's durable checkpoint to the mirror as the head of its chain.
 func (s *session) mirrorHead(ctx context.Context) {
 	mark := s.i.cfg.Store.DurableProgress(s.publisher).Mark.Ad
 	if s.i.cfg.Mirror == nil || !mark.Defined() || mark == s.w.mirrored {

@@ -10,8 +10,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Requeue applies a rejected ad after all, in the background, also after a restart.
-// Errors: ErrNotRejected, and ErrBusy if too many ads are requeued already.
+// Requeue schedules an ad that was rejected or marked done to be applied in the background, and returns its
+// publisher. The request survives a restart. Requeue returns ErrNotRejected for any other ad, and ErrBusy if too many
+// ads are already requeued.
 func (i *Ingester) Requeue(ad cid.Cid) (peer.ID, error) {
 	st, ok, err := i.cfg.Store.AdState(ad)
 	switch {
@@ -26,7 +27,7 @@ func (i *Ingester) Requeue(ad cid.Cid) (peer.ID, error) {
 	return st.Publisher, i.enqueue(st.Publisher, target{})
 }
 
-// busyIfFull makes an ErrBusy of a list in the store that has no room.
+// busyIfFull wraps store.ErrFull in ErrBusy, and returns other errors unchanged.
 func busyIfFull(err error) error {
 	if errors.Is(err, store.ErrFull) {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
@@ -34,9 +35,8 @@ func busyIfFull(err error) error {
 	return err
 }
 
-// Skip rejects an ad that waits, or that makes a gap in its chain, for the given
-// reason. If it makes a gap, older ads count as done too, except those that another
-// walk has found. Error: ErrNotPending.
+// Skip rejects, for the given reason, an ad that is pending or that causes a gap in its chain. For a gap, the older
+// ads are treated as done too, except those that another walk has found. Skip returns ErrNotPending for any other ad.
 func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	ref, gap, err := i.waiting(publisher, ad)
 	if err != nil {
@@ -58,7 +58,7 @@ func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	return nil
 }
 
-// waiting finds a pending ad or the gap that ad makes.
+// waiting returns the reference of an ad that is pending or causes a gap, and reports whether it causes a gap.
 func (i *Ingester) waiting(publisher peer.ID, ad cid.Cid) (ref store.AdRef, gap bool, err error) {
 	scans, err := i.cfg.Store.Scans(publisher)
 	if err != nil {

@@ -14,21 +14,19 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// maxRevisitAds bounds the ads one revisit looks at.
+// maxRevisitAds limits the number of ads that one revisit examines.
 const maxRevisitAds = 10_000_000
 
-// maxRevisitRemoved bounds the removals one revisit keeps in memory, some 50
-// bytes each.
+// maxRevisitRemoved limits the number of removals that one revisit keeps in memory, at about 50 bytes each.
 const maxRevisitRemoved = 500_000
 
-// errTooLong ends a revisit that would not come to its end at the next try
-// either.
+// errTooLong ends a revisit that exceeds a limit. A retry would exceed it too.
 var errTooLong = errors.New("too much to look at again, give a depth")
 
 // errOlder ends a revisit that cannot reach all ads whose multihashes the index may have lost.
 var errOlder = errors.New("what was fetched before another indexer had the publisher cannot be applied again")
 
-// contextOf stands for the provider and context of an ad.
+// contextOf returns a hash of the ad's provider and context ID.
 func contextOf(ad *schema.Advertisement) (key [16]byte) {
 	provider, err := ad.ProviderID()
 	if err != nil {
@@ -39,30 +37,32 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 	return key
 }
 
-// revisit goes back from the newest ad over ads this node has taken on as part
-// of the publisher's chain, and has those that were requested (see wants) applied again, at
-// the positions they have. It goes from new to old and leaves out what a newer
-// removal has superseded, so the order of applying them does not matter. The
-// request is on disk; the way is not: after a restart it begins anew, and what was
-// noted to be applied again by then is. Of the worker's goroutine, or of its
-// session's scanner.
+// revisit is the state of a request to reprocess ads. It walks back from the newest ad that this indexer knows in the
+// publisher's chain, and queues the requested ads (see wants) to be applied again at their existing positions.
+// Because it walks from new to old and omits ads that a newer removal supersedes, the queued ads can be applied in
+// any order.
+//
+// The request and the queued ads are stored on disk, but the position of the walk is not. After a restart, the walk
+// starts again from the newest ad.
+//
+// Only the worker's goroutine or its session's scanner uses a revisit.
 type revisit struct {
-	wish    store.Revisit  // what is left of the request, see more
-	pending bool           // ads that are applied again count as pending until then
-	whole   bool           // it goes back to the first ad
-	last    cid.Cid        // looked at last
-	next    cid.Cid        // to look at
-	above   store.Position // of the ad before
-	n       int            // ads looked at
+	wish    store.Revisit  // the remaining parts of the request; see more
+	pending bool           // queued ads are reported as pending until they are applied
+	whole   bool           // the walk covers the entire chain
+	last    cid.Cid        // the ad examined last
+	next    cid.Cid        // the ad to examine next
+	above   store.Position // position of last
+	n       int            // number of ads examined
 	wanted  map[cid.Cid]bool
-	removed map[[16]byte]bool // contexts newer ads have removed
-	again   []store.AdRef     // not noted yet
-	trouble store.Trouble     // with next
-	began   cid.Cid           // where it began
-	missing cid.Cid           // that ended the one before at an ad of an old branch, perhaps
+	removed map[[16]byte]bool // contexts that newer ads have removed
+	again   []store.AdRef     // ads to reprocess that are not yet on disk
+	trouble store.Trouble     // retry state of next
+	began   cid.Cid           // the ad at which the walk started
+	missing cid.Cid           // the missing ad that caused a restart; see hasOtherBranch
 }
 
-// dueRevisit returns the revisit that can go on; nil: there is none.
+// dueRevisit returns the publisher's revisit if it can make progress now, and nil otherwise.
 func (s *session) dueRevisit() (*revisit, error) {
 	st := s.i.cfg.Store
 	wish, ok, err := st.Revisit(s.publisher)
@@ -88,7 +88,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !ok { // it may have no chain yet
+		if !ok { // the indexer may not know any ad yet
 			newest.Pos = 0
 		}
 		rv = &revisit{wish: wish, pending: wish.Fill || wish.Skipped || wish.Follow, whole: wish.Fill || wish.All && wish.Depth == 0, began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool), removed: make(map[[16]byte]bool)}
@@ -103,7 +103,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 	return rv, nil
 }
 
-// run goes on until it is done, the time slice is over, or a new head comes.
+// run continues the walk until it is complete, the time slice ends, or a new target is due.
 func (rv *revisit) run(ctx context.Context, s *session) error {
 	for n := 0; ; n++ {
 		if n >= leastWalk && (s.feed.over() || s.w.wantsTarget()) {
@@ -121,7 +121,7 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 	}
 }
 
-// step looks at one ad; done: there is none left.
+// step examines one ad. done is true if no ad was left to examine.
 func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) {
 	if !rv.more() || !rv.next.Defined() {
 		return true, nil
@@ -160,17 +160,16 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	return false, nil
 }
 
-// visited is an ad that a revisit has come to.
+// visited is an ad that a revisit has reached.
 type visited struct {
 	ad    cid.Cid
-	pos   store.Position // in the publisher's chain
+	pos   store.Position // position in the publisher's chain
 	state store.AdState
-	known bool // to the store
-	bare  bool // it has no multihashes: a removal or an update
+	known bool // the store has a state for the ad
+	bare  bool // the ad has no multihashes: it is a removal or a metadata update
 }
 
-// more tells whether ads further back may still be chosen, and ends the parts of the request for
-// which none can be.
+// more reports whether the request may still select older ads. It clears the parts of the request that cannot.
 func (rv *revisit) more() bool {
 	w := &rv.wish
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
@@ -179,8 +178,7 @@ func (rv *revisit) more() bool {
 	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0
 }
 
-// wants tells whether an ad is one of those requested. Ads that the request names one by one are in
-// wanted instead.
+// wants reports whether the request selects an ad. It does not cover ads requested by CID, which are in rv.wanted.
 func (rv *revisit) wants(at visited, publisher peer.ID) bool {
 	w, verdict := rv.wish, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
@@ -191,9 +189,8 @@ func (rv *revisit) wants(at visited, publisher peer.ID) bool {
 		w.Fill && at.pos <= w.Top.Pos && (elsewhere || !settled)
 }
 
-// position is the place of an ad in the publisher's chain. If the store does not know it, or
-// knows it from the chain of another publisher, the ad is right below the one before: walks
-// number so.
+// position returns the position of an ad in the publisher's chain. If the store does not know the ad, or knows it
+// only from another publisher's chain, the position is one less than its successor's, as in a walk.
 func (rv *revisit) position(at visited, publisher peer.ID) store.Position {
 	switch w := rv.wish; {
 	case w.Follow && at.ad == w.Since.Ad:
@@ -201,12 +198,12 @@ func (rv *revisit) position(at visited, publisher peer.ID) store.Position {
 	case w.Fill && at.ad == w.Top.Ad:
 		return w.Top.Pos
 	case at.known && at.state.Publisher == publisher:
-		return min(at.state.Pos, rv.above-1) // ads that were copied have one position
+		return min(at.state.Pos, rv.above-1) // ads copied from another indexer share one position
 	}
 	return rv.above - 1
 }
 
-// examine decides whether one ad is applied again.
+// examine queues an ad for reprocessing if it was requested and is not superseded, and records valid removals.
 func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement, all bool) error {
 	key := contextOf(ad)
 	superseded := rv.removed[key] && !ad.IsRm
@@ -231,7 +228,7 @@ func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement
 	return nil
 }
 
-// writeAgain writes the ads to be applied again to disk.
+// writeAgain writes the queued ads to disk.
 func (rv *revisit) writeAgain(s *session) error {
 	if err := s.again(rv.again, rv.pending); err != nil {
 		return err
@@ -240,8 +237,8 @@ func (rv *revisit) writeAgain(s *session) error {
 	return nil
 }
 
-// requeue has a rejected ad applied after all, unless a newer removal of its
-// context makes that void: then it is superseded.
+// requeue queues a rejected ad to be applied again. If a newer removal of its context exists, it records the ad as
+// superseded instead.
 func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement, superseded bool) error {
 	if !superseded {
 		return s.again([]store.AdRef{ref}, true)
@@ -254,7 +251,7 @@ func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement
 	return s.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Superseded})
 }
 
-// end ends the wish: it is fulfilled as far as it can be.
+// end finishes the request. If err is not nil or a requested ad was not found, it records the publisher's last error.
 func (rv *revisit) end(s *session, err error) error {
 	if nerr := rv.writeAgain(s); nerr != nil {
 		return nerr
@@ -280,7 +277,8 @@ func (rv *revisit) end(s *session, err error) error {
 	return s.i.cfg.Store.SetError(s.publisher, err.Error(), time.Now())
 }
 
-// stuck ends a session's part at an ad that could not be loaded.
+// stuck handles an ad that could not be loaded. Depending on the error, it ends the session, restarts the walk, gives
+// up, or schedules a retry.
 func (rv *revisit) stuck(ctx context.Context, s *session, err error) error {
 	if nerr := rv.writeAgain(s); nerr != nil || ctx.Err() != nil {
 		return errors.Join(nerr, ctx.Err())
@@ -300,8 +298,8 @@ func (rv *revisit) stuck(ctx context.Context, s *session, err error) error {
 	return s.i.cfg.Store.SetError(s.publisher, "looking at ads again: "+err.Error(), now)
 }
 
-// hasOtherBranch has a revisit begin anew if the publisher has a newer ad by now: the chain may
-// not have the missing one any more. That happens once for each missing ad.
+// hasOtherBranch reports whether the publisher has a newer ad than when rv started, and if so restarts the revisit:
+// the missing ad may be on a branch that the publisher has abandoned. This happens once per missing ad.
 func (s *session) hasOtherBranch(rv *revisit) bool {
 	newest, _, err := s.i.cfg.Store.Newest(s.publisher)
 	if err != nil || newest.Ad == rv.began {
@@ -311,7 +309,7 @@ func (s *session) hasOtherBranch(rv *revisit) bool {
 	return true
 }
 
-// again has ads applied again.
+// again adds ads to the reprocessing backlog on disk, and notifies the feed.
 func (s *session) again(refs []store.AdRef, pending bool) error {
 	if len(refs) == 0 {
 		return nil

@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// scanner takes targets and walks that are due until the feed is drained.
+// scanner is the main loop of a session. In order of priority, it syncs to new targets, resumes unfinished walks, and
+// runs revisits. It returns when the feed is drained, the time slice ends, or an error ends the session.
 func (s *session) scanner(ctx context.Context) error {
 	var err error
 	for err == nil && ctx.Err() == nil && !s.feed.over() {
@@ -51,8 +52,8 @@ func (s *session) scanner(ctx context.Context) error {
 	return err
 }
 
-// waitForWork waits while lanes work until there may be something to scan; false: the
-// session has come to its end.
+// waitForWork blocks while the lanes work. It returns true if the scanner should check for work again, and false if
+// the session has ended.
 func (s *session) waitForWork(ctx context.Context) bool {
 	s.grow(ctx)
 	s.mu.Lock()
@@ -66,19 +67,19 @@ func (s *session) waitForWork(ctx context.Context) bool {
 			return true
 		case <-s.recovered:
 			return s.isCurrent() != nil
-		case <-time.After(growEvery): // lanes that hang let no others begin
+		case <-time.After(growEvery): // blocked lanes do not call grow themselves
 			s.grow(ctx)
 		case <-s.w.wake:
 		}
-		if s.w.wantsTarget() { // maybe one that has failed, and waited for its next try
+		if s.w.wantsTarget() { // either a new target or the retry of a failed one
 			return s.feed.setState(feedScanning)
 		}
 	}
 	return false
 }
 
-// recall reads where walks end, besides at the ads that the store knows by CID: at the mark, at the
-// newest ad, and where other walks go on. It returns these, newest first.
+// recall loads into s.known the ads at which a walk must stop even if the store has no state for their CIDs: the
+// checkpoint, the newest ad, and the cursors of unfinished walks. It returns the unfinished walks, newest first.
 func (s *session) recall() ([]store.Scan, error) {
 	st := s.i.cfg.Store
 	clear(s.known)
@@ -99,7 +100,7 @@ func (s *session) recall() ([]store.Scan, error) {
 	return scans, err
 }
 
-// dueWalks returns the walks that can go on, newest first.
+// dueWalks returns the unfinished walks that can resume now, newest first.
 func (s *session) dueWalks() ([]store.Scan, error) {
 	scans, err := s.recall()
 	now := time.Now()
@@ -189,9 +190,8 @@ func (s *session) follow(ctx context.Context, r headResult, t *target) error {
 	return s.walkFromHead(ctx, r.head, *t)
 }
 
-// checkAnnounced is done with the announces of ads that the chain has. It reports
-// one that is not there: the head may lag behind its announce, so a later try can
-// find it.
+// checkAnnounced removes from t the announces whose ads are in the chain, and those that are too old to retry. If any
+// remain, it returns ErrNotInChain: the head may lag behind the announce, so a retry may find the ad.
 func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 	var done, left []notice
 	lags := s.i.lagsFor
@@ -222,8 +222,8 @@ func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 	return fmt.Errorf("%w: announced %s, signed head is %s", ErrNotInChain, left[0].head, head)
 }
 
-// hurry has what was delayed tried before its time, since its publisher announces
-// again; see maxHurried.
+// hurry retries delayed ads, gaps and revisits without waiting for their backoff, because the publisher has announced
+// again. It is rate-limited; see maxHurried.
 func (s *session) hurry() {
 	if !s.w.hurry.Allow() {
 		return
@@ -235,8 +235,8 @@ func (s *session) hurry() {
 	}
 }
 
-// isKnown says whether ad was scanned or applied before as part of this
-// publisher's chain, or another walk goes on there.
+// isKnown reports whether a walk should stop at ad: it was already scanned or applied as part of this publisher's
+// chain, or another walk resumes there.
 func (s *session) isKnown(ad cid.Cid) (bool, error) {
 	if s.known[ad] {
 		return true, nil
@@ -245,7 +245,7 @@ func (s *session) isKnown(ad cid.Cid) (bool, error) {
 	return err == nil && ok && st.Publisher == s.publisher, err
 }
 
-// isNews reports whether an announce is of an ad that the indexer has not seen.
+// isNews reports whether an announce names an ad that the indexer has not seen.
 func (s *session) isNews(n notice) bool {
 	known, err := s.isKnown(n.head)
 	return err == nil && !known && n.head != s.i.cfg.Store.Progress(s.publisher).Mark.Ad

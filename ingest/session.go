@@ -17,94 +17,94 @@ import (
 )
 
 const (
-	// maxLanes of a publisher work at once, with small entries. At 2,000 ads a second they hide
-	// 64 ms of round trip: an ad of the backlog takes two.
+	// maxLanes is the maximum number of concurrent lanes for a publisher with small entries. At 2,000 ads per second,
+	// they hide a round-trip time of 64 ms, because an ad from the backlog needs two round trips.
 	maxLanes = 256
-	// laneBytes bounds the lanes times the size of what each has in work. That is taken for
-	// firstWeight before a block of entries has come, and for adBytes an ad at least.
+	// laneBytes limits the number of lanes times the bytes that each is processing. The size of an entries block is
+	// estimated as firstWeight until one has been fetched, and as at least adBytes per ad.
 	laneBytes   = 32 << 20
 	firstWeight = 1 << 20
 	adBytes     = 10 << 10
-	// While so many lanes wait for the processor, as those of several publishers do, no more than
-	// firstLanes of each work: others would only hold more memory. All lanes of one publisher with
-	// large entries may wait, so that blocks are at hand while the next ones are under way from far.
-	// Lanes that take many small ads at once would get fewer each, and need more requests.
+	// While at least crowded lanes are waiting for a CPU, which happens when several publishers are busy, each
+	// session runs at most firstLanes lanes. More would only hold more memory. The threshold is high enough that all
+	// lanes of one publisher with large entries can wait, which keeps the CPU supplied over a high-latency link.
+	//
+	// The lower threshold crowdedSmall applies to lanes that fetch small ads in batches, because more lanes would
+	// mean smaller batches and more requests.
 	crowded      = 32
 	crowdedSmall = 8
 	firstLanes   = 4
-	// freshLanes more may work after each new head, up to maxFreshLanes, so that new content
-	// does not wait for a backlog that is slow.
+	// freshLanes is the number of extra lanes allowed after each new head, up to maxFreshLanes in total, so that new
+	// content does not wait for a slow backlog.
 	freshLanes    = 4
 	maxFreshLanes = 16
-	// growEvery is when a session looks again whether more lanes can work.
+	// growEvery is the interval at which a session checks whether it can start more lanes.
 	growEvery = 100 * time.Millisecond
-	// maxFailures of the way in a row, with no success between, end a session.
+	// maxFailures is the number of consecutive transport errors that ends a session.
 	maxFailures = 3
-	// maxMissing is how many blocks in a row a publisher may not have, before it
-	// is left alone for a while.
+	// maxMissing is the number of consecutive missing blocks that ends a session and makes the worker back off.
 	maxMissing = 64
 )
 
-// session is one stretch of work with one publisher.
+// session is one time slice of work for one publisher.
 //
 //	scanner ──► head ──► walk back ──► pending ads on disk ──► feed
 //	                                                            │
 //	lanes ◄─── one ad each: verify, fetch entries, Put, Commit ◄─┘
 //
-// The scanner takes new targets while the lanes work, so that a new head never
-// waits for a backlog.
+// The scanner accepts new targets while the lanes work, so that a new head never waits for a backlog.
 type session struct {
 	i         *Ingester
 	w         *worker
 	publisher peer.ID
 	st        *statusEntry
 	feed      *feed
-	// recovered is closed when the store has lost what was not durable since the
-	// session began: what was read of it before may be wrong.
+	// recovered is closed if the store recovers from a failure during the session. Recovery discards writes that were
+	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
 	stop      context.CancelCauseFunc
-	used      time.Duration // of the processor; see slots
+	used      time.Duration // CPU time used; see slots
 
-	known map[cid.Cid]bool // see recall; of the scanner
-	// hurried: gaps below it are tried before their time, while that succeeds. Of the
-	// scanner.
+	known map[cid.Cid]bool // see recall; scanner only
+	// hurried is the position below which gaps are retried without waiting for their backoff, until a retry fails.
+	// Only the scanner uses it.
 	hurried store.Position
 
-	gaveUp bool // see outcome; of the scanner
+	gaveUp bool // see outcome; scanner only
 
-	ahead   *ahead         // of the scanner
-	fetches sync.WaitGroup // of blocks that are not needed yet
+	ahead   *ahead         // scanner only
+	fetches sync.WaitGroup // prefetches in flight
 
-	pub atomic.Pointer[source] // replaced when a head was fetched elsewhere
+	pub atomic.Pointer[source] // replaced when a head is fetched from another address
 
 	mu       sync.Mutex // guards the fields below
 	lanes    int
-	fresh    int // lanes more for new heads
-	weight   int // of a block of entries: its smoothed size in bytes
+	fresh    int // extra lanes allowed for new heads
+	weight   int // moving average of the size of an entries block, in bytes
 	wg       sync.WaitGroup
-	failures int  // of the way, in a row
-	missing  int  // blocks not had, in a row
-	served   bool // a block was served
+	failures int  // consecutive transport errors
+	missing  int  // consecutive missing blocks
+	served   bool // the publisher has served at least one block
 }
 
-// source is a publisher as dialled.
+// source wraps a dialed Publisher, so that it can be stored in an atomic.Pointer.
 type source struct{ Publisher }
 
-// outcome is how a session ended.
+// outcome describes how a session ended.
 type outcome struct {
-	next        time.Time // when what is left is due
-	left        bool      // something is left on disk
-	interrupted bool      // something is due at once
-	gaveUp      bool      // a revisit ended with an error, which stays the last error
+	next        time.Time // when the remaining work is due
+	left        bool      // work remains on disk
+	interrupted bool      // some work is due immediately
+	gaveUp      bool      // a revisit ended with an error, which must remain the publisher's last error
 	away        bool      // the publisher could not be reached
 	err         error
 }
 
-// errRecovered ends a session that began before the store failed and recovered.
+// errRecovered ends a session that started before the store failed and recovered.
 var errRecovered = fmt.Errorf("the store has recovered since this session began: %w", store.ErrFailed)
 
-// isCurrent ends the session if the store has recovered from a failure since it began: what the
-// session knows of the chain may be lost.
+// isCurrent ends the session and returns errRecovered if the store has recovered from a failure since the session
+// started. The chain state that the session relies on may have been lost.
 func (s *session) isCurrent() error {
 	select {
 	case <-s.recovered:
@@ -127,7 +127,7 @@ func (i *Ingester) newSession(w *worker, slot *slot) *session {
 		known:  make(map[cid.Cid]bool),
 		weight: firstWeight,
 
-		recovered: i.cfg.Store.Recovered(), // before anything is read of the chain
+		recovered: i.cfg.Store.Recovered(), // must precede all reads of chain state
 	}
 	s.feed = newFeed(s.readBacklog, slot.over)
 	return s
@@ -156,13 +156,12 @@ func (s *session) readScans() ([]store.Scan, error) {
 	return scans, err
 }
 
-// longestBackoff returns the limit of the backoff for an advertisement or a gap; see lane.later.
+// longestBackoff returns the maximum backoff for an advertisement or a gap; see lane.later.
 func (s *session) longestBackoff() time.Duration {
 	return max(s.i.cfg.AdRetryMax, s.i.cfg.RetryMin)
 }
 
-// run works until nothing is due, the time slice is over, or the publisher
-// cannot be reached.
+// run works until nothing is due, the time slice ends, or the publisher becomes unreachable.
 func (s *session) run(ctx context.Context) (out outcome) {
 	if err := s.i.cfg.Allow(s.publisher); err != nil {
 		if t, ok := s.w.takeTarget(); ok {
@@ -181,7 +180,9 @@ func (s *session) run(ctx context.Context) (out outcome) {
 		s.pub.Store(stored)
 	}
 	s.ahead = newAhead(ctx, s)
-	if !s.w.wantsTarget() { // else failures at an old address could end the session before the new one is found
+	// If a target is due, fetch the head before starting lanes. Otherwise failures at an old address could end the
+	// session before the new address is found.
+	if !s.w.wantsTarget() {
 		s.grow(ctx)
 	}
 	err := s.scanner(ctx)
@@ -190,7 +191,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	s.fetches.Wait()
 	s.feed.stop()
 	s.w.pub = s.pub.Load()
-	s.i.syncShortly() // other parts see only what is durable
+	s.i.syncShortly() // other components see only durable state
 	s.mirrorHead(ctx)
 	out = s.outcome(ctx, err)
 	s.st.end(out.err)
@@ -212,7 +213,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		out.err = cause
 	}
 	out.err = cmp.Or(out.err, ferr)
-	if _, err := s.dueRevisit(); err != nil { // the last ad may have asked for another walk
+	if _, err := s.dueRevisit(); err != nil { // applying the last ad may have requested another walk
 		out.err = errors.Join(out.err, err)
 	}
 	if rv := s.w.revisit; rv != nil {
@@ -231,7 +232,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 	return out
 }
 
-// anythingLeft says whether there is something to be applied at all.
+// anythingLeft reports whether any ad remains to be applied, whether or not it is due.
 func (s *session) anythingLeft() bool {
 	for _, again := range []bool{false, true} {
 		if page, err := s.readBacklog(again, 0, 1); err != nil || len(page) > 0 {
@@ -241,8 +242,8 @@ func (s *session) anythingLeft() bool {
 	return false
 }
 
-// atOnce is how many ads a lane takes: many if their entries are small, and the publisher serves
-// many blocks with one request. The caller holds mu, as for most.
+// atOnce returns a lane's batch size. It is more than 1 if entries are small and the publisher supports batch
+// requests. The caller must hold mu.
 func (s *session) atOnce() int {
 	if s.weight <= smallEntries && s.bulk(ipnihttp.HintEntryChunk) != nil {
 		return ipnihttp.MaxBlocks
@@ -250,7 +251,7 @@ func (s *session) atOnce() int {
 	return 1
 }
 
-// most is how many lanes may work.
+// most returns the current limit on the number of lanes. The caller must hold mu.
 func (s *session) most() int {
 	waiting := s.i.turns.waiting.Load()
 	if !s.served || s.failures > 0 || waiting >= crowded || waiting >= crowdedSmall && s.atOnce() > 1 {
@@ -259,7 +260,7 @@ func (s *session) most() int {
 	return min(s.i.maxLanes, laneBytes/(s.atOnce()*max(s.weight, adBytes))) + s.fresh
 }
 
-// grow lets more lanes begin if there is something for them.
+// grow starts more lanes if there is work for them.
 func (s *session) grow(ctx context.Context) {
 	if s.pub.Load() == nil {
 		return
@@ -269,7 +270,7 @@ func (s *session) grow(ctx context.Context) {
 	for s.lanes < s.most() && s.feed.more() && ctx.Err() == nil {
 		extra := s.lanes > 0
 		if extra && !s.i.lanes.TryAcquire(1) {
-			return // of all publishers together there are enough
+			return // the limit across all publishers is reached
 		}
 		s.lanes++
 		s.wg.Go(func() {
@@ -281,8 +282,8 @@ func (s *session) grow(ctx context.Context) {
 	}
 }
 
-// goesOn tells a lane how many ads it takes next. It is 0 if the lane ends, because nothing is left
-// or there are too many lanes.
+// goesOn returns the size of a lane's next batch. It returns 0 if the lane must exit, because no work is left or
+// there are too many lanes.
 func (s *session) goesOn(left bool) (atOnce int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -293,7 +294,7 @@ func (s *session) goesOn(left bool) (atOnce int) {
 	return s.atOnce()
 }
 
-// hasNewHead makes room for the ads of a new head.
+// hasNewHead allows extra lanes for the ads of a new head.
 func (s *session) hasNewHead() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -302,7 +303,7 @@ func (s *session) hasNewHead() {
 	}
 }
 
-// failed notes that the publisher has not served a block, and ends the session when that goes on.
+// failed records a failed fetch, and ends the session after too many consecutive failures.
 func (s *session) failed(err error, k kind) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -323,7 +324,7 @@ func (s *session) hasServed() bool {
 	return s.served
 }
 
-// fetch fetches one block, to be released.
+// fetch fetches one block. The caller must release it.
 func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipnihttp.Block, error) {
 	p := s.pub.Load()
 	if p == nil {
@@ -338,7 +339,7 @@ func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipn
 	return block, nil
 }
 
-// fetched notes what came with one request.
+// fetched records a successfully fetched block in the metrics, the quota and the session's statistics.
 func (s *session) fetched(took time.Duration, hint ipnihttp.Hint, block []byte) {
 	s.i.metrics.fetchSeconds.Observe(took.Seconds())
 	s.i.metrics.blocksFetched.Inc()
@@ -352,15 +353,15 @@ func (s *session) fetched(took time.Duration, hint ipnihttp.Hint, block []byte) 
 	}
 }
 
-// quick is a Publisher that may serve lists of its chain (ipnihttp.ListPath), and many small blocks with
-// one request.
+// quick is implemented by a Publisher that may support two extensions: listing its chain (ipnihttp.ListPath), and
+// fetching many small blocks in one batch request.
 type quick interface {
 	List(ctx context.Context, before cid.Cid) ([]cid.Cid, error)
 	ServesBlocks(hint ipnihttp.Hint) bool
 	Blocks(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint, budget *ipnihttp.Budget) [][]byte
 }
 
-// bulk is the publisher if it serves many blocks of a kind with one request; else nil.
+// bulk returns the publisher if batch requests can be used for the given kind of block, and nil otherwise.
 func (s *session) bulk(hint ipnihttp.Hint) quick {
 	p := s.pub.Load()
 	if p == nil || s.i.cfg.MirrorFrom != nil {
@@ -372,8 +373,8 @@ func (s *session) bulk(hint ipnihttp.Hint) quick {
 	return nil
 }
 
-// fetchMany fetches blocks that are probably small with one request, if the publisher serves that.
-// It returns those that have come.
+// fetchMany fetches blocks that are expected to be small in one request, if the publisher supports that. It returns
+// the blocks that it received, which may be none.
 func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint) map[cid.Cid][]byte {
 	b := s.bulk(hint)
 	if b == nil || len(cids) < 2 {
@@ -389,7 +390,7 @@ func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.H
 	return came
 }
 
-// use counts what the publisher uses, and ends the session when that is too much.
+// use charges ads and bytes to the publisher's quota, and ends the session if the quota is exceeded.
 func (s *session) use(ads, bytes int64) {
 	if err := s.i.allowances.use(s.publisher, ads, bytes); err != nil {
 		s.i.metrics.overAllowance.Inc()

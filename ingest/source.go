@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// FromSource makes a Publisher of a chain in this process, such as an
-// *ipnihttp.Memory: no network is involved and Addr is nil.
+// FromSource returns a Publisher for an in-process chain, such as an *ipnihttp.Memory. It does not use the network,
+// and its Addr is nil.
 func FromSource(id peer.ID, src ipnihttp.Source) Publisher { return local{src, id} }
 
 type local struct {

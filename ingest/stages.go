@@ -13,27 +13,26 @@ import (
 )
 
 const (
-	stagesKept = 20_000 // ads whose stages are remembered, of all publishers
-	// newestTimed is of how many ads IndexTime is the median.
+	stagesKept = 20_000 // number of ads whose Stages are kept, across all publishers
+	// newestTimed is the number of recent ads over which Ingester.IndexTime computes the median.
 	newestTimed = 100
 )
 
-// Stages are the times at which this indexer got the announce of an ad, and scanned,
-// fetched and indexed it. A time is zero if the ad has not come so far, or had before the indexer
-// started. Only heads have Announced, and only ads with entries have Fetched.
+// Stages holds the times at which this indexer received the announce of an ad, and scanned, fetched and indexed it. A
+// time is zero if the ad has not reached that stage, or reached it before the indexer started. Announced is set only
+// for heads, and Fetched only for ads with entries.
 type Stages struct {
 	Announced time.Time `json:",omitzero"`
 	Scanned   time.Time `json:",omitzero"`
 	Fetched   time.Time `json:",omitzero"`
-	Indexed   time.Time `json:",omitzero"` // its verdict was given
+	Indexed   time.Time `json:",omitzero"` // when its outcome was committed
 }
 
-// stageBook remembers the stages of the ads worked on last. Safe for
-// concurrent use.
+// stageBook keeps the Stages of recently processed ads. It is safe for concurrent use.
 type stageBook struct {
-	mu      sync.Mutex // of the entries
+	mu      sync.Mutex // guards took and the values in ads
 	ads     *memo.Memo[cid.Cid, *Stages]
-	took    []time.Duration // from announce to indexed, of the newest ads, newest last
+	took    []time.Duration // recent latencies from announce to indexed, newest last
 	seconds *prometheus.HistogramVec
 }
 
@@ -41,7 +40,7 @@ func newStageBook(seconds *prometheus.HistogramVec) *stageBook {
 	return &stageBook{ads: memo.New(stagesKept, func(cid.Cid) *Stages { return &Stages{} }), seconds: seconds}
 }
 
-// Stages returns the times of one of the ads worked on last.
+// Stages returns the stage times of an ad, if it was processed recently.
 func (i *Ingester) Stages(ad cid.Cid) (Stages, bool) {
 	b := i.stages
 	b.mu.Lock()
@@ -52,8 +51,8 @@ func (i *Ingester) Stages(ad cid.Cid) (Stages, bool) {
 	return Stages{}, false
 }
 
-// IndexTime is how long announced ads take from their announce until they are indexed:
-// the median of the newest hundred, or 0 if none was announced since the indexer started.
+// IndexTime returns the median latency from announce to indexed of the last 100 announced ads, or 0 if none has been
+// indexed since the indexer started.
 func (i *Ingester) IndexTime() time.Duration {
 	b := i.stages
 	b.mu.Lock()
@@ -93,8 +92,8 @@ func (b *stageBook) fetched(ad cid.Cid) {
 	})
 }
 
-// indexed returns how long the ad took since its announce, or 0 if it was not announced
-// or not applied.
+// indexed records that an ad has its outcome. It returns the time since the announce, or 0 if the ad was not
+// announced or not applied.
 func (b *stageBook) indexed(ad cid.Cid, v store.Verdict) (took time.Duration) {
 	b.with(ad, func(s *Stages, now time.Time) {
 		s.Indexed = now

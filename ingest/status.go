@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	historyLength  = 10 // runs of each kind
+	historyLength  = 10 // number of runs kept in each history
 	indexPeriod    = 6 * time.Hour
-	indexPeriods   = 28     // a week
-	maxRefusal     = 1000   // bytes of a reason
-	statusEntries  = 10_000 // publishers remembered, least recently used go first
+	indexPeriods   = 28     // one week
+	maxRefusal     = 1000   // maximum length of RefusedAd.Reason, in bytes
+	statusEntries  = 10_000 // number of publishers in the LRU cache of statuses
 	durationDigits = time.Millisecond
 )
 
-// SyncStatus is the JSON of GET /sync/status/{publisher}. Histories are newest first.
+// SyncStatus is the response body of GET /sync/status/{publisher}. Histories are sorted newest first.
 type SyncStatus struct {
 	Provider          string          `json:",omitempty"`
 	Scan              *ScanRun        `json:",omitempty"`
@@ -31,31 +31,31 @@ type SyncStatus struct {
 	ProcessingHistory []ProcessingRun `json:",omitempty"`
 	Download          *DownloadRun    `json:",omitempty"`
 	DownloadHistory   []DownloadRun   `json:",omitempty"`
-	// NextTry is when the publisher is asked again, if its head could not be had.
+	// NextTry is the time of the next attempt, if the head could not be fetched.
 	NextTry time.Time `json:",omitzero"`
-	// Refused are the advertisements rejected last.
+	// Refused lists the most recently rejected advertisements.
 	Refused []RefusedAd `json:",omitempty"`
-	// IndexTimes tells how long announced advertisements took until they were indexed,
-	// for each of the last 28 periods of six hours in which there was one.
+	// IndexTimes holds the latency from announce to indexed, for the last 28 six-hour periods in which an announced
+	// advertisement was indexed.
 	IndexTimes []IndexTime `json:",omitempty"`
 }
 
-// IndexTime is how long the advertisements of six hours took from their announce until
-// they were indexed. Of advertisements that were announced together only the newest counts.
+// IndexTime summarizes the latency from announce to indexed over a six-hour period. If one announce covers several
+// advertisements, only the newest is measured.
 type IndexTime struct {
-	Start   time.Time // of the six hours
+	Start   time.Time // start of the period
 	Ads     int
-	Last    float64 // seconds, of the newest
-	Longest float64 // seconds
+	Last    float64 // latency of the most recent advertisement, in seconds
+	Longest float64 // maximum latency, in seconds
 }
 
-// addIndexTime adds an advertisement that was indexed at a time.
+// addIndexTime returns times with one more measurement, taken at the given time. It does not modify times.
 func addIndexTime(times []IndexTime, at time.Time, took time.Duration) []IndexTime {
 	start := at.UTC().Truncate(indexPeriod)
 	if len(times) == 0 || !times[0].Start.Equal(start) {
 		times = append([]IndexTime{{Start: start}}, times[:min(len(times), indexPeriods-1)]...)
 	} else {
-		times = slices.Clone(times) // the old ones are in statuses
+		times = slices.Clone(times) // snapshots share the old slice
 	}
 	t := &times[0]
 	t.Ads++
@@ -71,7 +71,7 @@ type RefusedAd struct {
 	Time   time.Time
 }
 
-// Run is what all runs share.
+// Run holds the fields common to ScanRun, ProcessingRun and DownloadRun.
 type Run struct {
 	StartTime time.Time  `json:",omitzero"`
 	EndTime   *time.Time `json:",omitempty"`
@@ -79,7 +79,7 @@ type Run struct {
 	Elapsed   string     `json:",omitempty"`
 	Error     string     `json:",omitempty"`
 
-	start time.Time // StartTime is rounded to the second
+	start time.Time // exact start; StartTime is truncated to the second
 }
 
 func startRun() Run {
@@ -96,7 +96,7 @@ func (r *Run) finish(now time.Time, err error) {
 	}
 }
 
-// ScanRun is one walk back along the chain.
+// ScanRun describes the walks along the chain during one session.
 type ScanRun struct {
 	Run
 	AdsScanned int    `json:",omitempty"`
@@ -104,7 +104,7 @@ type ScanRun struct {
 	CurrentAd  string `json:",omitempty"`
 }
 
-// ProcessingRun is one run of applying ads.
+// ProcessingRun describes the ads applied during one session.
 type ProcessingRun struct {
 	Run
 	AdsProcessed int    `json:",omitempty"`
@@ -114,7 +114,7 @@ type ProcessingRun struct {
 	ErrorCount   int    `json:",omitempty"`
 }
 
-// DownloadRun counts the entries fetched during one run.
+// DownloadRun counts the entries fetched during one session.
 type DownloadRun struct {
 	Run
 	BytesDownloaded     int64 `json:",omitempty"`
@@ -124,7 +124,7 @@ type DownloadRun struct {
 	MultihashCount      int   `json:",omitempty"`
 }
 
-// Status returns the publisher's syncs since this indexer started.
+// Status returns the publisher's sync status since this indexer started, and whether there is one.
 func (i *Ingester) Status(publisher peer.ID) (SyncStatus, bool) {
 	e, ok := i.status.Get(publisher)
 	if !ok {
@@ -133,7 +133,7 @@ func (i *Ingester) Status(publisher peer.ID) (SyncStatus, bool) {
 	return e.snapshot(time.Now()), true
 }
 
-// IndexSeconds is IndexTimes[0].Last of a publisher's Status; 0 if there is none.
+// IndexSeconds returns IndexTimes[0].Last of the publisher's Status, or 0 if there is none.
 func (i *Ingester) IndexSeconds(publisher peer.ID) (seconds float64) {
 	if e, ok := i.status.Get(publisher); ok {
 		e.with(func(s *SyncStatus) {
@@ -145,8 +145,8 @@ func (i *Ingester) IndexSeconds(publisher peer.ID) (seconds float64) {
 	return seconds
 }
 
-// Awaited reports whether a known publisher has announced a new ad, and its head could not be fetched since.
-// An announce that the signed head contradicts does not count, as any peer can forge one.
+// Awaited reports whether a known publisher has announced a new ad, and its head could not be fetched since. An
+// announce that the signed head contradicts is ignored, because any peer can forge one.
 func (i *Ingester) Awaited(publisher peer.ID) bool {
 	e, ok := i.status.Get(publisher)
 	return ok && e.awaited.Load()
@@ -217,8 +217,7 @@ func (e *statusEntry) setHead(c cid.Cid) {
 	e.with(func(s *SyncStatus) { s.Scan.HeadAd, s.NextTry = c.String(), time.Time{} })
 }
 
-// failedUntil notes why the head, or an announced ad, could not be had, and when
-// that is tried again.
+// failedUntil records why the head or an announced ad could not be fetched, and the time of the retry.
 func (e *statusEntry) failedUntil(next time.Time, err error) {
 	e.with(func(s *SyncStatus) {
 		s.NextTry = next.UTC()
@@ -251,7 +250,7 @@ func (e *statusEntry) failed() {
 	e.with(func(s *SyncStatus) { s.Processing.ErrorCount++ })
 }
 
-// got counts multihashes of a chunk, or of a HAMT, which has no bytes here.
+// got counts the multihashes of a chunk. For a HAMT, bytes is 0.
 func (e *statusEntry) got(bytes, mhs int) {
 	e.with(func(s *SyncStatus) {
 		s.Download.MultihashCount += mhs
@@ -274,7 +273,7 @@ func (e *statusEntry) with(f func(*SyncStatus)) {
 func (e *statusEntry) snapshot(now time.Time) SyncStatus {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	s := e.s // its lists are never changed, but replaced
+	s := e.s // a shallow copy suffices, because the slices are copy-on-write
 	if s.Scan != nil {
 		scan, proc, down := *s.Scan, *s.Processing, *s.Download
 		elapsed := now.Sub(scan.start).Round(durationDigits).String()

@@ -8,37 +8,37 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// maxNotices bounds the announces one sync answers for; of more, the oldest are
-// reported as failed, so that they can be made again.
+// maxNotices limits the announces that one target tracks. Beyond it, the oldest are reported to Config.Failed, so
+// that they are accepted if they are announced again.
 const maxNotices = 64
 
-// notice is one announce, as Notify got it.
+// notice is one announce, as passed to Notify.
 type notice struct {
 	addrs []multiaddr.Multiaddr
 	head  cid.Cid
 	at    time.Time
 }
 
-// String is the announced CID, for the log.
+// String returns the announced CID, for logging.
 func (n notice) String() string { return n.head.String() }
 
-// target is what announces and operators ask of a worker: to reach the publisher's signed head. The
-// worker merges waiting targets and never replaces one, so that a forged announce cannot displace a
-// real one.
+// target is a request, from announces or an operator, that a worker sync up to the publisher's signed head. The
+// worker merges waiting targets and never replaces one, so that a forged announce cannot displace a real one.
 type target struct {
-	addrs    []multiaddr.Multiaddr // of all announces, each once, newest first
+	addrs    []multiaddr.Multiaddr // from all announces, deduplicated, newest first
 	notices  []notice
-	since    time.Time // when the oldest of it was asked for
-	asked    time.Time // when the newest of it was asked for
+	since    time.Time // time of the oldest merged request
+	asked    time.Time // time of the newest merged request
 	depth    int
 	explicit bool
-	// lagging is true if the last attempt found that the signed head lags, and no announce has come since.
+	// lagging is true if the last attempt found that the signed head lags behind the announce, and no announce has
+	// arrived since.
 	lagging bool
 	// unchecked is true if the addresses still have to be checked; see session.checkFallbacks.
 	unchecked bool
 }
 
-// merge adds a newer target to t and returns the announces there is no room for.
+// merge adds a newer target to t, and returns the oldest announces if there are more than maxNotices.
 func (t *target) merge(newer target) (over []notice) {
 	t.addrs = mergeAddrs(newer.addrs, t.addrs)
 	t.addrs = t.addrs[:min(len(t.addrs), maxAnnouncedAddrs)]

@@ -9,12 +9,12 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// span begins a span of what is about to be done with a publisher or an ad. endSpan must follow.
+// span starts a tracing span for an operation on a publisher or an ad. The caller must call endSpan.
 func (i *Ingester) span(ctx context.Context, name, key string, of fmt.Stringer) (context.Context, trace.Span) {
 	return i.tracer.Start(ctx, name, trace.WithAttributes(attribute.Stringer("signpost."+key, of)))
 }
 
-// endSpan ends a span with the error of what was done.
+// endSpan ends a span, and marks it as failed if err is not nil.
 func endSpan(s trace.Span, err error) {
 	if err != nil {
 		s.SetStatus(codes.Error, err.Error())

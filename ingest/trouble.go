@@ -12,25 +12,24 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// kind tells whether this indexer or the publisher is the cause of an error.
+// kind classifies an error by its cause.
 type kind int
 
 const (
-	// troubleOurs: the store has failed, or the session was ended. The indexer notes nothing about
-	// the publisher.
+	// troubleOurs is a local error: the store has failed or the session was ended. Nothing is recorded against the
+	// publisher.
 	troubleOurs kind = iota
-	// troubleWay: the indexer could not reach the publisher, or the publisher answered that it is
-	// busy.
+	// troubleWay is a transport error: the publisher is unreachable or responded with 429.
 	troubleWay
-	// troubleBlock: the publisher answered, but not with the block. That may last, so the indexer
-	// goes on with other ads.
+	// troubleBlock means that the publisher responded, but not with a usable block. That may persist, so the indexer
+	// continues with other ads.
 	troubleBlock
 )
 
-// errOverBudget: a publisher has used what one may use at a time.
+// errOverBudget means that a publisher has exceeded its quota or the limit on the length of a walk.
 var errOverBudget = errors.New("publisher is over its budget")
 
-// kindOf sorts an error of a fetch.
+// kindOf classifies a fetch error.
 func kindOf(err error) kind {
 	var status *ipnihttp.StatusError
 	switch {
@@ -49,18 +48,19 @@ func kindOf(err error) kind {
 	return troubleWay
 }
 
-// retryWaitsLonger reports whether err is a timeout that the client raises for the next attempt. That
-// attempt needs no long backoff: it is expected to succeed, and there are only a few such attempts.
+// retryWaitsLonger reports whether err is a timeout that the client will increase for the next attempt. That attempt
+// needs no long backoff: it is expected to succeed, and there are only a few such attempts.
 func retryWaitsLonger(err error) bool {
 	var slow interface{ RetryWaitsLonger() bool }
 	return errors.As(err, &slow) && slow.RetryWaitsLonger()
 }
 
-// noAnswer begins the reason of a trouble of the way.
+// noAnswer is the prefix of Trouble.Reason for a transport error.
 const noAnswer = "no answer: "
 
-// nextTrouble is the trouble of a thing after another failed try at now. The time
-// since when counts anew when the publisher begins to answer.
+// nextTrouble returns the retry state after an attempt that failed at time now. The backoff grows from first to most.
+// The state is reset when an unreachable publisher starts to respond, so that an outage does not count toward giving
+// up.
 func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most time.Duration) store.Trouble {
 	reason := err.Error()
 	if k == troubleWay {
@@ -68,7 +68,7 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 	} else if strings.HasPrefix(t.Reason, noAnswer) {
 		t = store.Trouble{}
 	}
-	if t.Next.After(now) { // tried before its time: the publisher's announces must not lengthen its pauses
+	if t.Next.After(now) { // an early retry, triggered by an announce, must not increase the backoff
 		t.Reason = reason
 		return t
 	}
@@ -81,11 +81,11 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 	return t
 }
 
-// resumeTrouble returns a stored retry state with its times on the monotonic clock, corrected for jumps
-// of the wall clock. longest is the limit of the backoff.
+// resumeTrouble returns a stored retry state with its times on the monotonic clock, corrected for jumps of the wall
+// clock. longest is the maximum backoff.
 //
-// A retry that is further away than any backoff is due now. If a retry is overdue by more than any backoff,
-// the clock has jumped forward or the indexer was stopped, and that time does not count towards giving up.
+// A retry that is further away than any backoff is due now. If a retry is overdue by more than any backoff, the clock
+// has jumped forward or the indexer was stopped, and that time does not count toward giving up.
 func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.Trouble {
 	if t.Next.IsZero() {
 		return t
@@ -99,8 +99,8 @@ func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.
 	return t
 }
 
-// hopeless decides whether an ad whose entries do not come is rejected: the
-// publisher has answered, and not with them, for so long.
+// hopeless reports whether to give up on an ad: the publisher has been responding without the required block for at
+// least giveUpAfter.
 func hopeless(t store.Trouble, k kind, now time.Time, giveUpAfter time.Duration) bool {
 	return k == troubleBlock && t.Attempts > 1 && now.Sub(t.Since) >= giveUpAfter
 }

@@ -14,30 +14,29 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// An unverified publisher was announced, and has never served a valid head. An attacker can
-// announce any number of publishers at the address of a victim, so they share these limits.
+// A publisher is unverified if it was announced but has never served a valid head. An attacker can announce any
+// number of publishers with a victim's address, so all unverified publishers share these limits.
 const (
-	// maxUnverified bounds the unverified publishers that the indexer tries. A new one replaces the
-	// one that has failed most often.
+	// maxUnverified limits the number of unverified publishers with a worker. At the limit, a new one evicts the one
+	// that has failed most often.
 	maxUnverified = store.MaxAnnounced
-	// triesASecond bounds the tries of all unverified publishers together, and hostTriesAMinute
-	// those at one address.
+	// triesASecond limits the sync attempts for all unverified publishers together, and hostTriesAMinute limits those
+	// for one host.
 	triesASecond     = 10
 	hostTriesAMinute = 6
-	// hostsLimited bounds the hosts whose tries are counted. At triesASecond a
-	// host has its whole minute again before it is forgotten.
+	// hostsLimited limits the number of per-host rate limiters. At triesASecond, a limiter refills completely before
+	// it can be evicted.
 	hostsLimited = 10_000
-	// tryUnverifiedFor is how long the indexer tries an unverified publisher after its last
-	// announce.
+	// tryUnverifiedFor is how long the indexer retries an unverified publisher after its last announce.
 	tryUnverifiedFor = 24 * time.Hour
-	// askAgain is how long an announced publisher waits at most until it looks at the
-	// limits again, which others may have lifted.
+	// askAgain is the longest that a newly announced publisher waits before it checks the limits again. Another
+	// publisher's success may have lifted them.
 	askAgain = time.Second
-	// lookupTimeout bounds looking up the names of a publisher's addresses.
+	// lookupTimeout limits the DNS lookups for a publisher's addresses.
 	lookupTimeout = 5 * time.Second
 )
 
-// tryLimits says when an unverified publisher may be tried. Safe for concurrent use.
+// tryLimits rate-limits the sync attempts for unverified publishers. It is safe for concurrent use.
 type tryLimits struct {
 	all    *rate.Limiter
 	hosts  *memo.Memo[string, *rate.Limiter]
@@ -49,8 +48,8 @@ func newTryLimits(all, perHost rate.Limit) *tryLimits {
 	return &tryLimits{all: rate.NewLimiter(all, triesASecond), hosts: hosts, lookup: net.DefaultResolver.LookupHost}
 }
 
-// try counts a try at hosts if each has as many left as are needed, and returns 0; else
-// how long it takes at least until that is so.
+// try admits an attempt if the global limiter has a token and each host has at least needed tokens. It then consumes
+// one token from each and returns 0. Otherwise it returns the minimum time to wait.
 func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) time.Duration {
 	wait := until(l.all, 1, now)
 	for host := range hosts {
@@ -66,7 +65,7 @@ func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) ti
 	return 0
 }
 
-// until returns how long it takes until a limit has so many tokens.
+// until returns the time until l has the given number of tokens. The result is not positive if it already has them.
 func until(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
 	if l.Limit() == rate.Inf {
 		return 0
@@ -74,8 +73,8 @@ func until(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
 	return time.Duration((tokens - l.TokensAt(now)) / float64(l.Limit()) * float64(time.Second))
 }
 
-// served takes back what a publisher that has shown its head used up, and lifts the
-// limit of its host: tries that succeed do not count.
+// served refunds the global token of a publisher that has served a valid head, and resets the limiter of its host.
+// Only failed attempts count against the limits.
 func (l *tryLimits) served(ctx context.Context, addr multiaddr.Multiaddr) {
 	l.all.AllowN(time.Now(), -1)
 	for host := range l.hostsOf(ctx, []multiaddr.Multiaddr{addr}) {
@@ -83,8 +82,8 @@ func (l *tryLimits) served(ctx context.Context, addr multiaddr.Multiaddr) {
 	}
 }
 
-// hostsOf returns the IP addresses behind addrs, as any number of names can lead to one
-// victim, and the names that have none.
+// hostsOf returns the IP addresses that addrs resolve to, and the names that do not resolve. The limits apply to IP
+// addresses because any number of names can point to one victim.
 func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -112,8 +111,7 @@ func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) ma
 	return hosts
 }
 
-// endLimits ends the limits of an unverified publisher once it has served a valid head
-// at addr.
+// endLimits marks a publisher as verified after it has served a valid head at addr, which exempts it from the limits.
 func (i *Ingester) endLimits(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) error {
 	i.mu.Lock()
 	_, unverified := i.unverified[publisher]
@@ -126,8 +124,8 @@ func (i *Ingester) endLimits(ctx context.Context, publisher peer.ID, addr multia
 	return i.cfg.Store.SetError(publisher, "", time.Time{})
 }
 
-// noteError keeps an error of a publisher on disk. Of unverified publishers
-// that is done only if the pool assigned them to this indexer.
+// noteError stores err as the publisher's last error. For an unverified publisher, it does so only if the publisher
+// is assigned to this indexer.
 func (i *Ingester) noteError(publisher peer.ID, err error) error {
 	text := err.Error()
 	if i.isUnverified(publisher) {
@@ -139,14 +137,14 @@ func (i *Ingester) noteError(publisher peer.ID, err error) error {
 	return i.cfg.Store.SetError(publisher, text, time.Now())
 }
 
-// Unfetched are publishers that were announced and could not be fetched yet.
+// Unfetched summarizes the publishers that were announced but have never been fetched successfully.
 type Unfetched struct {
 	Publishers int
-	Such       peer.ID // the one that failed most often
-	Failures   int     // of that one
+	Such       peer.ID // the publisher that has failed most often
+	Failures   int     // number of failures of that publisher
 }
 
-// Unfetched tells how many unverified publishers wait for their next try.
+// Unfetched returns a summary of the unverified publishers that have failed and are waiting for a retry.
 func (i *Ingester) Unfetched() (u Unfetched) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -162,15 +160,15 @@ func (i *Ingester) Unfetched() (u Unfetched) {
 	return u
 }
 
-// isUnverified says whether the publisher never showed a valid head. Nothing but the
-// announce itself is on disk about a publisher that did not.
+// isUnverified reports whether the publisher has never served a valid head. In that case, the store has no progress
+// and no address for it.
 func (i *Ingester) isUnverified(publisher peer.ID) bool {
 	p := i.cfg.Store.Progress(publisher)
 	return !p.Mark.Ad.Defined() && p.Pending == 0 && p.AppliedCount == 0 &&
 		len(i.cfg.Store.PublisherAddrs(publisher)) == 0
 }
 
-// roomFor makes room for an unverified publisher that is new. False: there is none.
+// roomFor reports whether an unverified publisher may have a worker. It evicts another one if necessary.
 func (i *Ingester) roomFor(publisher peer.ID) bool {
 	i.mu.Lock()
 	room := i.workers[publisher] != nil || len(i.unverified) < i.maxUnverified
@@ -178,7 +176,7 @@ func (i *Ingester) roomFor(publisher peer.ID) bool {
 	return room || i.dropUnverified()
 }
 
-// dropUnverified gives up the unverified publisher that failed most often. False: none has failed.
+// dropUnverified evicts the unverified publisher that has failed most often. It returns false if none has failed.
 func (i *Ingester) dropUnverified() bool {
 	i.mu.Lock()
 	var worst *worker

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// scanBatch ads are written at once, or those of scanDelay.
+	// A walk writes its progress to the store after scanBatch ads or after scanDelay, whichever comes first.
 	scanBatch = 512
 	scanDelay = 100 * time.Millisecond
-	// leastWalk ads are passed before a walk gives way, so that announces without
-	// end do not stop it.
+	// leastWalk is the number of ads that a walk passes before it may yield, so that it makes progress even under a
+	// constant stream of announces.
 	leastWalk = 16
-	// maxScans bounds the gaps of one chain that are kept.
+	// maxScans limits the number of gaps stored for one chain.
 	maxScans = 1000
 )
 
-// walkFromHead walks back from a head that was not seen before. Positions run
-// downward from one stride above everything known of the publisher.
+// walkFromHead walks back from head, unless it is already known. Positions count down from positionStride above the
+// publisher's highest known position.
 func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) error {
 	if _, err := s.recall(); err != nil {
 		return err
@@ -44,21 +44,21 @@ func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) erro
 	return w.run(ctx)
 }
 
-// walk is one walk back along a chain, from a place to a known ad or the
-// genesis. It records what it passes as pending, together with the place it has
-// come to: nothing above a gap counts as the chain's end.
+// walk follows a chain backward until it reaches a known ad or the first ad. It stores the ads that it passes as
+// pending, together with its cursor. An interrupted walk can therefore resume, and a gap is never mistaken for the
+// start of the chain.
 type walk struct {
 	s    *session
-	at   store.Scan     // goes on here
-	row  store.Position // of the place recorded on disk; 0: none is
-	last bool           // the depth ends at it
+	at   store.Scan     // the cursor: the next ad to load
+	row  store.Position // position of the cursor stored on disk; 0 if there is none
+	last bool           // the depth limit has been reached
 
-	fromHead bool // it began at a head, not at a place recorded
+	fromHead bool // the walk started at a head, not at a stored cursor
 
 	lane    *lane // applies removals
-	jobs    []job // passed and not on disk, newest first
+	jobs    []job // ads passed but not yet stored, newest first
 	flushed time.Time
-	streams bool // ads were given to the lanes before the walk was over
+	streams bool // a batch of ads has already been handed to the lanes
 }
 
 func (s *session) newWalk(at store.Scan) *walk {
@@ -66,7 +66,7 @@ func (s *session) newWalk(at store.Scan) *walk {
 	return &walk{s: s, at: at, flushed: time.Now(), lane: &lane{session: s}}
 }
 
-// resumeWalk is a walk from a place recorded on disk.
+// resumeWalk returns a walk that starts at a stored cursor.
 func (s *session) resumeWalk(sc store.Scan) *walk {
 	w := s.newWalk(sc)
 	w.row = sc.Pos
@@ -74,9 +74,9 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 	return w
 }
 
-// run walks. An ad that is missing or does not decode is a gap: it ends the
-// walk, which is tried again later, and is no error. Nor is the end of a time
-// slice, or a new head, which comes first: the walk goes on afterwards.
+// run performs the walk. An ad that is missing or cannot be decoded is a gap: the walk stops there and is retried
+// later. The walk also yields when the time slice ends or a new target is due, and resumes afterwards. run returns
+// nil in all these cases.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
 	for n := 0; ; n++ {
@@ -126,10 +126,9 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	}
 }
 
-// flush records what was passed; done says that the walk is over. Then it
-// applies the removals among it, so that ads they supersede cost nothing, and
-// gives the rest to the lanes: in the order of the chain if the whole walk is
-// at hand, else newest first.
+// flush stores the ads passed since the last flush. done indicates that the walk is complete. flush then applies the
+// removals among them, so that the entries of superseded ads are never fetched. It hands the other ads to the lanes:
+// in chain order if this batch is the entire walk, and otherwise newest first.
 func (w *walk) flush(ctx context.Context, done bool) error {
 	s, jobs := w.s, w.jobs
 	w.jobs, w.flushed = nil, time.Now()
@@ -195,7 +194,8 @@ func (w *walk) remove(ctx context.Context, jobs []job) ([]job, error) {
 	return slices.DeleteFunc(jobs, func(j job) bool { return j.ad.IsRm }), nil
 }
 
-// stuck ends a walk at an ad that could not be loaded.
+// stuck ends a walk at an ad that could not be loaded. It returns local and transport errors, and records any other
+// failure as a gap to be retried.
 func (w *walk) stuck(ctx context.Context, err error) error {
 	s := w.s
 	if ferr := w.flush(ctx, false); ferr != nil || ctx.Err() != nil {
@@ -232,8 +232,8 @@ func (w *walk) stuck(ctx context.Context, err error) error {
 	return s.i.cfg.Store.SetError(s.publisher, "chain has a gap: "+err.Error(), time.Now())
 }
 
-// loadAd returns the decoded ad, hash-checked, its signature not yet verified,
-// and its block.
+// loadAd returns a decoded ad and its block, from the mirror or the publisher. It checks the hash, but not the
+// signature.
 func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement, []byte, error) {
 	if block, ok := s.mirrorAd(ctx, c); ok {
 		if ad, err := schema.DecodeAdvertisement(c, block); err == nil {
@@ -242,16 +242,16 @@ func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement,
 	}
 	block, err := s.fetch(ctx, c, ipnihttp.HintAdvertisement)
 	if err != nil {
-		return nil, nil, err // names the ad's URL
+		return nil, nil, err // err already includes the ad's URL
 	}
 	defer block.Release()
 	ad, err := s.decodeAd(ctx, c, block.Bytes)
 	return ad, block.Bytes, err
 }
 
-// decodeAd waits for the processor while many ads wait in memory. Otherwise a walk would outrun the
-// lanes, and they would have to fetch again what finds no room. A short walk does not wait for the
-// lanes of other publishers.
+// decodeAd decodes an ad. If many ads are queued in memory, it first waits for a CPU turn. Otherwise the walk would
+// outrun the lanes, which would have to refetch the ads that did not fit in the queue. A short walk needs no turn, so
+// it does not wait for the lanes of other publishers.
 func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
 	if s.feed.hasMany() {
 		turn, err := s.i.turns.take(ctx, &s.used)

@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lagsFor is how long an announced ad is looked for in a chain that does not have
-// it: a publisher behind a cache or a replica shows its old head for a while.
+// lagsFor is how long the worker polls the head for an announced ad that is not in the chain. A publisher behind a
+// cache or a replica can serve its old head for a while.
 const lagsFor = time.Hour
 
 // A lagging head is requested every lagRetry. After two minutes the interval grows with the age of the
@@ -28,37 +28,36 @@ const (
 	lagDivisor = 60
 )
 
-// olderFor is the same if the publisher was taken over: the ad may be older than the one from
-// which this indexer went on.
+// olderFor replaces lagsFor if this indexer took over the publisher from another. The announced ad may then be older
+// than the handoff, in which case it will never be found.
 const olderFor = time.Minute
 
-// worker works for one publisher. Its goroutine lives from the first target
-// until nothing is left to do, now or later; what waits for its next try is on
-// disk, so a restart finds it again. Between sessions it sleeps.
+// worker runs the sessions of one publisher, and sleeps between them. Its goroutine lives from the first target until
+// no work remains, including future retries. Work that waits for a retry is stored on disk, so it survives a restart.
 //
-//	target ──► session ──► nothing left: gone
-//	  ▲           │ something left at a later time: sleep
-//	  └───────────┘ publisher away: back-off
+//	target ──► session ──► no work left: exit
+//	  ▲           │ work is due later: sleep
+//	  └───────────┘ publisher unreachable: back off
 type worker struct {
 	i         *Ingester
 	publisher peer.ID
 	ctx       context.Context
 	stop      context.CancelFunc
-	wake      chan struct{} // capacity 1: next was set
-	ended     chan struct{} // closed once it writes nothing more
+	wake      chan struct{} // capacity 1; signaled when next is set
+	ended     chan struct{} // closed after the worker's last write
 
 	// Guarded by Ingester.mu.
-	next     target // to be reached, also after failures
-	has      bool   // there is one
-	fresh    bool   // part of it came after the last try
+	next     target // the waiting target, including one that failed
+	has      bool   // next is set
+	fresh    bool   // next includes a request made since the last attempt
 	explicit bool   // an explicit sync is queued or running
-	failures int    // of an unverified publisher
+	failures int    // failed attempts while the publisher is unverified
 
-	// Of the worker's goroutine, or of its session's scanner while one runs.
-	tries   int       // of the target that have failed
-	failed  time.Time // the last of them
-	again   time.Time // the next one, unless an announce hastens it
-	revisit *revisit  // under way; what is wished is on disk
+	// Used only by the worker's goroutine, or by the scanner while a session runs.
+	tries   int       // failed attempts for the current target
+	failed  time.Time // time of the last failed attempt
+	again   time.Time // time of the retry, unless an announce arrives earlier
+	revisit *revisit  // the revisit in progress; its request is stored on disk
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head
@@ -66,16 +65,16 @@ type worker struct {
 	contentFailures wait.Streak // of advertisements and entries; ends when nothing is left to do
 	overQuota       wait.Streak // ends when nothing is left to do
 
-	// Of the worker's goroutine.
-	mirrored cid.Cid               // head written to the mirror last
-	pub      *source               // that served last, should no address be known; or nil
-	later    time.Time             // when what is left on disk is tried again, unless a target comes
-	left     bool                  // something is left
-	away     int                   // sessions in a row that could not reach the publisher
-	over     time.Time             // nothing is tried before: the allowance is used up
-	hosts    map[string]bool       // whose limits an unverified publisher waits for; see admit
-	hostsOf  []multiaddr.Multiaddr // the addresses that lead to hosts
-	hurry    *rate.Limiter         // of tries before their time, see maxHurried
+	// Used only by the worker's goroutine.
+	mirrored cid.Cid               // the head last written to the mirror
+	pub      *source               // the last source used, in case no address is stored; may be nil
+	later    time.Time             // when the work on disk is due, unless a target arrives earlier
+	left     bool                  // work remains on disk
+	away     int                   // consecutive sessions that could not reach the publisher
+	over     time.Time             // no session starts before this time, because of a quota or rate limit
+	hosts    map[string]bool       // hosts whose rate limits an unverified publisher is waiting for; see admit
+	hostsOf  []multiaddr.Multiaddr // the addresses that resolved to hosts
+	hurry    *rate.Limiter         // limits early retries; see maxHurried
 }
 
 func newWorker(i *Ingester, publisher peer.ID) *worker {
@@ -84,8 +83,7 @@ func newWorker(i *Ingester, publisher peer.ID) *worker {
 	return &worker{i: i, publisher: publisher, ctx: ctx, stop: cancel, wake: make(chan struct{}, 1), ended: make(chan struct{}), hurry: hurry}
 }
 
-// put adds to the next target and returns announces there was no room for. The
-// caller holds Ingester.mu.
+// put merges t into the waiting target, and returns the announces that did not fit. The caller must hold Ingester.mu.
 func (w *worker) put(t target) (over []notice) {
 	if t.asked.IsZero() {
 		t.asked = time.Now()
@@ -115,7 +113,7 @@ func (w *worker) run() {
 	w.stopped()
 }
 
-// due returns when the worker has something to do; false: never.
+// due returns the time at which the next session should start. ok is false if no work remains.
 func (w *worker) due() (at time.Time, ok bool) {
 	at, ok = w.targetDue()
 	if w.left && (!ok || w.later.Before(at)) {
@@ -127,8 +125,8 @@ func (w *worker) due() (at time.Time, ok bool) {
 	return at, ok
 }
 
-// targetDue returns when a target can be tried. One that failed is not tried
-// again within RetryMin, however often it is announced.
+// targetDue returns the time at which the waiting target is due, and whether there is one. A failed target is not
+// retried within RetryMin, however often it is announced.
 func (w *worker) targetDue() (at time.Time, ok bool) {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
@@ -139,13 +137,13 @@ func (w *worker) targetDue() (at time.Time, ok bool) {
 	return at, w.has
 }
 
-// wantsTarget says whether a target is due.
+// wantsTarget reports whether a target is due.
 func (w *worker) wantsTarget() bool {
 	at, ok := w.targetDue()
 	return ok && !time.Now().Before(at)
 }
 
-// takeTarget returns the target that is due.
+// takeTarget removes and returns the waiting target, if it is due.
 func (w *worker) takeTarget() (target, bool) {
 	if !w.wantsTarget() {
 		return target{}, false
@@ -208,8 +206,8 @@ func (w *worker) headServed() {
 	}
 }
 
-// lagDelay returns the time until a lagging head is requested again, given the age of the announce. An
-// announce that never comes true costs about 270 requests within lagsFor.
+// lagDelay returns the time until a lagging head is requested again, given the age of the announce. An announced ad
+// that never appears costs about 270 requests within lagsFor.
 func lagDelay(age time.Duration) time.Duration {
 	return max(min(age, lagRetry), age/lagDivisor)
 }
@@ -230,7 +228,7 @@ func (w *worker) waitingAddrs() []multiaddr.Multiaddr {
 	return w.next.addrs
 }
 
-// targetDone ends a target that was reached or given up.
+// targetDone resets the retry state and deletes the stored announces of a target that was reached or given up.
 func (w *worker) targetDone(t target) {
 	w.tries, w.failed, w.again = 0, time.Time{}, time.Time{}
 	w.forget(t.notices)
@@ -242,9 +240,8 @@ func (w *worker) forget(notices []notice) {
 	}
 }
 
-// giveUp decides whether a failed target is dropped rather than tried again. A
-// publisher with progress or pending ads is never given up: its next try
-// comes with back-off.
+// giveUp reports whether to drop a failed target instead of retrying it. That happens if the publisher has no
+// address, is no longer allowed, or is still unverified after tryUnverifiedFor. All others are retried with backoff.
 func (w *worker) giveUp(t target, err error, unverified bool) bool {
 	if isOurs(err) {
 		return false
@@ -255,17 +252,18 @@ func (w *worker) giveUp(t target, err error, unverified bool) bool {
 	return w.i.cfg.Allow(w.publisher) != nil || unverified && time.Since(t.asked) >= w.i.tryUnverifiedFor
 }
 
-// admit says whether an unverified publisher may be tried now; else the worker waits
-// for its turn.
+// admit reports whether the rate limits allow an attempt for an unverified publisher now. If not, it schedules the
+// next check.
 func (w *worker) admit() bool {
 	now := time.Now()
 	w.i.mu.Lock()
 	announced, addrs := w.fresh, w.next.addrs
 	w.i.mu.Unlock()
-	if w.hosts == nil || !slices.EqualFunc(w.hostsOf, addrs, multiaddr.Multiaddr.Equal) { // a later announce may name others
+	// A later announce may name other addresses.
+	if w.hosts == nil || !slices.EqualFunc(w.hostsOf, addrs, multiaddr.Multiaddr.Equal) {
 		w.hosts, w.hostsOf = w.i.limits.hostsOf(w.ctx, addrs), addrs
 	}
-	needed := 2.0 // a retry leaves one try to a publisher that announces
+	needed := 2.0 // a retry leaves one token for a newly announced publisher
 	if announced {
 		needed = 1
 	}
@@ -282,7 +280,7 @@ func (w *worker) admit() bool {
 	return false
 }
 
-// work runs one session and notes what is left.
+// work runs one session and records which work remains.
 func (w *worker) work() {
 	slots, unverified := w.i.slots, w.i.isUnverified(w.publisher)
 	if unverified {
@@ -330,7 +328,8 @@ func (w *worker) clearError() {
 	}
 }
 
-// noteOutcome counts how the session ended and holds a publisher that is away.
+// noteOutcome records the result of a session, and delays the next one if the publisher was unreachable or exceeded
+// its quota.
 func (w *worker) noteOutcome(out outcome) {
 	if out.err == nil {
 		w.i.metrics.syncsDone.Inc()
@@ -361,7 +360,7 @@ func (w *worker) noteOutcome(out outcome) {
 	w.i.log.Log(w.ctx, level, "session ended early", "publisher", w.publisher, "in", delay, "tries", w.away, "err", out.err)
 }
 
-// leave removes the worker from the ingester unless a target came meanwhile.
+// leave removes the worker from the ingester and returns true, unless a target has arrived in the meantime.
 func (w *worker) leave() bool {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
@@ -373,7 +372,8 @@ func (w *worker) leave() bool {
 	return true
 }
 
-// stopped removes a stopped worker; what was queued behind the stop starts anew.
+// stopped removes a worker that was stopped. If a request arrived that it has not attempted, a new worker is started
+// for it.
 func (w *worker) stopped() {
 	w.i.mu.Lock()
 	delete(w.i.workers, w.publisher)
@@ -388,12 +388,12 @@ func (w *worker) stopped() {
 	}
 }
 
-// isOurs tells a fault of this node from one of a publisher.
+// isOurs reports whether err is caused by this indexer's store, and not by the publisher.
 func isOurs(err error) bool {
 	return errors.Is(err, store.ErrFailed) || errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrClosed)
 }
 
-// forgetAnnounce drops an announce from the disk once it was looked at.
+// forgetAnnounce deletes a stored announce that has been handled.
 func (i *Ingester) forgetAnnounce(publisher peer.ID, head cid.Cid) {
 	if err := i.cfg.Store.DropAnnounced(publisher, head); err != nil && !errors.Is(err, store.ErrClosed) {
 		i.log.Warn("announce not forgotten", "publisher", publisher, "head", head, "err", err)
