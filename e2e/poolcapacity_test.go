@@ -62,7 +62,7 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	shows("health", `1 publisher is under-replicated; for example, new content of \S+ has 1 of 2 replicas`, `free, and the reserve is`)
 	shows("metrics", `signpost_assigner_publishers_under_replicated 1\n`)
 	shows("list", `replicas +1 publisher under-replicated`, `full now: 2 indexers`, `frozen .* [TP]iB free +now`)
-	shows("page", `1 publisher is under-replicated`, `Full now 2 of 3 indexers`, `limit 0 % \(.* reserve\)`)
+	shows("page", `1 publisher is under-replicated`, `Full now 2 of 3 indexers`, `limit 0.% \(.* reserve\)`)
 
 	fill(p.indexers[2])
 	shows("list", `full now: no indexer can ingest`)

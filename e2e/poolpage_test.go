@@ -156,7 +156,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	tells(tb, `All is well|An indexer will be full in`) // the disk of this machine may be
 	tells(tb, `(?s)Announce to indexed\s+[0-9.]+ (ms|s)\s+median.*Not fully findable\s+0\s+of 1`)
 	sees(tb, hostport(s.owner.Admin))
-	sees(tb, `disk [0-9.]+ %, [0-9.]+ [KMGT]iB free`)
+	sees(tb, `disk [0-9.]+.%, [0-9.]+.[KMGT]iB free`)
 	tb.screenshot(s.artefacts, "pool-well")
 	if n := read(tb, "buttons", chromedp.Evaluate[int](`document.querySelectorAll("button[data-do]").length`)); n != 0 {
 		t.Errorf("where anybody looks there are %d buttons", n)

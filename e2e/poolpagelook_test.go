@@ -76,7 +76,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		p.Events = append(p.Events, e)
 	}
 	p.Events[4].Error = "503 Service Unavailable from http://indexer-5.storage.example:3002/signpost/v1/release"
-	p.Actions = []page.Action{{Label: "Add an indexer", Do: "POST /m"}, {Label: "Free surplus", Do: "PUT /c"}}
+	p.Actions = []page.Action{{Label: "Add an indexer", Do: "POST /m"}, {Label: "Delete surplus replicas", Do: "PUT /c"}}
 	d := &page.Detail{ID: publishers[0], Standing: p.Worst[0].Standing, Explained: true, Wished: 2, Whole: 1, Waiting: "the indexer to go on from cannot be reached", Next: p.Next[1:], Events: p.Events[:3], Actions: p.Actions,
 		Places: []page.Place{{Node: nodes[0], State: "active", Role: "owner", Since: now.Add(-50 * time.Hour), Height: 12_345, Lag: 3, Rate: 120, LastError: p.Worst[0].LastError}, {Node: nodes[2], State: "frozen", Role: "holder", Continued: nodes[4], Height: 9000}}}
 	return p, d

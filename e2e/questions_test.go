@@ -183,9 +183,10 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 		told := command(t, "health", p.admin).stdout
 		verdict, _, _ := strings.Cut(told, "\n") // a second warning if the quota is near
 		warnings, _, _ := strings.Cut(verdict, " ")
-		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`, `First full indexer\s+in .*\s+`+filling+`.*The whole pool: (in|not within) `,
-			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+No answer from `+hung, `(?s)Example Storage\s+Not reached.*?1 ad\b`,
-			`(?s)`+hung+` is down.*bound to it stay.*2 publishers cannot be found\. Show them`, `Old figures`)
+		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`,
+			`Time until full\s+\d.*\s+for `+filling+`.*\s+entire pool: (in|not within) `,
+			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+no response from `+hung, `(?s)Example Storage\s+Not reached.*?1 ad\b`,
+			`(?s)`+hung+` is down.*bound to it stay.*2 publishers cannot be found\.`, `Stale figures`)
 		says("signpost health", told, `^(1 warning|2 warnings)\n`, hung+` is down`, `backend-down`)
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
 			`slowest publisher is `+gone+`, waiting for `, `at most `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)

@@ -71,7 +71,8 @@ func (v *fileSystem) describe(limit float64) (admin.FrozenBy, string) {
 	if _, byReserve := v.bounds().Limit(limit); byReserve {
 		return admin.FrozenByFree, fmt.Sprintf("%s has %s free, and the reserve is %s", v.dirs[0], free, humanize.IBytes(v.minFree))
 	}
-	return admin.FrozenByPercent, fmt.Sprintf("%s is %.1f %% full with %s free, and the limit is %g %%", v.dirs[0], v.percent(), free, limit)
+	return admin.FrozenByPercent, fmt.Sprintf("%s is %.1f %% full with %s free, and the limit is %g %%",
+		v.dirs[0], v.percent(), free, limit)
 }
 
 // full returns the reason to freeze because of v, in the form that the latch stores: an admin.FrozenBy, a colon

@@ -328,7 +328,8 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 func TestFiguresSayWhatTheyAreOf(t *testing.T) {
 	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "10.0.0.7:3", State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
 		Error: `read status: Get "http://a:3/status": dial tcp 10.0.0.7:3: connect: connection refused`}}}, nil, "part=live"))
-	for _, want := range []string{">disk 12.5 %, 1.0 GiB free<", ">quota 50 % of 1.0 GiB<", ">10.0.0.7:3<", ">0.57/s<", "<small>connection refused (http://<wbr>a:3/<wbr>status)<"} {
+	for _, want := range []string{">disk 12.5\u00a0%, 1.0\u00a0GiB free<", ">quota 50\u00a0% of 1.0\u00a0GiB<",
+		">10.0.0.7:3<", ">0.57/s<", "<small>connection refused (http://<wbr>a:3/<wbr>status)<"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)
 		}

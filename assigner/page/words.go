@@ -48,6 +48,7 @@ var words = template.FuncMap{
 	"soft":      soft,
 	"stands":    judge.Count,
 	"grave":     func(s string) grave { return severities[s] },
+	"units":     keepUnits,
 	"gauges":    gauges,
 	"buttons":   buttons,
 	"forecasts": forecasts,
@@ -265,6 +266,12 @@ func gauges(n Node) []gauge {
 		Limit: percentLimit,
 	}}
 }
+
+// beforeUnit matches the space between a number and its unit.
+var beforeUnit = regexp.MustCompile(`(\d) `)
+
+// keepUnits prevents line breaks between numbers and their units.
+func keepUnits(s string) string { return beforeUnit.ReplaceAllString(s, "$1\u00a0") }
 
 func bytesText(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
 

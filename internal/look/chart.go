@@ -65,7 +65,8 @@ func timeAxis(over time.Duration) string {
 		unit, name = time.Hour, "h"
 	}
 	n := float64(over) / float64(unit)
-	return fmt.Sprintf(`<div class="axis" aria-hidden="true"><span>−%.3g %s</span><span>−%.3g %[2]s</span><span>now</span></div>`, n, name, n/2)
+	return fmt.Sprintf(`<div class="axis" aria-hidden="true"><span>−%.3g %s</span><span>−%.3g %[2]s</span><span>now</span></div>`,
+		n, name, n/2)
 }
 
 // Bar draws a part of a whole, both from 0 to 1, in the colour of a status: ok, warn,

@@ -25,16 +25,19 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	add := func(label, method, path, ask string) {
 		as = append(as, page.Action{Label: label, Do: asking(method, path, "indexer", name), Ask: ask})
 	}
-	answers := slices.Contains([]pool.State{pool.StateActive, pool.StateFrozen, pool.StateStandby, pool.StateDraining, pool.StateDrained}, m.State)
+	responsive := []pool.State{pool.StateActive, pool.StateFrozen, pool.StateStandby, pool.StateDraining, pool.StateDrained}
+	answers := slices.Contains(responsive, m.State)
 	switch {
 	case answers && !m.Facts.Frozen:
-		add("Freeze", http.MethodPut, operators.FreezePath, "Freeze "+host+"? It stops ingesting new content, and its publishers are handed off to other indexers.")
+		add("Freeze", http.MethodPut, operators.FreezePath,
+			"Freeze "+host+"? It stops ingesting new content, and its publishers are handed off to other indexers.")
 	case answers && m.Facts.Room() != 0 && !m.Facts.Plain: // else it would freeze again at once
 		add("Unfreeze", http.MethodPut, operators.UnfreezePath, "Unfreeze "+host+"? It resumes ingesting new content.")
 	}
 	switch {
 	case m.State == pool.StateDraining, m.State == pool.StateDrained:
-		add("Undrain", http.MethodDelete, operators.DrainPath, "Cancel the drain of "+host+"? It accepts publishers again. Those that have already moved do not return.")
+		add("Undrain", http.MethodDelete, operators.DrainPath,
+			"Cancel the drain of "+host+"? It accepts publishers again. Those that have already moved do not return.")
 	case answers:
 		add("Drain", http.MethodPut, operators.DrainPath, "Drain "+host+"? All its publishers and content move to other indexers.")
 	}
@@ -67,31 +70,41 @@ func taskActions(t operators.Task) (as []page.Action) {
 // something.
 func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) {
 	name := id.String()
-	as = append(as, page.Action{Label: "Set name", Do: asking(http.MethodPut, operators.NamePath, "publisher", name), Field: "name", FieldLabel: "Display name, such as the company; leave empty to remove it",
+	as = append(as, page.Action{Label: "Set name", Do: asking(http.MethodPut, operators.NamePath, "publisher", name),
+		Field: "name", FieldLabel: "Display name, such as the company; leave empty to remove it",
 		Ask: "Set the display name of this publisher."})
-	as = append(as, page.Action{Label: "Pin to indexers", Do: asking(http.MethodPut, operators.PinPath, "publisher", name), Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
+	as = append(as, page.Action{Label: "Pin to indexers", Do: asking(http.MethodPut, operators.PinPath, "publisher", name),
+		Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
 		Ask: "Pin this publisher. Only these indexers will store it."})
 	if len(requests.PinnedTo(id)) > 0 {
-		as = append(as, page.Action{Label: "Unpin", Do: asking(http.MethodPut, operators.PinPath, "publisher", name) + "&indexer=", Ask: "Unpin this publisher? It can then be assigned to any indexer."})
+		as = append(as, page.Action{Label: "Unpin", Do: asking(http.MethodPut, operators.PinPath, "publisher", name) + "&indexer=",
+			Ask: "Unpin this publisher? It can then be assigned to any indexer."})
 	}
-	as = append(as, page.Action{Label: "Set replicas", Do: asking(http.MethodPut, operators.ReplicationPath, "publisher", name), Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
+	as = append(as, page.Action{Label: "Set replicas", Do: asking(http.MethodPut, operators.ReplicationPath, "publisher", name),
+		Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
 		Ask: "How many replicas should this publisher have?"})
 	if requests.Policy.Allows(id) {
-		return append(as, page.Action{Label: "Deny", Do: asking(http.MethodPut, operators.PolicyPath, "deny", name), Ask: "Deny announces from this publisher? Its indexed content is kept."})
+		return append(as, page.Action{Label: "Deny", Do: asking(http.MethodPut, operators.PolicyPath, "deny", name),
+			Ask: "Deny announces from this publisher? Its indexed content is kept."})
 	}
-	return append(as, page.Action{Label: "Allow", Do: asking(http.MethodPut, operators.PolicyPath, "allow", name), Ask: "Accept announces from this publisher?"})
+	return append(as, page.Action{Label: "Allow", Do: asking(http.MethodPut, operators.PolicyPath, "allow", name),
+		Ask: "Accept announces from this publisher?"})
 }
 
 func poolActions(noRebalance bool) []page.Action {
 	as := []page.Action{
-		{Label: "Add an indexer", Do: http.MethodPost + " " + operators.MembersPath, Field: "body", FieldLabel: "find=URL ingest=URL admin=URL",
+		{Label: "Add an indexer", Do: http.MethodPost + " " + operators.MembersPath,
+			Field: "body", FieldLabel: "find=URL ingest=URL admin=URL",
 			Ask: "Add an indexer to the pool. Enter a line in the format of the pool file."},
-		{Label: "Delete surplus replicas", Do: http.MethodPut + " " + operators.CleanPath, Ask: "Delete replicas beyond the configured number?"},
+		{Label: "Delete surplus replicas", Do: http.MethodPut + " " + operators.CleanPath,
+			Ask: "Delete replicas beyond the configured number?"},
 	}
 	if noRebalance {
-		return append(as, page.Action{Label: "Enable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "true"), Ask: "Move publishers between indexers to balance load?"})
+		return append(as, page.Action{Label: "Enable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "true"),
+			Ask: "Move publishers between indexers to balance load?"})
 	}
-	return append(as, page.Action{Label: "Disable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "false"), Ask: "Stop moving publishers to balance load?"})
+	return append(as, page.Action{Label: "Disable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "false"),
+		Ask: "Stop moving publishers to balance load?"})
 }
 
 // Proposals are the requests that wait for a second operator, as the page shows them.
@@ -105,7 +118,8 @@ func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
 			Actions: []page.Action{
 				act("Confirm", http.MethodPut, "", "Confirm this request from "+p.By+"? It takes effect immediately."),
 				act("Withdraw", http.MethodDelete, "", "Withdraw this request from "+p.By+"?"),
-				act("Override", http.MethodPut, "&override=true", "Proceed without a second operator? Use this only in an emergency. A reason is required."),
+				act("Override", http.MethodPut, "&override=true",
+					"Proceed without a second operator? Use this only in an emergency. A reason is required."),
 			},
 		})
 	}
@@ -121,8 +135,10 @@ func spareOf(a plan.Advice) *page.Spare {
 	return &page.Spare{
 		Node: a.Indexer, Publishers: a.Owned + a.Held, Fetched: a.Fetched, Bytes: a.Bytes, Days: int(a.FullDays),
 		Actions: []page.Action{
-			{Label: "Drain", Do: asking(http.MethodPut, operators.DrainPath, "indexer", name), Ask: "Drain this indexer? All its publishers and content move to other indexers."},
-			{Label: "Keep it", Do: asking(http.MethodPut, operators.AdvicePath, "indexer", name), Ask: "Keep this indexer? It will not be suggested again."},
+			{Label: "Drain", Do: asking(http.MethodPut, operators.DrainPath, "indexer", name),
+				Ask: "Drain this indexer? All its publishers and content move to other indexers."},
+			{Label: "Keep it", Do: asking(http.MethodPut, operators.AdvicePath, "indexer", name),
+				Ask: "Keep this indexer? It will not be suggested again."},
 		},
 	}
 }

@@ -10,11 +10,20 @@ import (
 )
 
 var (
-	notFindable = prometheus.NewDesc("signpost_assigner_publishers_not_findable", "Publishers of which clients do not find all content yet. The pool page names them and says why.", nil, nil)
-	fewReplicas = prometheus.NewDesc("signpost_assigner_publishers_under_replicated", "Publishers whose new or older content has fewer replicas than configured. Above 0: restart, unfreeze or add indexers.", nil, nil)
-	problems    = prometheus.NewDesc("signpost_assigner_problems", "Problems of the whole pool, by severity, as the pool page and signpost health count them.", []string{"severity"}, nil)
-	allFull     = prometheus.NewDesc("signpost_assigner_pool_full_seconds", "Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; absent while none grows.", nil, nil)
-	slowest     = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds", "Seconds from announce to found of the slowest publisher, or so far if it still waits; by publisher, and by its name or else its peer ID.", []string{"publisher", "name"}, nil)
+	notFindable = prometheus.NewDesc("signpost_assigner_publishers_not_findable",
+		"Publishers of which clients do not find all content yet. The pool page names them and says why.",
+		nil, nil)
+	fewReplicas = prometheus.NewDesc("signpost_assigner_publishers_under_replicated",
+		"Publishers whose new or older content has fewer replicas than configured. Above 0: restart, unfreeze or add indexers.",
+		nil, nil)
+	problems = prometheus.NewDesc("signpost_assigner_problems",
+		"Problems of the whole pool, by severity, as the pool page and signpost health count them.", []string{"severity"}, nil)
+	allFull = prometheus.NewDesc("signpost_assigner_pool_full_seconds",
+		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; absent while none grows.",
+		nil, nil)
+	slowest = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds",
+		"Seconds from announce to found of the slowest publisher, or so far if it still waits; by publisher, and by its name or else its peer ID.",
+		[]string{"publisher", "name"}, nil)
 )
 
 // Describe and Collect make Pages a prometheus.Collector, so that a dashboard says what the page says.
