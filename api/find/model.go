@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -31,6 +32,20 @@ type ProviderResult struct {
 	Metadata  []byte
 	Provider  *peer.AddrInfo
 	Position  Position
+	// Unreachable is set if the indexer's last attempts to reach the result's publisher failed. Like Position, it is
+	// sent only to clients that set HeaderPosition.
+	Unreachable bool
+}
+
+// Item returns the properties of r by which Signpost's servers select and order results.
+func (r *ProviderResult) Item() selection.Item {
+	return selection.Item{
+		Provider:    r.Provider,
+		ContextID:   r.ContextID,
+		Metadata:    r.Metadata,
+		Height:      r.Position.Height,
+		Unreachable: r.Unreachable,
+	}
 }
 
 // MultihashResult holds the results for one multihash. In JSON, the multihash is base64.

@@ -1,0 +1,218 @@
+package selection
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
+	manet "github.com/multiformats/go-multiaddr/net"
+
+	"github.com/signpost-index/signpost/ingest/metadata"
+)
+
+// Item holds the properties of a record that the selection depends on.
+type Item struct {
+	Provider  *peer.AddrInfo
+	ContextID []byte
+	Metadata  []byte
+	// Height is the height of the record's advertisement, or 0 if it is unknown. A higher record is newer.
+	Height uint64
+	// Unreachable is set if the record's publisher does not respond.
+	Unreachable bool
+}
+
+// Record is a pointer to a type that Choose can order. R is find.ProviderResult.
+type Record[R any] interface {
+	*R
+	Item() Item
+}
+
+// Protocols is a set of transfer protocols. Protocols without a name may share a bit.
+type Protocols uint64
+
+const (
+	bitswap Protocols = 1 << iota
+	gateway
+	graphsync
+	pieces
+	unreadable
+	firstUnnamed
+)
+
+// ProtocolsOf returns the protocols in md. Metadata without any readable protocol counts as a protocol of its own.
+func ProtocolsOf(md []byte) Protocols {
+	var set Protocols
+	records, _ := metadata.Parse(md)
+	for _, r := range records {
+		switch r.Code {
+		case metadata.Bitswap:
+			set |= bitswap
+		case metadata.IPFSGatewayHTTP:
+			set |= gateway
+		case metadata.GraphsyncFilecoinV1:
+			set |= graphsync
+		case metadata.FilecoinPieceHTTP:
+			set |= pieces
+		default:
+			set |= firstUnnamed << (r.Code % 59)
+		}
+	}
+	return cmp.Or(set, unreadable)
+}
+
+// Rank estimates how likely a client can use the record; lower is better. In order of importance, a record should have
+// a public address, offer HTTP or Bitswap, and have a publisher that responds.
+func (it Item) Rank() int {
+	return rank(ProtocolsOf(it.Metadata), isPublic(it.Provider), it.Unreachable)
+}
+
+func rank(protocols Protocols, public, unreachable bool) int {
+	rank := 0
+	if !public {
+		rank += 4
+	}
+	if protocols&(bitswap|gateway) == 0 {
+		rank += 2
+	}
+	if unreachable {
+		rank++
+	}
+	return rank
+}
+
+func isPublic(p *peer.AddrInfo) bool {
+	return slices.ContainsFunc(p.Addrs, func(a multiaddr.Multiaddr) bool { return manet.IsPublicAddr(a) })
+}
+
+// entry is a record that passed the filters.
+type entry struct {
+	Item
+	index     int // in the input
+	protocols Protocols
+	rank      int
+}
+
+// provider holds the entries of one provider.
+type provider struct {
+	entries []*entry
+	tie     uint64 // orders providers of equal rank
+}
+
+// Choose returns the records that q selects, in the order that the package comment describes, and reports which it
+// omitted. It does not modify records, but may return it.
+func Choose[R any, P Record[R]](records []R, q Query) ([]R, Omitted) {
+	if len(records) == 0 || len(records) == 1 && q.Wants(P(&records[0]).Item()) {
+		return records, Nothing
+	}
+	providers := group[R, P](records, &q)
+	wanted := 0
+	for i := range providers {
+		providers[i].order(q.Distinct)
+		wanted += len(providers[i].entries)
+	}
+	slices.SortFunc(providers, func(a, b provider) int {
+		return cmp.Or(cmp.Compare(a.entries[0].rank, b.entries[0].rank), cmp.Compare(a.tie, b.tie))
+	})
+	if q.MaxProviders > 0 {
+		providers = providers[:min(len(providers), q.MaxProviders)]
+	}
+
+	limit := q.Max()
+	chosen := make([]R, 0, min(wanted, limit))
+	for round := 0; len(providers) > 0 && len(chosen) < limit; round++ {
+		for _, p := range providers[:min(len(providers), limit-len(chosen))] {
+			chosen = append(chosen, records[p.entries[round].index])
+		}
+		providers = slices.DeleteFunc(providers, func(p provider) bool { return len(p.entries) == round+1 })
+	}
+	switch {
+	case len(chosen) < wanted:
+		return chosen, Truncated
+	case len(chosen) < len(records):
+		return chosen, Unwanted
+	}
+	return chosen, Nothing
+}
+
+// group filters and ranks the records, and groups them by provider.
+func group[R any, P Record[R]](records []R, q *Query) []provider {
+	var providers []provider
+	indexOf := make(map[peer.ID]int)
+	entries := make([]entry, len(records))
+	var previous *peer.AddrInfo // consecutive records usually share it
+	public := false
+	for i := range records {
+		it := P(&records[i]).Item()
+		if !q.Wants(it) {
+			continue
+		}
+		if it.Provider != previous {
+			previous = it.Provider
+			public = isPublic(it.Provider)
+		}
+		protocols := ProtocolsOf(it.Metadata)
+		entries[i] = entry{Item: it, index: i, protocols: protocols, rank: rank(protocols, public, it.Unreachable)}
+		n, ok := indexOf[it.Provider.ID]
+		if !ok {
+			n = len(providers)
+			indexOf[it.Provider.ID] = n
+			providers = append(providers, provider{tie: uint64(n)})
+			if q.Seed != 0 {
+				providers[n].tie = Tie(q.Seed, it.Provider.ID)
+			}
+		}
+		providers[n].entries = append(providers[n].entries, &entries[i])
+	}
+	return providers
+}
+
+// Tie returns the sort key of a provider among those of equal rank. It is the same on all nodes.
+func Tie(seed uint64, id peer.ID) uint64 {
+	h := seed
+	for i := range len(id) {
+		h = (h ^ uint64(id[i])) * 0x9e3779b97f4a7c15
+		h ^= h >> 29
+	}
+	return h
+}
+
+// order sorts the entries: first the best one for each protocol, then the others, newest first.
+func (p *provider) order(distinct bool) {
+	if len(p.entries) == 1 {
+		return
+	}
+	slices.SortFunc(p.entries, newestFirst)
+	if distinct {
+		seen := make(map[string]bool)
+		p.entries = slices.DeleteFunc(p.entries, func(e *entry) bool {
+			duplicate := seen[string(e.Metadata)]
+			seen[string(e.Metadata)] = true
+			return duplicate
+		})
+	}
+	var covered Protocols
+	for rest := p.entries; ; rest = rest[1:] {
+		best := -1
+		for i, e := range rest {
+			if e.protocols&^covered != 0 && (best < 0 || e.rank < rest[best].rank) {
+				best = i
+			}
+		}
+		if best < 0 {
+			return
+		}
+		e := rest[best]
+		covered |= e.protocols
+		copy(rest[1:], rest[:best])
+		rest[0] = e
+	}
+}
+
+func newestFirst(a, b *entry) int {
+	if a.Height != b.Height {
+		return cmp.Compare(b.Height, a.Height)
+	}
+	return cmp.Or(bytes.Compare(a.ContextID, b.ContextID), cmp.Compare(a.index, b.index))
+}

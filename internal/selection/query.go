@@ -1,0 +1,133 @@
+// Package selection decides which records of a multihash are in an answer, and in what order.
+//
+// A popular multihash can have far more records than an answer holds. [Choose] orders them so that every prefix is as
+// useful as possible:
+//
+//  1. Every provider has one record before any provider has a second one, two before any has a third, and so on.
+//  2. Providers that a client can most likely use come first (see [Item.Rank]). A seed orders providers of equal rank.
+//  3. The first records of a provider cover all of its protocols, the most useful first. Its remaining records follow,
+//     newest first.
+//
+// The order is the same on every node. A frontend can therefore send its [Query] to each indexer, receive only a prefix
+// from each, and choose again from their union.
+package selection
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+)
+
+// MaxLimit is the default and the maximum number of records in an answer.
+const MaxLimit = 16384
+
+// Query describes the records that a lookup wants. The zero value selects the first MaxLimit records.
+type Query struct {
+	// Limit is the maximum number of records. Zero means MaxLimit.
+	Limit int
+	// MaxProviders, if not zero, restricts the answer to the records of that many providers.
+	MaxProviders int
+	// Provider, if not empty, selects the records of one provider.
+	Provider peer.ID
+	// Except lists providers whose records are not wanted.
+	Except []peer.ID
+	// Contexts, if not empty, selects the records that have one of these context IDs.
+	Contexts [][]byte
+	// Filter selects records by their protocols and addresses.
+	Filter Filter
+	// Distinct selects only the newest of a provider's records that have the same metadata.
+	Distinct bool
+	// Seed determines the order of providers of equal rank. Zero keeps the order of the input.
+	Seed uint64
+	// AllOrNothing tells a Source that the caller has no use for an incomplete answer. If the multihash has more than
+	// Limit records, the Source may report Truncated without yielding any.
+	AllOrNothing bool
+}
+
+// Max returns the effective limit of q.
+func (q *Query) Max() int {
+	if q.Limit <= 0 {
+		return MaxLimit
+	}
+	return min(q.Limit, MaxLimit)
+}
+
+// WantsProvider reports whether q.Provider and q.Except admit a provider.
+func (q *Query) WantsProvider(id peer.ID) bool {
+	return (q.Provider == "" || q.Provider == id) && !slices.Contains(q.Except, id)
+}
+
+// WantsContext reports whether q.Contexts admits a context ID.
+func (q *Query) WantsContext(id []byte) bool {
+	return len(q.Contexts) == 0 || slices.ContainsFunc(q.Contexts, func(c []byte) bool { return bytes.Equal(c, id) })
+}
+
+// Wants reports whether a record passes all filters of q.
+func (q *Query) Wants(it Item) bool {
+	return q.WantsProvider(it.Provider.ID) && q.WantsContext(it.ContextID) &&
+		q.Filter.WantsAddrs(it.Provider.Addrs) && q.Filter.WantsMetadata(it.Metadata)
+}
+
+// Omitted says which records an answer lacks. Values are ordered, so max combines them.
+type Omitted uint8
+
+const (
+	// Nothing means that the answer has all records of the multihash.
+	Nothing Omitted = iota
+	// Unwanted means that the answer may lack records, but only those that a filter or Query.Distinct excludes.
+	Unwanted
+	// Truncated means that the answer lacks records because of a limit.
+	Truncated
+)
+
+// Finder is the lookup method of find.Finder, which this package cannot import. R is find.ProviderResult.
+type Finder[R any] interface {
+	Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[R, error]
+}
+
+// Source is implemented by Finders that can use a Query to do less work.
+type Source[R any] interface {
+	// Select calls yield, in any order, for at least the records that Choose would pick from all records of mh. It may
+	// yield more, including duplicates and records that q does not want, because the caller applies Choose. It stops if
+	// yield returns false. Its errors are those of Find.
+	Select(ctx context.Context, mh multihash.Multihash, q Query, yield func(R) bool) (Omitted, error)
+	// Selects reports whether f is the receiver itself. A type that embeds a Source and overrides Find inherits Select,
+	// which would bypass that Find.
+	Selects(f any) bool
+}
+
+// From looks up mh in f as described at Source.Select. If f is not a Source, it yields all results of Find.
+func From[R any](ctx context.Context, f Finder[R], mh multihash.Multihash, q Query, yield func(R) bool) (Omitted, error) {
+	if s, ok := f.(Source[R]); ok && s.Selects(f) {
+		return s.Select(ctx, mh, q, yield)
+	}
+	return fromFind(ctx, f, mh, yield)
+}
+
+func fromFind[R any](ctx context.Context, f Finder[R], mh multihash.Multihash, yield func(R) bool) (Omitted, error) {
+	for r, err := range f.Find(ctx, mh) {
+		if err != nil || !yield(r) {
+			return Nothing, err
+		}
+	}
+	return Nothing, nil
+}
+
+// All implements Find for a Source. It selects with the zero Query, and does not report truncation.
+func All[R any](ctx context.Context, s Source[R], mh multihash.Multihash) iter.Seq2[R, error] {
+	return func(yield func(R, error) bool) {
+		more := true
+		_, err := s.Select(ctx, mh, Query{}, func(r R) bool {
+			more = more && yield(r, nil)
+			return more
+		})
+		if err != nil && more {
+			var none R
+			yield(none, err)
+		}
+	}
+}
