@@ -21,8 +21,8 @@ import (
 //
 //   - The backend is frozen, and has promised to stay so. It has no newer content.
 //   - The backend is replicated (admin.Coverage.Replicas). The pool reports newer content as indexed only when enough
-//     other indexers have it too (holdings.Confirmed). This holds while fewer backends than there are replicas are
-//     unresponsive, and responding backends continue to ingest their publishers.
+//     other indexers have it too (holdings.Confirmed). This holds while fewer backends than there are replicas have
+//     failed recently, and responding backends continue to ingest their publishers.
 //
 // Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from the
 // previous polling round is therefore compared with the current reports of the others. A crash during continuous ingest
@@ -35,7 +35,7 @@ type coverage struct {
 	// versions identify each backend's roles and ranges.
 	versions map[string]string
 	// supply is the content of the backends whose reports are recent.
-	supply map[peer.ID][]holding
+	supply map[peer.ID][]*holding
 	// frozen and replicated are what other backends must have to replace a backend, by its name.
 	frozen, replicated map[string]requirement
 	// verdicts caches a verdict for each set of unresponsive backends.
@@ -46,7 +46,8 @@ type coverage struct {
 type requirement struct {
 	content  []holding
 	until    time.Time // after which the backend cannot be replaced
-	replicas int       // 0 for a frozen backend
+	// replicas is the pool's number of replicas if the backend may have newer content than its report, and otherwise 0.
+	replicas int
 }
 
 // verdict says for each of some unresponsive backends which of its requirements the other backends meet.
@@ -77,11 +78,15 @@ func (h Holdings) content() []holding {
 // newCoverage returns the coverage of these holdings at a time.
 func newCoverage(all []Holdings, now time.Time) *coverage {
 	c := &coverage{
-		versions: make(map[string]string), supply: make(map[peer.ID][]holding),
+		versions: make(map[string]string), supply: make(map[peer.ID][]*holding),
 		frozen: make(map[string]requirement), replicated: make(map[string]requirement),
 	}
 	for _, h := range all {
 		if n := h.Coverage.Replicas; n > 1 {
+			if now.Sub(h.AsOf) > holdings.RelayedAfter {
+				// Not even the assigner has heard of it for a minute. It must not count as a failure until an operator removes it.
+				n = 0
+			}
 			// The expiry protects against a polling loop that has stalled, as in a process that was suspended.
 			c.replicated[h.Backend] = requirement{h.baseline().content(), now.Add(ConfirmedFor), n}
 		}
@@ -93,8 +98,8 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 		if h.Coverage.Frozen {
 			c.frozen[h.Backend] = requirement{content: content, until: h.until()}
 		}
-		for _, p := range content {
-			c.supply[p.Publisher] = append(c.supply[p.Publisher], p)
+		for i, p := range content {
+			c.supply[p.Publisher] = append(c.supply[p.Publisher], &content[i])
 		}
 	}
 	return c
@@ -117,7 +122,9 @@ func (c *coverage) dispensable(unresponsive []string, now time.Time) bool {
 		switch {
 		case met.frozen && !now.After(frozen.until):
 		case met.replicated && !now.After(replicated.until):
-			replicas = append(replicas, replicated.replicas)
+			if replicated.replicas > 0 {
+				replicas = append(replicas, replicated.replicas)
+			}
 		default:
 			return false
 		}
@@ -152,7 +159,7 @@ func (c *coverage) meets(kind map[string]requirement, name string, unresponsive 
 		responding = responding[:0]
 		for _, h := range c.supply[needed.Publisher] {
 			if !slices.Contains(unresponsive, h.backend) {
-				responding = append(responding, h)
+				responding = append(responding, *h)
 			}
 		}
 		if !replaces(responding, needed) {

@@ -38,6 +38,15 @@ func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
 	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed)
 }
 
+func (h Holdings) byPublisher() map[peer.ID]*admin.CoveredPublisher {
+	all := make(map[peer.ID]*admin.CoveredPublisher, len(h.Coverage.Publishers))
+	for i := range h.Coverage.Publishers {
+		p := &h.Coverage.Publishers[i]
+		all[p.Publisher] = p
+	}
+	return all
+}
+
 // until returns the time up to which the report counts as current.
 func (h Holdings) until() time.Time {
 	if h.Coverage.Frozen {
@@ -75,11 +84,7 @@ func (h Holdings) withProgressOf(own Holdings) Holdings {
 	if own.Coverage.ID != h.Coverage.ID || len(own.Coverage.Publishers) == 0 {
 		return h
 	}
-	reported := make(map[peer.ID]*admin.CoveredPublisher, len(own.Coverage.Publishers))
-	for i := range own.Coverage.Publishers {
-		p := &own.Coverage.Publishers[i]
-		reported[p.Publisher] = p
-	}
+	reported := own.byPublisher()
 	h.Coverage.Publishers = slices.Clone(h.Coverage.Publishers)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]

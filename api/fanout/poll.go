@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -162,26 +163,28 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 			return nil
 		}
 		h, was := current[l.Name], previous[l.Name]
-		var questions []branch.Question
-		if was.Coverage.ID == h.Coverage.ID {
-			// Replicas were usually at the same advertisement in the previous round, which settles the question without a request.
-			questions = was.questions(needed, true)
-		}
-		questions = append(questions, h.questions(needed, h.silent)...)
-		known, _ := was.known.Ask(ctx, w, questions) // an unanswered question counts as a different branch
+		known, _ := was.known.Ask(ctx, w, h.questions(needed, was)) // an unanswered question counts as a different branch
 		return known
 	})
 }
 
-// questions returns a question for each end of another indexer in a chain that this backend has too.
-func (h Holdings) questions(ends map[peer.ID][]branch.End, unasked bool) []branch.Question {
+// questions returns the questions whether this backend has the ends of other indexers that differ from its own. was is
+// its report of the previous round.
+func (h Holdings) questions(ends map[peer.ID][]branch.End, was Holdings) []branch.Question {
 	var questions []branch.Question
+	previous := sync.OnceValue(was.byPublisher)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
+		own := h.end(p)
 		for _, other := range ends[p.Publisher] {
-			if other.Indexer != h.Coverage.ID {
-				questions = append(questions, branch.Question{Own: h.end(p), Other: other, Unasked: unasked || p.Role != admin.RoleOwner})
+			if other.Indexer == own.Indexer || other.Ad == own.Ad {
+				continue
 			}
+			// Replicas were usually at the same advertisement in the previous round, which answers the question without a request.
+			if q := previous()[p.Publisher]; q != nil && was.Coverage.ID == own.Indexer {
+				questions = append(questions, branch.Question{Own: was.end(q), Other: other, Unasked: true})
+			}
+			questions = append(questions, branch.Question{Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner})
 		}
 	}
 	return questions

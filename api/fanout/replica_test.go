@@ -33,6 +33,8 @@ func TestWhenReplicasReplaceABackendThatIngests(t *testing.T) {
 		{name: "one replica", a: "p[..]@5 q[..]@1", b: "p[..]@5", want: map[string]bool{"a": false, "b": true}},
 		{name: "a replica lags", a: "p[..]@5", b: "p[..]@4", want: map[string]bool{"a": false, "b": true}},
 		{name: "two failures may hide a new publisher", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a c": false}},
+		{name: "an old failure does not count", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a c": true, "a b": false},
+			change: func(a, _ *Holdings) { a.AsOf = a.AsOf.Add(-2 * time.Minute) }},
 		{name: "three replicas", a: "p[..]@5", b: "p[..]@5", c: "p[..]@5", want: map[string]bool{"a b": true, "a b c": false},
 			change: func(a, b *Holdings) { a.Coverage.Replicas, b.Coverage.Replicas = 3, 3 }},
 		{name: "the pool is not replicated", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": false, "b": true},
