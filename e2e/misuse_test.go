@@ -55,6 +55,8 @@ func TestMisuse(t *testing.T) {
 		{"denylist with a bad line", indexer("--denylist", badPool), "bad-pool.txt:2: "},
 		{"denylist of a frontend with a bad line", []string{"frontend", "--pool", goodPool, "--denylist", badPool}, "bad-pool.txt:2: "},
 		{"denylist of a pool of its own with a bad line", []string{"dev", "--data", data, "--denylist", badPool}, "bad-pool.txt:2: "},
+		{"negative cache lifetime", []string{"frontend", "--pool", goodPool, "--hit-max-age", "-1s"}, "--hit-max-age"},
+		{"cache lifetime below a second", []string{"frontend", "--pool", goodPool, "--miss-max-age", "500ms"}, "whole number of seconds"},
 		{"client rate below nothing", indexer("--client-rate", "-1"), "--client-rate"},
 		{"client rate of a frontend that is no number", []string{"frontend", "--pool", goodPool, "--client-rate", "NaN"}, "--client-rate"},
 		{"proxy without an address", []string{"frontend", "--pool", goodPool, "--trusted-proxies", "10.0.0.0/8,proxy"}, `--trusted-proxies "proxy"`},

@@ -15,13 +15,6 @@ import (
 // scanner, and lose the rest of the stream after a longer line.
 const maxLine = 64 << 10
 
-// Cache-Control values for a frontend's responses. The lifetimes are short so that content can be found within minutes
-// of its publication. Misses expire sooner than hits.
-const (
-	cacheFound  = "public, max-age=60"
-	cacheMissed = "public, max-age=5"
-)
-
 // answerFind collects all results before it responds, in JSON or NDJSON. If the results exceed the size limit, it
 // truncates them and sets HeaderLeftOut.
 func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, ndjson bool) {
@@ -48,7 +41,7 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		w.Header().Set("Access-Control-Expose-Headers", HeaderLeftOut)
 		w.Header().Set("Cache-Control", "no-store")
 	case h.cfg.Frontend:
-		w.Header().Set("Cache-Control", cacheFound)
+		w.Header().Set("Cache-Control", h.cfg.CachePolicy.Hit())
 	}
 	h.metrics.results.Add(float64(len(results)))
 	if !ndjson {
@@ -97,7 +90,7 @@ func sendJSON(w http.ResponseWriter, mh multihash.Multihash, results []ProviderR
 func (h *handler) missed(w http.ResponseWriter) {
 	h.metrics.missed.Inc()
 	if h.cfg.Frontend {
-		w.Header().Set("Cache-Control", cacheMissed)
+		w.Header().Set("Cache-Control", h.cfg.CachePolicy.Miss())
 	}
 	api.Error(w, http.StatusNotFound, "no results for query")
 }

@@ -40,6 +40,8 @@ type Config struct {
 	// merges and sorts results. Otherwise the handler behaves like an indexer and returns results in the Finder's
 	// order.
 	Frontend bool
+	// CachePolicy sets how long HTTP caches may keep a frontend's responses. If it is nil, the default lifetimes apply.
+	CachePolicy *api.CachePolicy
 	// Health reports whether the node can serve lookups, and the reason if it cannot. If Health is nil, the node is
 	// always ready.
 	Health func() (ready bool, text string)

@@ -78,6 +78,9 @@ type Config struct {
 
 	// CacheFor is how long the frontend repeats a complete answer with results; 0: never.
 	CacheFor time.Duration
+	// CachePolicy sets how long CDNs and browsers may cache lookup responses. If it is nil, the default lifetimes apply.
+	// The caller may change it while the frontend runs.
+	CachePolicy *api.CachePolicy
 	// Denylist lists what the frontend does not answer lookups for; nil denies nothing. The
 	// caller keeps it up to date with its file.
 	Denylist *deny.List
@@ -286,8 +289,10 @@ func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
 	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, nil)
 	status := adstatus.NewHandler(indexers, f.log)
-	h := find.NewHandler(answers, find.Config{Frontend: true, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version})
-	h = api.Below("/routing/", routing.NewHandler(answers, routing.Config{Logger: f.log, Registerer: f.registry}), h)
+	h := find.NewHandler(answers, find.Config{
+		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,
+	})
+	h = api.Below("/routing/", routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
 	h = api.Below(reach.Path, f.visitors.Handler(reach.NewHandler(answers, f.cfg.AllowPrivate)), h)
 	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)
 	h = api.Below(adstatus.ProbePath, status, h)

@@ -56,15 +56,10 @@ const served = "not served here: this is a content index and answers " + provide
 // indexstar's DELEGATED_ROUTING_MAX_JSON_ENTRIES.
 const maxRecords = 100
 
-// Cache-Control values. They are short, so that new content appears and removed content disappears within minutes.
-// cacheEmpty has no stale-if-error, because a cache must never serve an empty result in place of an error.
-const (
-	cacheFound = "public, max-age=60, stale-while-revalidate=60, stale-if-error=120"
-	cacheEmpty = "public, max-age=5"
-)
-
 // Config configures NewHandler.
 type Config struct {
+	// CachePolicy sets how long HTTP caches may keep responses. If it is nil, the default lifetimes apply.
+	CachePolicy *api.CachePolicy
 	// Logger may be nil.
 	Logger *slog.Logger
 	// Registerer may be nil.
@@ -74,6 +69,7 @@ type Config struct {
 // handler serves the API from one Finder. It keeps no per-request state.
 type handler struct {
 	finder find.Finder
+	cache  *api.CachePolicy
 	log    *slog.Logger
 	answer *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Answers to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
 	took   prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to answer a delegated routing request for providers in full."`
@@ -82,7 +78,7 @@ type handler struct {
 // NewHandler returns a handler that serves the delegated routing API from f. It responds with 404 to paths outside
 // /routing/v1/.
 func NewHandler(f find.Finder, cfg Config) http.Handler {
-	h := &handler{finder: f, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	h := &handler{finder: f, cache: cfg.CachePolicy, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
 	metrics.Fill(cfg.Registerer, h)
 	mux := http.NewServeMux()
 	mux.HandleFunc(providersPath, h.serveNoCID)
@@ -212,11 +208,11 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, name string, reco
 		answer.MarkPartial(header, partial.Header())
 	case len(records) == 0:
 		outcome = "empty"
-		header.Set("Cache-Control", cacheEmpty)
+		header.Set("Cache-Control", h.cache.Miss())
 	case ndjson:
 		header.Set("Cache-Control", "no-store")
 	default:
-		header.Set("Cache-Control", cacheFound)
+		header.Set("Cache-Control", h.cache.HitOrStale())
 		header.Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 	}
 	h.note(r, outcome, nil)
@@ -286,7 +282,7 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, mh multihash.Mu
 		h.note(r, "found", nil)
 	default:
 		h.note(r, "empty", nil)
-		s.Begin(cacheEmpty, true)
+		s.Begin(h.cache.Miss(), true)
 	}
 }
 

@@ -66,6 +66,8 @@ func devCommand() *cli.Command {
 			stringFlag(flagDemo, "", "`PATH` to publish into the pool, find and fetch"),
 			boolFlag(flagExit, "with --demo: end after the demo"),
 			cacheFlag(),
+			hitMaxAgeFlag(),
+			missMaxAgeFlag(),
 			denylistFlag(),
 			freezeFlag(),
 			logLevelFlag(),
@@ -80,6 +82,7 @@ type devPool struct {
 	dir      string
 	indexers indexer.Config // what all of them have in common
 	cacheFor time.Duration
+	caching  *api.CachePolicy
 	members  []admin.PoolMember
 	ready    readyLine
 	frontend *frontend.Frontend
@@ -88,7 +91,7 @@ type devPool struct {
 
 // devValues reads the flags and makes nothing. Its error names all that is wrong.
 func devValues(c *cli.Context) (p devPool, err error) {
-	errs := [4]error{dataGiven(c)}
+	errs := [5]error{dataGiven(c)}
 	if c.Bool(flagExit) && c.String(flagDemo) == "" {
 		errs[1] = misused("--%s goes with --%s PATH", flagExit, flagDemo)
 	}
@@ -97,6 +100,7 @@ func devValues(c *cli.Context) (p devPool, err error) {
 	}
 	p.indexers = indexer.Config{AssignedOnly: true, AllowPrivate: true, StoreMemory: devStoreMemory, IngestMemory: devIngestMemory, Version: version}
 	p.indexers.FreezePercent, errs[3] = freezePercent(c)
+	p.caching, errs[4] = cachePolicy(c)
 	p.cacheFor, err = cacheFor(c)
 	return p, errors.Join(append(errs[:], err)...)
 }
@@ -136,11 +140,16 @@ func runDev(s *service) error {
 			p.ready.print(c)
 		}
 		p.tell()
-		return s.run(ctx, settings.Live{flagCacheFor: changeCache(p.frontend.SetCacheFor), flagFreezeAt: func(c *cli.Context) {
-			for _, set := range p.freezers {
-				set(c.Float64(flagFreezeAt))
-			}
-		}})
+		return s.run(ctx, settings.Live{
+			flagCacheFor:   changeCache(p.frontend.SetCacheFor),
+			flagHitMaxAge:  changeCachePolicy(p.caching),
+			flagMissMaxAge: changeCachePolicy(p.caching),
+			flagFreezeAt: func(c *cli.Context) {
+				for _, set := range p.freezers {
+					set(c.Float64(flagFreezeAt))
+				}
+			},
+		})
 	})...)(ctx)
 }
 
@@ -204,7 +213,8 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 		return err == nil && !pool.Incomplete, nil
 	})
 	p.frontend, err = frontend.Open(ctx, frontend.Config{
-		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.indexers.IndexSecret, CacheFor: p.cacheFor, AllowPrivate: true, Denylist: p.indexers.Denylist, Version: version, Logger: p.log,
+		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.indexers.IndexSecret, CacheFor: p.cacheFor,
+		CachePolicy: p.caching, AllowPrivate: true, Denylist: p.indexers.Denylist, Version: version, Logger: p.log,
 	})
 	if err != nil {
 		return err

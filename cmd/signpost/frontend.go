@@ -44,6 +44,8 @@ func frontendCommand() *cli.Command {
 			stringFlag(flagFilterDir, "", "`DIR` for the keys that indexers have, about 2 bytes a key, kept over a restart; without it they are in memory only"),
 			settings.ListFlag(flagFrontends, "`URL` of each frontend that shares the keys with this one, and of this one; of a name, each address counts"),
 			cacheFlag(),
+			hitMaxAgeFlag(),
+			missMaxAgeFlag(),
 			boolFlag(flagAllowPrivate, "let the search page check providers at private and loopback addresses too"),
 			denylistFlag(),
 			metricsFlag(),
@@ -72,8 +74,9 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		PoolFile: c.String(flagPool), Assigners: settings.ListOf(c, flagAssigner), Resolver: c.String(flagResolver),
 		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends), AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
 	}
-	errs := [5]error{checkResolver(cfg.Resolver)}
+	errs := [6]error{checkResolver(cfg.Resolver)}
 	cfg.CacheFor, errs[1] = cacheFor(c)
+	cfg.CachePolicy, errs[5] = cachePolicy(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
 	if cfg.FilterMemory, errs[3] = byteSize(c, flagFilterMemory); cfg.FilterMemory == 0 {
 		cfg.FilterMemory = -1
@@ -127,6 +130,7 @@ func runFrontend(s *service) error {
 	s.reloads = append(s.reloads, fe.Reload)
 	return s.serve(readyLine{ID: fe.ID().String(), HTTP: baseURL(cfg.Listener), Metrics: baseURL(cfg.Metrics)}, settings.Live{
 		flagCacheFor: changeCache(fe.SetCacheFor), flagClientRate: changeLimit(fe.SetClientLimit), flagTrustedProxies: changeLimit(fe.SetClientLimit),
+		flagHitMaxAge: changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
 	})
 }
 

@@ -1,0 +1,66 @@
+package e2e
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestOperatorsSetCacheLifetimes checks that the lifetimes of hits and misses apply to every lookup route, that they
+// change when the settings are reloaded, and that 0 forbids caching.
+func TestOperatorsSetCacheLifetimes(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "indexer")
+	c := newChain(t, "provider")
+	known := multihashes("known", 1)
+	c.add("context", known)
+	indexedAt(t, ix, c)
+
+	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
+	file.set("frontend:", "  hit-max-age: 10m", "  miss-max-age: 0")
+	frontend := spawn(t, dir, "frontend", "frontend", "--config", file.path, "--listen", anyPort, "--pool", writePool(t, dir, ix))
+	base := frontend.ready().HTTP
+
+	check := func(hit, routingHit, miss string) {
+		t.Helper()
+		expect := func(path, accept, want string) {
+			t.Helper()
+			if got := mustGet(t, base+path, accept).header.Get("Cache-Control"); got != want {
+				t.Errorf("%s as %s: Cache-Control is %q, want %q", path, accept, got, want)
+			}
+		}
+		for _, q := range questions(known[0]) {
+			switch {
+			case q[1] == asNDJSON:
+			case strings.HasPrefix(q[0], "/routing/"):
+				expect(q[0], q[1], routingHit)
+			default:
+				expect(q[0], q[1], hit)
+			}
+		}
+		for _, q := range questions(multihashes("unknown", 1)[0]) {
+			expect(q[0], q[1], miss)
+		}
+		expect("/routing/v1/peers/"+c.id.String(), asJSON, routingHit)
+		expect("/routing/v1/peers/"+ix.ID, asJSON, miss)
+	}
+	check("public, max-age=600", "public, max-age=600, stale-while-revalidate=60, stale-if-error=120", "no-store")
+
+	file.set("frontend:", "  hit-max-age: 0", "  miss-max-age: 30s")
+	frontend.signal(syscall.SIGHUP)
+	logs(t, frontend, "settings read again", "changed=2")
+	check("no-store", "no-store", "public, max-age=30")
+
+	file.set("frontend:", "  hit-max-age: 2s")
+	frontend.signal(syscall.SIGHUP)
+	eventually(t, "the second reload", func() error {
+		if strings.Count(frontend.log(), "settings read again") < 2 {
+			return errors.New("the log reports only one reload")
+		}
+		return nil
+	})
+	check("public, max-age=2", "public, max-age=2, stale-while-revalidate=2, stale-if-error=4", "public, max-age=5")
+}
