@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/frontends"
 )
 
 // What a plan is made of.
@@ -84,6 +85,10 @@ type (
 	Member = pages.Member
 	// Peer is one assigner of the pool.
 	Peer = assigners.Assigner
+	// Frontend is one frontend that reports to the assigner.
+	Frontend = frontends.Frontend
+	// MeasuredIndexer is one indexer as one frontend has measured it.
+	MeasuredIndexer = frontends.Indexer
 	// Placement is one row of GET /signpost/v1/assignments.
 	Placement = pages.Placement
 	// Explanation says which indexers have a publisher, why, and what the assigner does

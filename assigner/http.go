@@ -31,9 +31,8 @@ const (
 	EventsPath      = operators.EventsPath
 )
 
-// FrontendHeader is sent by a frontend when it asks for the pool. It has the port at which
-// the frontend answers lookups, and the codes of its health conditions, with spaces
-// between them: "3000 backend-down".
+// FrontendHeader carries a frontend's report when it asks for the pool: the port at which it serves lookups, the codes of
+// its health conditions and its measurements, separated by spaces, as in "3000 backend-down".
 const FrontendHeader = frontends.Header
 
 // handler serves announces, the health text and the read-only pages.

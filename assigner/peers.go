@@ -141,8 +141,9 @@ func (a *Assigner) assigners() []assigners.Assigner {
 
 func isPrimary(a assigners.Assigner) bool { return a.Role == assigners.Primary }
 
+// peerChecks returns the checks for failed assigners and frontends.
 func (a *Assigner) peerChecks() []health.Check {
-	return []health.Check{{Code: health.AssignerDown, Look: a.peerTrouble}}
+	return []health.Check{{Code: health.AssignerDown, Look: a.peerTrouble}, a.frontends.Check()}
 }
 
 // peerTrouble names the other assigners that have failed.

@@ -157,6 +157,7 @@ func TestAlertsWhenDaemonsDie(t *testing.T) {
 		})
 		knownIsPartial(t, fe.HTTP, stay[:1], first.Find)
 	}, map[string]string{"frontend": "backend-down", "assigner": "pool-node-silent"})
+	healthNames(t, p.admin, "backend-down: "+hostport(first.Admin)+" does not respond")
 	f.fires(t, p.dir, map[string][]string{
 		"SignpostBackendDown": {"frontend"}, "SignpostPoolNodeSilent": {"assigner"}, "SignpostLookupsPartial": {"frontend"},
 		"SignpostLookupsUndecided": {"frontend"}, "SignpostDown": {first.name}, "SignpostNoQuorum": nil, "SignpostLookupsFail": nil,

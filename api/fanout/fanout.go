@@ -193,7 +193,7 @@ func (f *Finder) SetBackends(backends []Backend) {
 	f.metrics.backends.Set(float64(len(backends)))
 }
 
-// Ready tells whether any backend answered something within the last 15 s, and if not,
+// Ready tells whether any backend answered something within the last 10 s, and if not,
 // names the silent backends. FollowHoldings asks them. Other frontends would not reach more
 // backends, so a frontend that reaches a few is ready.
 func (f *Finder) Ready() (ready bool, why string) {
@@ -207,7 +207,7 @@ func (f *Finder) Ready() (ready bool, why string) {
 	return false, "no answer from " + text.Some(silent, maxNamed, ", ")
 }
 
-// Silent names the backends that did not answer anything within the last 15 s, of
+// Silent names the backends that did not answer anything within the last 10 s, of
 // all that are asked, and says of a name if what runs there is no lookup API.
 func (f *Finder) Silent() (silent []string, all int) {
 	links, c := f.links.Load().all, f.coverage.Load()
@@ -222,10 +222,14 @@ func (f *Finder) Silent() (silent []string, all int) {
 // maxNamed is how many silent backends are named.
 const maxNamed = 10
 
-// observe counts one answer of a backend. One that was cancelled because the
-// client left, or that was not asked for, says nothing about the backend.
+// observe records one request to a backend. A request that was cancelled because the client left says nothing about
+// the backend, and one that the circuit breaker skipped has no latency.
 func (f *Finder) observe(backend string, elapsed time.Duration, err error) {
-	if errors.Is(err, context.Canceled) || errors.Is(err, errOpen) {
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	if errors.Is(err, errOpen) {
+		f.metrics.skipped.WithLabelValues(backend).Inc()
 		return
 	}
 	f.metrics.seconds.WithLabelValues(backend).Observe(elapsed.Seconds())

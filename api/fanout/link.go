@@ -38,7 +38,7 @@ type state struct {
 }
 
 // heardFor is how long an answer shows that a backend is up.
-const heardFor = 15 * time.Second
+const heardFor = 10 * time.Second
 
 func (l *link) noteAnswer() {
 	now := time.Now()

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -24,6 +25,8 @@ const (
 	// of the last one, from pollInterval to maxHoldingsPause.
 	holdingsPause    = 20
 	maxHoldingsPause = 3 * time.Second
+	// goodbyeTimeout bounds the last report, which delays the shutdown.
+	goodbyeTimeout = time.Second
 )
 
 // assignerSet polls all assigners of the pool: those in the configuration, and those that it discovers (discovery.go).
@@ -32,7 +35,7 @@ type assignerSet struct {
 	http     *http.Client
 	log      *slog.Logger
 	file     string                    // remembers discovered assigners across restarts; "" if there is none
-	report   func() string             // returns the value of frontends.Header
+	report   func() frontends.Report   // returns the current report
 	indexers func() []adstatus.Indexer // returns the indexers that the frontend asks
 	polled   chan struct{}             // signalled after each poll; has room for one
 
@@ -97,12 +100,24 @@ func (s *assignerSet) run(ctx context.Context) error {
 	return nil
 }
 
+// sayGoodbye tells the assigners that the frontend has stopped cleanly, so that they raise no alarm.
+func (s *assignerSet) sayGoodbye(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, goodbyeTimeout)
+	defer cancel()
+	report := s.report()
+	report.Stopped = true
+	links := s.links()
+	fetch.All(links, len(links), func(a *assignerLink) (http.Header, error) {
+		return a.server.Do(ctx, poolRequest(report.String()), nil)
+	})
+}
+
 // start starts the goroutines that poll one assigner.
 func (s *assignerSet) start(ctx context.Context, a *assignerLink, loops *sync.WaitGroup) {
 	ctx, a.stop = context.WithCancel(ctx)
 	loops.Go(func() {
 		for range wait.Ticks(ctx, pollInterval) {
-			s.pollPool(ctx, a, s.report())
+			s.pollPool(ctx, a, s.report().String())
 		}
 	})
 	loops.Go(func() {

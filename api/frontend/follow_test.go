@@ -60,7 +60,7 @@ func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
 		}
 	}
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
-	if got := <-reports; got != port {
+	if got := <-reports; !strings.HasPrefix(got, port+" ") {
 		t.Errorf("it reported %q, want %q", got, port)
 	}
 	cancel()

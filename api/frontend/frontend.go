@@ -130,8 +130,10 @@ type Frontend struct {
 	id        peer.ID
 	http      *http.Client // for indexers, the assigner and other frontends
 	registry  *prometheus.Registry
+	started   time.Time
 	lookups   metrics.Lookups
-	file      *members.File // nil: there is none
+	quality   atomic.Pointer[quality] // nil until the second sample
+	file      *members.File           // nil: there is none
 	names     *members.Names
 	assigners *assignerSet // nil: none is configured
 	others    *sharers     // nil: there are none
@@ -174,6 +176,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	f := &Frontend{cfg: cfg, log: cfg.Logger, http: hc, registry: prometheus.NewRegistry()}
 	f.reload = make(chan struct{}, 1)
 	f.polled = make(chan struct{}, 1)
+	f.started = time.Now()
 	f.lookups.From = f.registry
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
@@ -245,6 +248,7 @@ func (f *Frontend) Reload() { wait.Wake(f.reload) }
 // Run serves until ctx ends or a part fails, and returns when all has stopped.
 func (f *Frontend) Run(ctx context.Context) error {
 	defer f.Close()
+	f.started = time.Now() // Open may have waited for an assigner
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, f.handler(), f.log) })
 	if f.cfg.Metrics != nil {
@@ -252,6 +256,7 @@ func (f *Frontend) Run(ctx context.Context) error {
 		g.Go(func() error { return api.Serve(ctx, f.cfg.Metrics, metrics, f.log) })
 	}
 	g.Go(func() error { return f.board.Run(ctx) })
+	g.Go(func() error { return f.sampleQuality(ctx) })
 	g.Go(func() error { return f.followMembers(ctx) })
 	g.Go(func() error { return f.finder.FollowHoldings(ctx, f.holdings) })
 	if f.assigners != nil {
@@ -263,7 +268,11 @@ func (f *Frontend) Run(ctx context.Context) error {
 	if f.others != nil {
 		g.Go(func() error { return f.followFrontends(ctx) })
 	}
-	return g.Wait()
+	err := g.Wait()
+	if err == nil && f.assigners != nil {
+		f.assigners.sayGoodbye(context.WithoutCancel(ctx))
+	}
+	return err
 }
 
 // Close releases the listeners and connections of a frontend that was never run. After Run it does nothing.

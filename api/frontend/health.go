@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,7 @@ import (
 
 const (
 	// firstAnswers is how long a frontend that starts waits for its indexers.
-	firstAnswers = 15 * time.Second
+	firstAnswers = 10 * time.Second
 	// silentNamed is how many indexers a condition names.
 	silentNamed = 5
 	// filterPatience is how long an indexer's keys may be out of reach before that is a condition.
@@ -22,17 +21,18 @@ const (
 	wrongShown = time.Hour
 )
 
-// newBoard has a check for each condition of a frontend with these parts.
+// newBoard returns a board with the checks that apply to the frontend's configuration.
 func (f *Frontend) newBoard() *health.Board {
-	started := time.Now()
 	silent := func(now time.Time, least func(silent, all int) bool) string {
 		names, all := f.finder.Silent()
-		if !least(len(names), all) || now.Sub(started) < firstAnswers {
+		if !least(len(names), all) || now.Sub(f.started) < firstAnswers {
 			return ""
 		}
 		return fmt.Sprintf("%d of %d did not answer: %s", len(names), all, strings.Join(names[:min(len(names), silentNamed)], ", "))
 	}
 	checks := []health.Check{
+		{Code: health.LookupsFailing, Look: f.failingLookups},
+		{Code: health.BackendFailing, Look: f.failingIndexers},
 		{Code: health.BackendDown, Look: func(now time.Time) string {
 			return silent(now, func(n, _ int) bool { return n > 0 })
 		}},
@@ -92,17 +92,4 @@ func filterTrouble(failures []filter.Failure, counts func(filter.Failure) bool) 
 		}
 	}
 	return strings.Join(named[:min(len(named), silentNamed)], "; ")
-}
-
-// report is what the frontend tells the assigner of itself: its port, its lookups, and the codes of its
-// conditions (frontends.Header).
-func (f *Frontend) report() string {
-	_, said, _ := net.SplitHostPort(f.cfg.Listener.Addr().String()) // a TCP address has a port
-	if is := f.lookups.Look(time.Now()); is != nil {
-		said += fmt.Sprintf(" lookups=%.4g/%.4g", is.PerSecond, is.Seconds99)
-	}
-	for _, c := range f.board.Report().Conditions {
-		said += " " + string(c.Code)
-	}
-	return said
 }

@@ -3,15 +3,12 @@ package frontend
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/filter"
@@ -39,22 +36,6 @@ func TestAnAssignerThatIsSilentSaysNothingOfClocks(t *testing.T) {
 	a.note(poolAnswer{}, time.Now(), time.Now(), nil)
 	if a.trouble() != "" {
 		t.Errorf("it answers, and is said to be silent: %q", a.trouble())
-	}
-}
-
-// TestAFrontendTellsTheAssignerWhatIsWrong, after its port.
-func TestAFrontendTellsTheAssignerWhatIsWrong(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	board := health.New(health.Config{Checks: []health.Check{{Code: health.BackendDown, Look: func(time.Time) string { return "1 of 2" }}}})
-	f := &Frontend{cfg: Config{Listener: ln}, board: board}
-	f.lookups.From = prometheus.NewRegistry()
-	_, port, _ := net.SplitHostPort(ln.Addr().String())
-	if got := f.report(); got != port+" backend-down" {
-		t.Errorf("it says %q", got)
 	}
 }
 

@@ -49,6 +49,8 @@ const (
 
 // The conditions of a frontend.
 const (
+	LookupsFailing Code = "lookups-failing"
+	BackendFailing Code = "backend-failing"
 	BackendDown    Code = "backend-down"
 	NoQuorum       Code = "no-quorum"
 	FilterWrong    Code = "filter-wrong"
@@ -62,6 +64,7 @@ const (
 const (
 	PoolNodeSilent  Code = "pool-node-silent"
 	AssignerDown    Code = "assigner-down"
+	FrontendDown    Code = "frontend-down"
 	PoolFileStale   Code = "pool-file-stale"
 	AssignerNoRoom  Code = "assigner-no-room"
 	UnderReplicated Code = "under-replicated"
@@ -113,6 +116,10 @@ var definitions = []Definition{
 		"correct the line that the log names"},
 	{DenylistShrunk, Warning, "indexer, frontend", "the denylist file has lost most of its entries, so the previous list is still in effect",
 		"restore the file, or confirm the shorter list with the line that the detail names"},
+	{LookupsFailing, Critical, "frontend", "clients get errors or partial results for at least 1 % of their lookups",
+		"restart or reconnect the indexers that the detail names"},
+	{BackendFailing, Warning, "frontend", "lookups at an indexer are slow or fail",
+		"check the indexer's load and disk, and the network between it and the frontend"},
 	{BackendDown, Warning, "frontend", "an indexer is not responding, so lookups may be incomplete",
 		"restart it; if it is permanently gone, run signpost pool remove, which frontends with --assigner follow"},
 	{NoQuorum, Critical, "frontend", "at least half of the indexers are not responding, so lookups may be incomplete",
@@ -131,6 +138,8 @@ var definitions = []Definition{
 		"follow the detail for each indexer, or restart it; if it is permanently gone, run signpost pool remove"},
 	{AssignerDown, Warning, "assigner", "the pool's other assigner is down, so there is no standby",
 		"restart it, or check its network; until then another failure stops announces and repairs"},
+	{FrontendDown, Warning, "assigner", "a frontend has stopped reporting, so it is dead, hung or cut off from this assigner",
+		"restart it, or check its network; the warning ends when it or a new frontend reports, or after an hour"},
 	{PoolFileStale, Warning, "assigner, frontend", "the pool file has an error, so the previous member list is still in effect",
 		"correct the line that the detail names; the file is reloaded automatically"},
 	{AssignerNoRoom, Critical, "assigner", "no indexer can ingest the new content of some publishers",

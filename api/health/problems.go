@@ -19,6 +19,9 @@ type Problem struct {
 var follows = map[Code][]Code{
 	NoQuorum:         {PoolNodeSilent},
 	BackendDown:      {PoolNodeSilent, NoQuorum},
+	BackendFailing:   {PoolNodeSilent, NoQuorum, BackendDown},
+	LookupsFailing:   {PoolNodeSilent, NoQuorum, BackendDown, BackendFailing},
+	AssignerSilent:   {AssignerDown},
 	NoSpace:          {Frozen},
 	AssignerNoRoom:   {Frozen, PoolNodeSilent},
 	AnnouncesDropped: {AssignerNoRoom},

@@ -24,6 +24,8 @@ type Pool struct {
 	Unread    int
 	Problems  []Problem // the worst first
 	Nodes     []Node    // those in need first
+	Assigners []Daemon  // this assigner first
+	Frontends []Daemon
 	Tasks     []Task
 	Leaving   []Leaving
 	Steps     []Steps
@@ -61,6 +63,14 @@ type Vitals struct {
 	// Asked and AskedSeconds are the lookups a second and the p99 that frontends report; 0: no frontend
 	// reports. Any client can send such a report, so only operators see them.
 	Asked, AskedSeconds float64
+	// FailedShare and PartialShare are the shares of lookups at frontends in the last 15 seconds that failed or were
+	// partial, from 0 to 1. FailureCause names the responsible indexers. Only operators see them.
+	FailedShare, PartialShare float64 `json:",omitzero"`
+	FailureCause              string  `json:",omitempty"`
+	// AskedSlowest is the indexer with the highest p99 latency as frontends measure it, and AskedSlowestSeconds is that
+	// latency. Only operators see them.
+	AskedSlowest        string  `json:",omitempty"`
+	AskedSlowestSeconds float64 `json:",omitzero"`
 	// IndexSeconds is how long publishers wait from an announce until its content is found: the
 	// median. LongestIndex is that of the slowest one, SlowPublisher; if it StillWaits, the time so far.
 	IndexSeconds, LongestIndex float64
@@ -144,6 +154,7 @@ type Node struct {
 	Lag                    int       // ads that are known and not done
 	Lookups                float64   // a second, negative if not known
 	LookupSeconds          float64   // within which it answers 99 of 100
+	Measured               Measured  // by frontends
 	Plain                  bool      // it is no indexer of ours: Rate and Lag are not known
 	Old                    bool      // it does not answer, and these are the figures of Seen
 	Filling                int       // publishers of which it fetches older ads

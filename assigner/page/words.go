@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/look"
 	"github.com/signpost-index/signpost/internal/text"
@@ -24,36 +25,38 @@ const maxText = 300
 
 // words are the functions of the template.
 var words = template.FuncMap{
-	"comma":     func(n int) string { return humanize.Comma(int64(n)) },
-	"count":     text.Count,
-	"bytes":     bytesText,
-	"rate":      text.Rate,
-	"cut":       cut,
-	"cause":     func(err string) string { return cut(text.Cause(err)) },
-	"short":     short,
-	"span":      span,
-	"soon":      soon,
-	"ago":       ago,
-	"clock":     clock,
-	"int":       func(n uint64) int { return int(n) },
-	"states":    func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
-	"state":     stateOf,
-	"verdict":   verdict,
-	"next":      func(n int) int { return n + 1 },
-	"before":    func(n int) int { return n - 1 },
-	"name":      (*Pool).name,
-	"plain":     (*Pool).plain,
-	"step":      (*Pool).step,
-	"tell":      func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
-	"soft":      soft,
-	"stands":    judge.Count,
-	"grave":     func(s string) grave { return severities[s] },
-	"units":     keepUnits,
-	"gauges":    gauges,
-	"buttons":   buttons,
-	"forecasts": forecasts,
-	"unusable":  unusable,
-	"figure":    figure,
+	"comma":       func(n int) string { return humanize.Comma(int64(n)) },
+	"count":       text.Count,
+	"bytes":       bytesText,
+	"rate":        text.Rate,
+	"cut":         cut,
+	"cause":       func(err string) string { return cut(text.Cause(err)) },
+	"short":       short,
+	"span":        span,
+	"soon":        soon,
+	"ago":         ago,
+	"clock":       clock,
+	"int":         func(n uint64) int { return int(n) },
+	"states":      func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
+	"state":       stateOf,
+	"daemonClass": daemonClass,
+	"percent":     frontends.Percent,
+	"verdict":     verdict,
+	"next":        func(n int) int { return n + 1 },
+	"before":      func(n int) int { return n - 1 },
+	"name":        (*Pool).name,
+	"plain":       (*Pool).plain,
+	"step":        (*Pool).step,
+	"tell":        func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
+	"soft":        soft,
+	"stands":      judge.Count,
+	"grave":       func(s string) grave { return severities[s] },
+	"units":       keepUnits,
+	"gauges":      gauges,
+	"buttons":     buttons,
+	"forecasts":   forecasts,
+	"unusable":    unusable,
+	"figure":      figure,
 }
 
 // state is how an indexer's state is shown. Indexers with a smaller need come first.

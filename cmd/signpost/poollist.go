@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -86,7 +87,8 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		"used", screen.WideOnly + "free", "limit", "full in", screen.Below + "last error",
 	}
 	return fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
-		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies + worstTable(s, p.Worst)
+		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies +
+		daemonTable(s, p) + measuredTable(s, p) + worstTable(s, p.Worst)
 }
 
 // diskCells returns an indexer's free space, the limit that it reaches first, and the time until then. They are empty
@@ -115,12 +117,17 @@ func diskCells(m assigner.Member) (free, limit, left string) {
 func vitalLines(v page.Vitals, verdict string) string {
 	var t screen.Text
 	t.Line("health     %s", verdict)
+	if v.FailedShare+v.PartialShare > 0 {
+		t.Line("failures   %s", frontends.DescribeFailures(v.FailedShare, v.PartialShare, v.FailureCause))
+	}
 	var lookups []string
 	if v.Asked > 0 {
 		lookups = append(lookups, fmt.Sprintf("%s/s, of which 99 of 100 take at most %s", text.Rate(v.Asked), text.Seconds(v.AskedSeconds)))
 	}
 	if v.NoAnswer != "" {
 		lookups = append(lookups, "no answer from "+v.NoAnswer+": they wait, or fail")
+	} else if v.AskedSlowest != "" {
+		lookups = append(lookups, fmt.Sprintf("at most %s at the slowest indexer, %s", text.Seconds(v.AskedSlowestSeconds), v.AskedSlowest))
 	} else if v.LookupSeconds > 0 {
 		lookups = append(lookups, fmt.Sprintf("at most %s at the slowest indexer, %s", text.Seconds(v.LookupSeconds), v.SlowIndexer))
 	}

@@ -142,6 +142,24 @@ groups:
           doc: doc/reference/health.md#denylist-shrunk
           summary: "the denylist file has lost most of its entries, so the previous list is still in effect"
           remedy: "restore the file, or confirm the shorter list with the line that the detail names"
+      - alert: SignpostLookupsFailing
+        expr: signpost_health_condition{code="lookups-failing"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          code: lookups-failing
+          doc: doc/reference/health.md#lookups-failing
+          summary: "clients get errors or partial results for at least 1 % of their lookups"
+          remedy: "restart or reconnect the indexers that the detail names"
+      - alert: SignpostBackendFailing
+        expr: signpost_health_condition{code="backend-failing"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: backend-failing
+          doc: doc/reference/health.md#backend-failing
+          summary: "lookups at an indexer are slow or fail"
+          remedy: "check the indexer's load and disk, and the network between it and the frontend"
       - alert: SignpostBackendDown
         expr: signpost_health_condition{code="backend-down"} == 1
         for: 2m
@@ -214,6 +232,15 @@ groups:
           doc: doc/reference/health.md#assigner-down
           summary: "the pool's other assigner is down, so there is no standby"
           remedy: "restart it, or check its network; until then another failure stops announces and repairs"
+      - alert: SignpostFrontendDown
+        expr: signpost_health_condition{code="frontend-down"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: frontend-down
+          doc: doc/reference/health.md#frontend-down
+          summary: "a frontend has stopped reporting, so it is dead, hung or cut off from this assigner"
+          remedy: "restart it, or check its network; the warning ends when it or a new frontend reports, or after an hour"
       - alert: SignpostPoolFileStale
         expr: signpost_health_condition{code="pool-file-stale"} == 1
         for: 2m

@@ -1,5 +1,5 @@
-// Package frontends keeps what frontends report about themselves when they ask the assigner
-// for the pool.
+// Package frontends defines the report that a frontend sends when it polls an assigner, and keeps these reports
+// at the assigner.
 package frontends
 
 import (
@@ -9,108 +9,202 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Header is sent by a frontend when it asks for the pool. It has the port at which
-// the frontend answers lookups, and the codes of its health conditions, with spaces
-// between them: "3000 backend-down". The word "lookups=12.5/0.042" says how many lookups it answers a
-// second, and within how many seconds it answers 99 of 100.
-const Header = "X-Signpost-Frontend"
-
 const (
-	// validFor is how long a report counts. Frontends repeat it every ten seconds.
+	// downAfter is how long a frontend may send no report before it is considered down. It reports every second.
+	downAfter = 8 * time.Second
+	// forgetDown and forgetStopped are how long a frontend stays listed after its last report.
+	forgetDown    = time.Hour
+	forgetStopped = time.Minute
+	// validFor is how long the report of an older frontend counts (see Report.ID). Such a frontend is never called down.
 	validFor = 35 * time.Second
-	// maxKnown is how many frontends with a condition are known.
+	// maxKnown is the maximum number of listed frontends.
 	maxKnown = 100
 )
 
-// Reports are the health conditions and lookups that frontends report. Any client can send such a report,
-// so the assigner takes only codes that are defined, takes none for critical, and shows them to operators
-// alone. The zero value is empty. Reports are safe for concurrent use.
+// States of a frontend.
+const (
+	Up      = "up"
+	Stopped = "stopped" // it shut down cleanly
+	Down    = "down"    // it is dead, hung or cut off from this assigner
+)
+
+// Frontend is one frontend as an assigner knows it. Only a frontend that is up has measurements and conditions.
+type Frontend struct {
+	Address       string  // host and port at which it serves lookups
+	State         string  // "up", "stopped" or "down"
+	SilentSeconds float64 // since its last report
+	// PerSecond and Seconds99 are the rate and the p99 latency of its lookups in the last minute.
+	PerSecond, Seconds99 float64
+	// FailedShare and PartialShare are the shares of its lookups in the last 15 seconds that failed or were partial, from 0 to 1.
+	FailedShare, PartialShare float64
+	Conditions                []health.Condition `json:",omitempty"`
+	// Indexers are the members of the pool that its lookups needed, or that it cannot reach.
+	Indexers []Indexer `json:",omitempty"`
+}
+
+// Reports holds the last report of each frontend. Any client can send a report, so conditions are warnings at most,
+// and the assigner shows them to operators only. The zero value is empty. It is safe for concurrent use.
 type Reports struct {
 	mu    sync.Mutex
-	known map[string]report // by host:port; those that report nothing are left out
+	known map[string]entry // by host:port
 }
 
-type report struct {
-	at               time.Time
-	conditions       map[health.Code]health.Condition
-	lookups, seconds float64
+type entry struct {
+	Report
+	first, last time.Time                 // of the reports from this address
+	since       map[health.Code]time.Time // of each code in the report
 }
 
-// Add takes the report of a request, if it has one.
+func (e entry) state(now time.Time) string {
+	switch {
+	case e.Stopped:
+		return Stopped
+	case e.ID != "" && now.Sub(e.last) > downAfter:
+		return Down
+	}
+	return Up
+}
+
+// Add stores the report of a request, if it has one.
 func (rs *Reports) Add(r *http.Request, now time.Time) {
-	fields := strings.Fields(r.Header.Get(Header))
+	report, ok := parseReport(r.Header.Get(Header))
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil || len(fields) == 0 {
+	if err != nil || !ok {
 		return
 	}
-	port, err := strconv.ParseUint(fields[0], 10, 16)
-	if err != nil {
-		return
-	}
-	name := net.JoinHostPort(host, strconv.FormatUint(port, 10))
+	address := net.JoinHostPort(host, report.Port)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.forget(now)
-	old, was := rs.known[name]
-	said := report{at: now, conditions: make(map[health.Code]health.Condition)}
-	for _, f := range fields[1:min(len(fields), 20)] {
-		var lookups, seconds float64
-		if n, _ := fmt.Sscanf(f, "lookups=%g/%g", &lookups, &seconds); n == 2 && lookups >= 0 && lookups < 1e9 && seconds >= 0 && seconds < 1e9 {
-			said.lookups, said.seconds = lookups, seconds
+	old, was := rs.known[address]
+	for other, e := range rs.known {
+		if e.ID != "" && e.ID == report.ID { // the same process, possibly at another of its addresses
+			if e.Stopped { // this report was in flight during the shutdown
+				return
+			}
+			old, was = e, true
+			delete(rs.known, other)
 		}
-		code := health.Code(f)
-		d, ok := health.Of(code)
-		if !ok || !strings.Contains(d.Roles, "frontend") || code == health.AssignerSilent { // the frontend has just reached the assigner
+	}
+	if !was && !rs.makeRoom(now) {
+		return
+	}
+	e := entry{Report: report, first: cmp.Or(old.first, now), last: now, since: make(map[health.Code]time.Time)}
+	for _, code := range report.Codes {
+		e.since[code] = cmp.Or(old.since[code], now)
+	}
+	if rs.known == nil {
+		rs.known = make(map[string]entry)
+	}
+	rs.known[address] = e
+}
+
+// makeRoom reports whether a new frontend fits. If the table is full, it evicts one that is not up.
+func (rs *Reports) makeRoom(now time.Time) bool {
+	if len(rs.known) < maxKnown {
+		return true
+	}
+	for address, e := range rs.known {
+		if e.state(now) != Up {
+			delete(rs.known, address)
+			return true
+		}
+	}
+	return false
+}
+
+// forget drops expired entries, and each dead frontend that another one has replaced, as when Kubernetes starts a pod
+// at a new address. A frontend that first reported after the dead one's last report replaces it, but only one.
+func (rs *Reports) forget(now time.Time) {
+	for address, e := range rs.known {
+		silent := now.Sub(e.last)
+		if e.ID == "" && silent > validFor || e.Stopped && silent > forgetStopped || silent > forgetDown {
+			delete(rs.known, address)
 			continue
 		}
-		c := code.Since(cmp.Or(old.conditions[code].Since, now))
-		if c.From = "frontend " + name; c.Severity == health.Critical {
-			c.Severity = health.Warning // any client can send a report
+		if e.state(now) != Down {
+			continue
 		}
-		said.conditions[code] = c
-	}
-	if len(said.conditions) == 0 && said.lookups == 0 {
-		delete(rs.known, name)
-		return
-	}
-	if was || len(rs.known) < maxKnown {
-		if rs.known == nil {
-			rs.known = make(map[string]report)
+		for other, successor := range rs.known {
+			if successor.state(now) == Up && successor.first.After(e.last) {
+				successor.first = e.first
+				rs.known[other] = successor
+				delete(rs.known, address)
+				break
+			}
 		}
-		rs.known[name] = said
 	}
 }
 
-func (rs *Reports) forget(now time.Time) {
-	maps.DeleteFunc(rs.known, func(_ string, r report) bool { return now.Sub(r.at) > validFor })
-}
-
-// Conditions are those of all frontends, warnings at most.
-func (rs *Reports) Conditions(now time.Time) (all []health.Condition) {
+// List returns the frontends, sorted by address. finds are the find URLs of the pool's members; measurements of other
+// indexers are omitted.
+func (rs *Reports) List(now time.Time, finds []string) []Frontend {
+	byHash := make(map[string]string, len(finds))
+	for _, find := range finds {
+		byHash[hashOf(find)] = find
+	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.forget(now)
-	for _, name := range slices.Sorted(maps.Keys(rs.known)) {
-		all = slices.AppendSeq(all, maps.Values(rs.known[name].conditions))
+	var all []Frontend
+	for _, address := range slices.Sorted(maps.Keys(rs.known)) {
+		e := rs.known[address]
+		f := Frontend{Address: address, State: e.state(now), SilentSeconds: max(now.Sub(e.last), 0).Round(time.Millisecond).Seconds()}
+		if f.State == Up {
+			e.fill(&f, byHash)
+		}
+		all = append(all, f)
 	}
 	return all
 }
 
-// Lookups are those of all frontends a second, and the time within which the slowest answers 99 of 100.
-func (rs *Reports) Lookups(now time.Time) (perSecond, seconds float64) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	rs.forget(now)
-	for _, r := range rs.known {
-		perSecond, seconds = perSecond+r.lookups, max(seconds, r.seconds)
+// fill copies the measurements and conditions of e to f.
+func (e entry) fill(f *Frontend, byHash map[string]string) {
+	f.PerSecond, f.Seconds99 = e.PerSecond, e.Seconds99
+	f.FailedShare, f.PartialShare = e.FailedShare, e.PartialShare
+	for _, code := range e.Codes {
+		c := code.Since(e.since[code])
+		c.From = "frontend " + f.Address
+		if c.Severity == health.Critical {
+			c.Severity = health.Warning
+		}
+		f.Conditions = append(f.Conditions, c)
 	}
-	return perSecond, seconds
+	for _, ix := range e.Indexers {
+		if ix.Find = byHash[ix.Find]; ix.Find != "" {
+			f.Indexers = append(f.Indexers, ix)
+		}
+	}
+}
+
+// Check returns the check for health.FrontendDown.
+func (rs *Reports) Check() health.Check {
+	return health.Check{Code: health.FrontendDown, Look: func(now time.Time) string {
+		var down []string
+		for _, f := range rs.List(now, nil) {
+			if f.State == Down {
+				down = append(down, fmt.Sprintf("%s has not reported for %s", f.Address, text.Seconds(f.SilentSeconds)))
+			}
+		}
+		return text.Some(down, indexersNamed, "; ")
+	}}
+}
+
+// Worst returns the worst measurement of an indexer, and the frontend that made it. The address is empty if there is none.
+func Worst(all []Frontend, find string) (worst Indexer, address string) {
+	for _, f := range all {
+		for _, ix := range f.Indexers {
+			if ix.Find == find && (address == "" || CompareIndexers(ix, worst) < 0) {
+				worst, address = ix, f.Address
+			}
+		}
+	}
+	return worst, address
 }

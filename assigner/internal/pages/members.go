@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
@@ -29,6 +30,8 @@ type PoolPage struct {
 	Worst  []page.Publisher `json:",omitempty"`
 	// Assigners lists the assigner that responds, followed by the other assigners of the pool.
 	Assigners []assigners.Assigner `json:",omitempty"`
+	// Frontends lists the frontends that report to this assigner. Only operators see them.
+	Frontends []frontends.Frontend `json:",omitempty"`
 	// Passive is true while the assigner is a standby, and the other assigner answers.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing: the assigner has lost the operators' requests,
@@ -130,7 +133,9 @@ func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
 	p := ps.Brief(now)
 	p.Standings, p.Vitals, p.Worst = seen.Standings, seen.Vitals, seen.Worst
 	if operate {
-		p.Vitals.Asked, p.Vitals.AskedSeconds = ps.Frontends.Lookups(now)
+		v := ps.frontendView(now, ps.Pool.Members(now))
+		v.addVitals(&p.Vitals)
+		p.Frontends = v.all
 	}
 	return p
 }

@@ -63,7 +63,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.UnderReplicated = ps.Replicas.current().publishers
 	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
-	p.Asked, p.AskedSeconds = ps.Frontends.Lookups(now)
+	ps.addDaemons(p, known)
 	p.Worst, p.Standings, p.Lagging, p.Failing = stand.Worst, stand.Publishers, stand.Lagging, stand.Publishers[judge.Failing]
 	happened, _ := ps.Events.Find(events.Query{Limit: EventsShown})
 	slices.Reverse(happened)
@@ -212,6 +212,10 @@ func (ps *Pages) Samples() map[string]float64 {
 	all := map[string]float64{
 		"lookups": p.Lookups, "lookup": cmp.Or(p.LookupSeconds, -1), "asked": cmp.Or(p.Asked, -1), "asked-lookup": cmp.Or(p.AskedSeconds, -1),
 		"index": p.IndexSeconds, "lagging": float64(p.Lagging), "disk": -1,
+	}
+	all["failed"] = -1
+	if len(p.Frontends) > 0 {
+		all["failed"] = 100 * (p.FailedShare + p.PartialShare)
 	}
 	if p.WaitingAnnounces > 0 {
 		all["index"] = p.LongestIndex

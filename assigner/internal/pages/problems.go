@@ -52,14 +52,13 @@ type card struct {
 // for some of them.
 func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (all []health.Condition, cards map[health.Condition]card) {
 	all = slices.DeleteFunc(ps.Board.Report().Conditions, func(c health.Condition) bool { return c.Code == health.PoolNodeSilent })
-	noQuorum := false
+	urgent := false
 	if operator {
-		for _, c := range ps.Frontends.Conditions(now) {
-			if c.Code == health.NoQuorum && slices.ContainsFunc(known, silent) { // so the report is no invention
-				c.Severity, noQuorum = health.Critical, true
-			}
-			all = append(all, c)
-		}
+		var reported []health.Condition
+		reported, urgent = ps.frontendView(now, known).conditions(known)
+		all = append(all, reported...)
+	} else {
+		all = slices.DeleteFunc(all, func(c health.Condition) bool { return c.Code == health.FrontendDown })
 	}
 	cards = make(map[health.Condition]card)
 	for _, k := range known {
@@ -70,7 +69,7 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 				}
 			}
 		}
-		if c, said := conditionOf(k, noQuorum); c.Code != "" {
+		if c, said := conditionOf(k, urgent); c.Code != "" {
 			c.From, c.Remedy, said.Name, said.Actions = k.Host(), said.Remedy, k.Host(), nodeActions(k)
 			all, cards[c] = append(all, c), said
 		}
@@ -178,9 +177,11 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 func effectsOf(p health.Problem, details bool) []string {
 	var effects []string
 	told := map[health.Code]bool{
-		p.Code:             true,
-		health.BackendDown: true, // the cause as frontends see it
-		health.NoSpace:     true, // the card already has the disk figures
+		p.Code:                true,
+		health.BackendDown:    true, // the cause as frontends see it
+		health.BackendFailing: true,
+		health.AssignerSilent: true,
+		health.NoSpace:        true, // the card already has the disk figures
 	}
 	for _, c := range p.At {
 		if told[c.Code] {
@@ -189,6 +190,9 @@ func effectsOf(p health.Problem, details bool) []string {
 		told[c.Code] = true
 		effect := capitalize(c.Meaning)
 		switch {
+		case c.Code == health.LookupsFailing && c.Detail != "": // the card already names the cause
+			shares, _, _ := strings.Cut(c.Detail, ": ")
+			effect = shares + " at " + c.From
 		case c.Code == health.UnderReplicated && details:
 			effect = c.Detail
 		case c.Code == health.UnderReplicated: // the count is public

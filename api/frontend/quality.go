@@ -1,0 +1,148 @@
+package frontend
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/frontends"
+	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file measures what clients experience, and which indexers are responsible. It samples the frontend's metrics
+// in the background, so lookups do no extra work.
+
+const (
+	sampleInterval = 2500 * time.Millisecond
+	// samplesKept makes all figures cover the last 15 seconds.
+	samplesKept = 7
+
+	// Lookups are failing if at least this share and this number of them failed or were partial.
+	failingShare = 0.01
+	failingCount = 3
+
+	// An indexer is failing if it reached one of these limits in badSamples consecutive samples with lookups.
+	// A restart or a single slow query is shorter.
+	badShare   = 0.1
+	badLatency = 250 * time.Millisecond // the mean
+	badSamples = 3
+
+	// idLength is the number of characters of the peer ID that identify the frontend in reports.
+	idLength = 12
+)
+
+// quality is the result of one sample. It is immutable.
+type quality struct {
+	metrics.Outcomes
+	bad map[string]int // consecutive bad samples, by find URL
+}
+
+// next returns the quality after another sample. last covers that sample, and window all that are kept.
+func (q quality) next(last, window metrics.Outcomes) quality {
+	next := quality{Outcomes: window, bad: make(map[string]int)}
+	for find := range window.Backends {
+		switch b, needed := last.Backends[find]; {
+		case !needed:
+			next.bad[find] = q.bad[find]
+		case b.FailedShare >= badShare || b.MeanSeconds >= badLatency.Seconds():
+			next.bad[find] = q.bad[find] + 1
+		}
+	}
+	return next
+}
+
+// shares returns the shares of failed and of partial lookups.
+func (q quality) shares() (failed, partial float64) {
+	return q.Failed / max(q.Requests, 1), q.Partial / max(q.Requests, 1)
+}
+
+// sampleQuality updates f.quality until ctx ends.
+func (f *Frontend) sampleQuality(ctx context.Context) error {
+	var samples []metrics.Counters
+	for range wait.Ticks(ctx, sampleInterval) {
+		now := metrics.ReadCounters(f.registry, time.Now())
+		if len(samples) > 0 {
+			q := f.currentQuality().next(now.Since(samples[len(samples)-1]), now.Since(samples[0]))
+			f.quality.Store(&q)
+		}
+		samples = append(samples, now)
+		samples = samples[max(len(samples)-samplesKept+1, 0):]
+	}
+	return nil
+}
+
+func (f *Frontend) currentQuality() quality {
+	if q := f.quality.Load(); q != nil {
+		return *q
+	}
+	return quality{}
+}
+
+// measuredIndexers returns the indexers that recent lookups needed, or that do not respond, sorted by URL.
+func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
+	q := f.currentQuality()
+	measured := make(map[string]frontends.Indexer)
+	for find, b := range q.Backends {
+		ix := frontends.Indexer{Find: find, State: frontends.IndexerOK, PerSecond: b.PerSecond, Seconds99: b.Seconds99, FailedShare: b.FailedShare}
+		if q.bad[find] >= badSamples {
+			ix.State = frontends.IndexerFailing
+		}
+		measured[find] = ix
+	}
+	if silent, _ := f.finder.Silent(); now.Sub(f.started) >= firstAnswers {
+		for _, name := range silent {
+			find, _, _ := strings.Cut(name, " ") // an explanation may follow
+			ix := measured[find]
+			ix.Find, ix.State = find, frontends.IndexerUnreachable
+			measured[find] = ix
+		}
+	}
+	return slices.SortedFunc(maps.Values(measured), func(a, b frontends.Indexer) int { return strings.Compare(a.Find, b.Find) })
+}
+
+// indexerName returns how health details refer to an indexer.
+func indexerName(find string) string {
+	if find == notKnown {
+		return "a member that no assigner has named"
+	}
+	return find
+}
+
+// failingLookups is the check for health.LookupsFailing.
+func (f *Frontend) failingLookups(now time.Time) string {
+	q := f.currentQuality()
+	cause := frontends.Cause(f.measuredIndexers(now), indexerName)
+	affected := q.Failed
+	if cause != "" { // otherwise partial answers were cut at the size limit, which is no failure
+		affected += q.Partial
+	}
+	if affected < failingCount || affected < failingShare*q.Requests {
+		return ""
+	}
+	failed, partial := q.shares()
+	return frontends.DescribeFailures(failed, partial, cause)
+}
+
+// failingIndexers is the check for health.BackendFailing.
+func (f *Frontend) failingIndexers(now time.Time) string {
+	return frontends.Describe(f.measuredIndexers(now), indexerName, frontends.IndexerFailing)
+}
+
+// report returns what the frontend tells its assigners about itself.
+func (f *Frontend) report() frontends.Report {
+	id := f.id.String()
+	r := frontends.Report{ID: id[len(id)-idLength:], Indexers: f.measuredIndexers(time.Now())}
+	_, r.Port, _ = net.SplitHostPort(f.cfg.Listener.Addr().String()) // a TCP address has a port
+	r.FailedShare, r.PartialShare = f.currentQuality().shares()
+	if rate := f.lookups.Look(time.Now()); rate != nil {
+		r.PerSecond, r.Seconds99 = rate.PerSecond, rate.Seconds99
+	}
+	for _, c := range f.board.Report().Conditions {
+		r.Codes = append(r.Codes, c.Code)
+	}
+	return r
+}

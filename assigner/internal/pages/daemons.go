@@ -1,0 +1,136 @@
+package pages
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/frontends"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// This file presents the pool's assigners and frontends, and what the frontends measure.
+
+// frontendView is the reports of the frontends, related to the members of the pool.
+type frontendView struct {
+	all     []frontends.Frontend // their conditions have details
+	members map[string]pool.Seen // by find URL
+}
+
+func (ps *Pages) frontendView(now time.Time, known []pool.Seen) frontendView {
+	v := frontendView{members: make(map[string]pool.Seen, len(known))}
+	var finds []string
+	for _, m := range known {
+		v.members[m.Find] = m
+		finds = append(finds, m.Find)
+	}
+	var others []string
+	for _, a := range ps.Assigners()[1:] {
+		others = append(others, a.URL)
+	}
+	v.all = ps.Frontends.List(now, finds)
+	for n, f := range v.all {
+		v.all[n].Conditions = v.explain(f, others)
+	}
+	return v
+}
+
+func (v frontendView) name(find string) string { return v.members[find].Host() }
+
+// explain returns the conditions of a frontend with details, which reports lack. It omits conditions that an indexer's
+// planned restart explains. others are the URLs of the pool's other assigners.
+func (v frontendView) explain(f frontends.Frontend, others []string) []health.Condition {
+	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix frontends.Indexer) bool { return v.members[ix.Find].Resting })
+	var all []health.Condition
+	for _, c := range f.Conditions {
+		switch c.Code {
+		case health.BackendDown, health.BackendFailing:
+			state := frontends.IndexerUnreachable
+			if c.Code == health.BackendFailing {
+				state = frontends.IndexerFailing
+			}
+			c.Detail = frontends.Describe(unplanned, v.name, state)
+			if c.Detail == "" && frontends.Describe(f.Indexers, v.name, state) != "" {
+				continue
+			}
+		case health.NoQuorum:
+			c.Detail = frontends.Describe(f.Indexers, v.name, frontends.IndexerUnreachable)
+		case health.LookupsFailing:
+			c.Detail = frontends.DescribeFailures(f.FailedShare, f.PartialShare, frontends.Cause(f.Indexers, v.name))
+		case health.AssignerSilent:
+			if len(others) == 0 { // it concerns this assigner, which the frontend has just reached
+				continue
+			}
+			c.Detail = "it cannot reach " + strings.Join(others, " or ")
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// conditions returns the conditions of all frontends, and reports whether lookups are known to be at risk. Any client can
+// send a report, so a condition is critical only if the assigner sees an unresponsive indexer too.
+func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urgent bool) {
+	confirmed := slices.ContainsFunc(known, silent)
+	for _, f := range v.all {
+		for _, c := range f.Conditions {
+			if confirmed && (c.Code == health.NoQuorum || c.Code == health.LookupsFailing) {
+				c.Severity, urgent = health.Critical, true
+			}
+			all = append(all, c)
+		}
+	}
+	return all, urgent
+}
+
+// addVitals sets the vital signs that frontends measure.
+func (v frontendView) addVitals(vitals *page.Vitals) {
+	var weight, worst float64
+	for _, f := range v.all {
+		vitals.Asked += f.PerSecond
+		vitals.AskedSeconds = max(vitals.AskedSeconds, f.Seconds99)
+		w := max(f.PerSecond, 1e-6) // a frontend reports its first failures before its first rate
+		weight += w
+		vitals.FailedShare += w * f.FailedShare
+		vitals.PartialShare += w * f.PartialShare
+		if affected := w * (f.FailedShare + f.PartialShare); affected > worst {
+			worst, vitals.FailureCause = affected, frontends.Cause(f.Indexers, v.name)
+		}
+		for _, ix := range f.Indexers {
+			if ix.Seconds99 > vitals.AskedSlowestSeconds {
+				vitals.AskedSlowest, vitals.AskedSlowestSeconds = v.name(ix.Find), ix.Seconds99
+			}
+		}
+	}
+	if weight > 0 {
+		vitals.FailedShare /= weight
+		vitals.PartialShare /= weight
+	}
+}
+
+// addDaemons adds the assigners, the frontends and their measurements to a page whose Nodes are in the order of known.
+func (ps *Pages) addDaemons(p *page.Pool, known []pool.Seen) {
+	v := ps.frontendView(p.At, known)
+	v.addVitals(&p.Vitals)
+	for n, m := range known {
+		if ix, address := frontends.Worst(v.all, m.Find); address != "" {
+			p.Nodes[n].Measured = page.Measured{Frontend: address, State: ix.State, Seconds: ix.Seconds99, FailedShare: ix.FailedShare}
+		}
+	}
+	for n, a := range ps.Assigners() {
+		d := page.Daemon{Name: text.Host(a.URL), Role: a.Role, State: a.State, Self: n == 0, Silent: seconds(a.SilentSeconds)}
+		p.Assigners = append(p.Assigners, d)
+	}
+	for _, f := range v.all {
+		p.Frontends = append(p.Frontends, page.Daemon{
+			Name: f.Address, State: f.State, Silent: seconds(f.SilentSeconds),
+			Lookups: f.PerSecond, LookupSeconds: f.Seconds99, FailedShare: f.FailedShare, PartialShare: f.PartialShare,
+			Cause: frontends.Cause(f.Indexers, v.name),
+		})
+	}
+}
+
+func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }

@@ -1,0 +1,58 @@
+package frontends
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// This file puts measurements into words, so that a frontend and its assigners describe a failure alike.
+
+// indexersNamed is the number of indexers that one description names.
+const indexersNamed = 5
+
+// Percent formats a share between 0 and 1. A positive share never appears as 0.
+func Percent(share float64) string {
+	switch percent := 100 * share; {
+	case percent == 0 || percent >= 9.95:
+		return fmt.Sprintf("%.0f %%", percent)
+	case percent < 0.1:
+		return "< 0.1 %"
+	default:
+		return fmt.Sprintf("%.1f %%", percent)
+	}
+}
+
+// Describe names the indexers in the given states, the worst first. name converts a find URL to the name to show.
+func Describe(indexers []Indexer, name func(find string) string, states ...string) string {
+	var all []string
+	for _, ix := range slices.SortedStableFunc(slices.Values(indexers), CompareIndexers) {
+		switch {
+		case !slices.Contains(states, ix.State):
+		case ix.State == IndexerUnreachable:
+			all = append(all, name(ix.Find)+" does not respond")
+		case ix.FailedShare > 0:
+			all = append(all, fmt.Sprintf("%s fails or times out in %s of its lookups", name(ix.Find), Percent(ix.FailedShare)))
+		case ix.State == IndexerFailing:
+			all = append(all, fmt.Sprintf("%s is slow, with a p99 latency of %s", name(ix.Find), text.Seconds(ix.Seconds99)))
+		}
+	}
+	return text.Some(all, indexersNamed, "; ")
+}
+
+// Cause names the indexers that can explain failed lookups. It returns "" if there are none.
+func Cause(indexers []Indexer, name func(find string) string) string {
+	return Describe(indexers, name, indexerStates...)
+}
+
+// DescribeFailures states the shares of failed and partial lookups, and their cause if it is known.
+func DescribeFailures(failed, partial float64, cause string) string {
+	var said strings.Builder
+	fmt.Fprintf(&said, "%s of lookups fail and %s are partial", Percent(failed), Percent(partial))
+	if cause != "" {
+		said.WriteString(": " + cause)
+	}
+	return said.String()
+}

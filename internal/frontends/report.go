@@ -1,0 +1,171 @@
+package frontends
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/signpost-index/signpost/api/health"
+)
+
+// Header carries a frontend's report when it polls an assigner. The value is a list of words separated by spaces.
+// Only the first is required, and unknown words are ignored:
+//
+//	3000                          the port at which the frontend serves lookups
+//	lookups=12.5/0.042            lookups per second, and their p99 latency in seconds
+//	backend-down                  a health code that is present
+//	id=aB3xY9kQ                   identifies the process, which reports every second and announces its shutdown
+//	stopped                       the announcement of a clean shutdown
+//	failed=0.3/0.01               the shares of failed and of partial lookups
+//	ix=1c291ca3/9.5/0.002/0/ok    one indexer: the hash of its find URL, lookups per second, p99, failed share, state
+//
+// The report contains no free text, because any client can send one.
+const Header = "X-Signpost-Frontend"
+
+const (
+	// maxIndexers keeps a report below the 8 KiB that proxies commonly allow for a header.
+	maxIndexers = 150
+	maxWords    = maxIndexers + 32
+	maxID       = 64
+)
+
+// States of an indexer as one frontend sees it.
+const (
+	IndexerOK          = "ok"
+	IndexerFailing     = "failing"     // its lookups fail or are slow
+	IndexerUnreachable = "unreachable" // it does not respond to anything
+)
+
+// indexerStates lists the states, the worst first.
+var indexerStates = []string{IndexerUnreachable, IndexerFailing, IndexerOK}
+
+// Indexer is one indexer as one frontend has measured it in the last 15 seconds.
+type Indexer struct {
+	Find        string  // base URL of its find API
+	State       string  // "ok", "failing" or "unreachable"
+	PerSecond   float64 // lookups that needed the indexer
+	Seconds99   float64 // their p99 latency
+	FailedShare float64 // from 0 to 1
+}
+
+// CompareIndexers orders measurements from worst to best.
+func CompareIndexers(a, b Indexer) int {
+	return cmp.Or(
+		slices.Index(indexerStates, a.State)-slices.Index(indexerStates, b.State),
+		cmp.Compare(b.FailedShare, a.FailedShare),
+		cmp.Compare(b.Seconds99, a.Seconds99),
+	)
+}
+
+// Report is what a frontend says about itself.
+type Report struct {
+	Port                      string
+	ID                        string // empty for older frontends, which report every 10 seconds and stop without notice
+	Stopped                   bool
+	Codes                     []health.Code
+	PerSecond, Seconds99      float64
+	FailedShare, PartialShare float64
+	Indexers                  []Indexer // in a parsed report, Find is the hash of the URL
+}
+
+// hashOf abbreviates a find URL. The assigner maps the result back to a member of its pool.
+func hashOf(find string) string {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(strings.TrimRight(find, "/"))) // it never fails
+	return fmt.Sprintf("%08x", h.Sum32())
+}
+
+// String returns the value of Header.
+func (r Report) String() string {
+	words := []string{r.Port}
+	if r.PerSecond > 0 {
+		words = append(words, fmt.Sprintf("lookups=%.4g/%.4g", r.PerSecond, r.Seconds99))
+	}
+	for _, code := range r.Codes { // early, because older assigners read only 20 words
+		words = append(words, string(code))
+	}
+	if r.ID != "" {
+		words = append(words, "id="+r.ID)
+	}
+	if r.Stopped {
+		words = append(words, "stopped")
+	}
+	if r.FailedShare+r.PartialShare > 0 {
+		words = append(words, fmt.Sprintf("failed=%.3g/%.3g", r.FailedShare, r.PartialShare))
+	}
+	worst := slices.SortedStableFunc(slices.Values(r.Indexers), CompareIndexers)
+	for _, ix := range worst[:min(len(worst), maxIndexers)] {
+		words = append(words, fmt.Sprintf("ix=%s/%.3g/%.3g/%.3g/%s", hashOf(ix.Find), ix.PerSecond, ix.Seconds99, ix.FailedShare, ix.State))
+	}
+	return strings.Join(words, " ")
+}
+
+// parseReport parses the value of Header. It skips invalid words, and reports false if there is no valid port.
+// The result does not refer to the memory of value.
+func parseReport(value string) (Report, bool) {
+	words := strings.Fields(value)
+	if len(words) == 0 {
+		return Report{}, false
+	}
+	port, err := strconv.ParseUint(words[0], 10, 16)
+	if err != nil {
+		return Report{}, false
+	}
+	r := Report{Port: strconv.FormatUint(port, 10)}
+	for _, word := range words[1:min(len(words), maxWords)] {
+		r.parseWord(word)
+	}
+	return r, true
+}
+
+func (r *Report) parseWord(word string) {
+	const limit = 1e9 // for rates and latencies
+	key, value, _ := strings.Cut(word, "=")
+	parts := strings.Split(value, "/")
+	switch key {
+	case "lookups":
+		if n := numbers(parts, limit, limit); n != nil {
+			r.PerSecond, r.Seconds99 = n[0], n[1]
+		}
+	case "failed":
+		if n := numbers(parts, 1, 1); n != nil {
+			r.FailedShare, r.PartialShare = n[0], n[1]
+		}
+	case "id":
+		r.ID = strings.Clone(value[:min(len(value), maxID)])
+	case "stopped":
+		r.Stopped = true
+	case "ix":
+		if len(parts) != 5 || len(parts[0]) != len(hashOf("")) {
+			return
+		}
+		n, state := numbers(parts[1:4], limit, limit, 1), slices.Index(indexerStates, parts[4])
+		if n != nil && state >= 0 {
+			r.Indexers = append(r.Indexers, Indexer{strings.Clone(parts[0]), indexerStates[state], n[0], n[1], n[2]})
+		}
+	default:
+		d, defined := health.Of(health.Code(word))
+		if defined && strings.Contains(d.Roles, "frontend") && !slices.Contains(r.Codes, d.Code) {
+			r.Codes = append(r.Codes, d.Code)
+		}
+	}
+}
+
+// numbers parses one number for each limit. It returns nil unless all of them are between 0 and their limit.
+func numbers(texts []string, limits ...float64) []float64 {
+	if len(texts) != len(limits) {
+		return nil
+	}
+	values := make([]float64, len(texts))
+	for n, text := range texts {
+		v, err := strconv.ParseFloat(text, 64)
+		if err != nil || !(v >= 0 && v <= limits[n]) {
+			return nil
+		}
+		values[n] = v
+	}
+	return values
+}
