@@ -194,10 +194,11 @@ func open(cfg Config, l links) (*Assigner, error) {
 	a.pool = pool.New(pool.Config{
 		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication, Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
-		RequestsLost: a.intents.Lost() || cfg.Announces.StandbyFor != "", // operators may have asked the other assigner
-		TakeRequests: func(m *admin.PoolMap, tokenFile string) { a.operators.TakeRequests(m, tokenFile) },
-		Absent:       func(now time.Time) int { return a.operators.Roster.Absent(now, cfg.Grace) },
-		Active:       func() (bool, <-chan struct{}) { return a.standby.State() },
+		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.operators.MergeMap(m, tokenFile) },
+		Pending:  func() bool { return a.operators.Roster.Pending() },
+		Shared:   a.shared,
+		Absent:   func(now time.Time) int { return a.operators.Roster.Absent(now, cfg.Grace) },
+		Active:   func() (bool, <-chan struct{}) { return a.standby.State() },
 		Announce: func(ctx context.Context, ingest string, an message.Announce) error {
 			return l.send(ctx, announces.URL(ingest), an)
 		},

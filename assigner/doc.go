@@ -39,7 +39,9 @@
 //     content. It restarts none twice, and goes on after the assigner was killed
 //     (internal/operators/upgrade.go).
 //   - A standby assigner takes no step and sends nothing while the other assigner
-//     answers.
+//     answers and reaches the indexers.
+//   - A command at either assigner applies to the pool. It is stored at the indexers before
+//     it is acknowledged (internal/pool/replicate.go).
 //
 // Its jobs are packages, and calls go down this list only:
 //

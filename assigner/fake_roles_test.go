@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
 // oursIndexer is a fakeIndexer with roles: an indexer of ours, in memory. An
@@ -24,13 +25,16 @@ type oursIndexer struct {
 	frozenAt map[peer.ID]string // marks when it froze
 	version  int
 	poolMap  *admin.PoolMap
-	dropTake bool // the next TakeOver is not done, and not answered
+	state    *poolstate.Store // nil for a release that does not store intents
+	mapErr   error            // returned by SetPoolMap
+	dropTake bool             // the next TakeOver is not done, and not answered
 }
 
 var _ pool.Client = (*oursIndexer)(nil)
 
 func newOurs(f *fakeIndexer) *oursIndexer {
-	return &oursIndexer{fakeIndexer: f, roles: make(map[peer.ID]*admin.PublisherRole), frozenAt: make(map[peer.ID]string)}
+	state, _ := poolstate.Open("") // in memory
+	return &oursIndexer{fakeIndexer: f, state: state, roles: make(map[peer.ID]*admin.PublisherRole), frozenAt: make(map[peer.ID]string)}
 }
 
 func (o *oursIndexer) Node(ctx context.Context) (admin.NodeStatus, error) {
@@ -38,7 +42,11 @@ func (o *oursIndexer) Node(ctx context.Context) (admin.NodeStatus, error) {
 		return admin.NodeStatus{}, err
 	}
 	defer o.mu.Unlock()
-	return admin.NodeStatus{ID: o.id, Frozen: o.frozen, Usage: 12.5, FreezePercent: 95}, nil
+	status := admin.NodeStatus{ID: o.id, Frozen: o.frozen, Usage: 12.5, FreezePercent: 95}
+	if o.poolMap != nil {
+		status.PoolMapVersion = o.poolMap.Version
+	}
+	return status, nil
 }
 
 func (o *oursIndexer) Roles(ctx context.Context, version string) (*admin.Roles, error) {
@@ -229,10 +237,32 @@ func (o *oursIndexer) SetPoolMap(ctx context.Context, m admin.PoolMap) error {
 		return err
 	}
 	defer o.mu.Unlock()
+	if o.mapErr != nil {
+		return o.mapErr
+	}
 	if o.poolMap == nil || o.poolMap.Version < m.Version {
 		o.poolMap = &m
 	}
 	return nil
+}
+
+func (o *oursIndexer) PollState(ctx context.Context, p poolstate.Poll) (poolstate.Copy, error) {
+	if err := o.lock(ctx, false); err != nil {
+		return poolstate.Copy{}, err
+	}
+	defer o.mu.Unlock()
+	if o.state == nil {
+		return poolstate.Copy{}, admin.ErrNotFound
+	}
+	return o.state.PollState(ctx, p)
+}
+
+func (o *oursIndexer) UpdateState(ctx context.Context, u poolstate.Update) error {
+	if err := o.lock(ctx, false); err != nil {
+		return err
+	}
+	defer o.mu.Unlock()
+	return o.state.UpdateState(ctx, u)
 }
 
 // announced takes an announce of a publisher it owns or holds.

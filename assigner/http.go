@@ -44,6 +44,9 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc("/health", func(w http.ResponseWriter, r *http.Request) {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-cache")
+			if a.pool.CutOff(time.Now()) {
+				w.Header().Set(announces.CutOffHeader, "true")
+			}
 			status, text := http.StatusOK, "assigner ready"
 			if api.Draining(r.Context()) {
 				status, text = http.StatusServiceUnavailable, announces.Leaving
@@ -79,7 +82,7 @@ func (a *Assigner) servePool(w http.ResponseWriter, r *http.Request, operate boo
 	if api.Method(w, r, http.MethodGet) {
 		w.Header().Set("Cache-Control", "no-store")
 		a.frontends.Add(r, time.Now())
-		a.pool.AwaitFirstPlan()
+		a.pool.AwaitCurrent(r.Context())
 		if r.URL.Query().Get("brief") == "true" {
 			api.JSON(w, http.StatusOK, a.pages.Brief(time.Now()))
 			return

@@ -48,7 +48,10 @@ type Operating struct {
 // openFiles opens what outlives the process, announces left out.
 func (a *Assigner) openFiles() (err error) {
 	cfg := a.cfg.Operating
-	if a.intents, err = intents.Open(cfg.IntentsFile); err != nil {
+	a.intents, err = intents.OpenConfig(intents.Config{
+		File: cfg.IntentsFile, Standby: a.cfg.Announces.StandbyFor != "", ReadToken: a.cfg.ReadToken, CheckMember: checkMember,
+	})
+	if err != nil {
 		return err
 	}
 	a.charts = charts.Open(cfg.IntentsFile, a.cfg.Logger)
@@ -56,6 +59,14 @@ func (a *Assigner) openFiles() (err error) {
 		Help: "Events that the assigner could not write to the --events file. If it grows, check the disk of that file."})
 	a.events, err = events.Open(cfg.EventsFile, cfg.beside(".states"), dropped, a.cfg.Logger)
 	return err
+}
+
+// checkMember returns an error if the line has URLs that no member may have.
+func checkMember(l admin.PoolLine) error {
+	if l.Name() != "" {
+		return nil
+	}
+	return roster.Validate([]admin.PoolMember{l.PoolMember})
 }
 
 // beside is a file beside that of the requests; empty if there is none.
@@ -75,7 +86,7 @@ func (a *Assigner) openOperating() error {
 		return err
 	}
 	a.operators, err = operators.Open(operators.Config{
-		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active,
+		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.shared,
 		TasksFile: cfg.beside(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
@@ -140,7 +151,12 @@ func (a *Assigner) operate(start func(what string, run func(context.Context) err
 
 // Reload reads the pool file and the tokens again, changed or not. After an error
 // the pool is as before.
-func (a *Assigner) Reload() error { return a.operators.Roster.Reload() }
+func (a *Assigner) Reload() error {
+	if err := a.operators.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
+		return err
+	}
+	return a.intents.Change(func(*intents.Requests) error { return nil }) // authenticates added members with their new tokens
+}
 
 // AnnounceConfig says where announces are kept and forwarded. The zero value keeps
 // them in memory, and forwards them to indexers only.
@@ -185,7 +201,7 @@ func (a *Assigner) openAnnounces() (err error) {
 	cfg := a.cfg.Announces
 	if cfg.StandbyFor != "" {
 		a.standby = announces.NewStandby(announces.StandbyConfig{
-			Primary: cfg.StandbyFor, Healthy: a.links.healthy, Changed: a.pool.Restarted, Metrics: a.announceMetrics, Logger: a.cfg.Logger,
+			Primary: cfg.StandbyFor, Healthy: a.checkPrimary, Changed: a.pool.Restarted, Metrics: a.announceMetrics, Logger: a.cfg.Logger,
 		})
 	}
 	journal := a.links.journal

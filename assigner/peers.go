@@ -141,9 +141,9 @@ func (a *Assigner) assigners() []assigners.Assigner {
 
 func isPrimary(a assigners.Assigner) bool { return a.Role == assigners.Primary }
 
-// peerChecks returns the checks for failed assigners and frontends.
+// peerChecks returns the checks for failed assigners and frontends, and for two active assigners.
 func (a *Assigner) peerChecks() []health.Check {
-	return []health.Check{{Code: health.AssignerDown, Look: a.peerTrouble}, a.frontends.Check()}
+	return []health.Check{{Code: health.AssignerDown, Look: a.peerTrouble}, a.frontends.Check(), a.bothActiveCheck()}
 }
 
 // peerTrouble names the other assigners that have failed.

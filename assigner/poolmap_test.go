@@ -51,12 +51,13 @@ func (s *story) poolPage() PoolPage {
 	return s.assigner.pages.Summary(time.Now(), false)
 }
 
-// TestARequestThatSucceededOutlivesTheAssignersDisk: indexers keep it before the operator has the
-// answer.
+// TestARequestThatSucceededOutlivesTheAssignersDisk: indexers of an earlier release have it in
+// their pool map before the operator has the answer.
 func TestARequestThatSucceededOutlivesTheAssignersDisk(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
 		s.pool("A ours\nB ours")
+		s.ours["A"].state, s.ours["B"].state = nil, nil
 		s.mustStart()
 		time.Sleep(time.Second)
 		added := admin.PoolLine{PoolMember: s.member([]string{"c", "ours"})}.String()
@@ -118,11 +119,15 @@ func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours, s.intents = make(map[string]*oursIndexer), file
-		s.pool("A ours")
+		s.pool("A ours\nB ours")
+		s.setMode("B", isDown)
 		for _, c := range []struct {
 			down, incomplete bool
 		}{{true, true}, {true, true}, {false, false}, {true, false}} {
 			s.fakes["A"].set(func() { s.fakes["A"].mode = map[bool]mode{true: isDown, false: up}[c.down] })
+			if !c.down {
+				s.setMode("B", up) // from now on
+			}
 			s.mustStart()
 			time.Sleep(time.Minute)
 			if got := s.poolPage().Incomplete; got != c.incomplete {

@@ -97,7 +97,7 @@ func (s *story) do(td *datadriven.TestData) string {
 	return ""
 }
 
-// pool takes lines of "name [ours] [standby] [preset=publisher,...]".
+// pool takes lines of "name [ours] [valid-id] [standby] [preset=publisher,...]".
 func (s *story) pool(input string) string {
 	s.members = nil
 	for line := range strings.Lines(input) {
@@ -122,6 +122,9 @@ func (s *story) member(fields []string) admin.PoolMember {
 			s.fakes[name].fakes, s.fakes[name].head = s.byURL, s.served
 			s.ours[name] = newOurs(s.fakes[name])
 			continue
+		}
+		if f == "valid-id" { // intents that name the indexer can be parsed again
+			s.fakes[name].id = realID(s.t, int64(name[0]))
 		}
 		if presets, ok := strings.CutPrefix(f, "preset="); ok {
 			m.Preset = ids(strings.ReplaceAll(presets, ",", " "))
@@ -267,7 +270,7 @@ func (s *story) show() string {
 	var b strings.Builder
 	for _, name := range s.names() {
 		if o := s.ours[name]; o != nil {
-			fmt.Fprintln(&b, o)
+			fmt.Fprintln(&b, name+strings.TrimPrefix(o.String(), string(o.id)))
 			continue
 		}
 		fmt.Fprintln(&b, s.fakes[name])
@@ -325,7 +328,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 	err := s.assigner.intents.Change(func(in *intents.Requests) error {
 		switch args[0].Key {
 		case "drain":
-			return in.Drain(intents.Drain{Indexer: peer.ID(args[1].Key)})
+			return in.Drain(intents.Drain{Indexer: s.fakes[args[1].Key].id})
 		case "add":
 			words := []string{args[1].Key}
 			for _, a := range args[2:] {
@@ -335,7 +338,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 		case "remove":
 			return in.Remove(intents.Removal{Admin: url("admin", args[1].Key)}, false)
 		case "undrain":
-			return in.Undrain(peer.ID(args[1].Key))
+			return in.Undrain(s.fakes[args[1].Key].id)
 		case "pin":
 			var to []peer.ID
 			for _, a := range args[2:] {

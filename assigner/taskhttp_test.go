@@ -100,7 +100,7 @@ func TestTasksOverHTTP(t *testing.T) {
 	if got.State != TaskDone || got.Steps[0].Text != "out of order" || got.Steps[1].Text != "a new disk" {
 		t.Errorf("task %+v", got)
 	}
-	kept, err := operators.Open(operators.Config{TasksFile: file + ".tasks"})
+	kept, err := operators.Open(operators.Config{Requests: reopenIntents(t, file)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestAReindexOverHTTP(t *testing.T) {
 			t.Errorf("%s: %v, want %v", step.what, err, step.want)
 		}
 	}
-	kept, err := operators.Open(operators.Config{TasksFile: file + ".tasks"})
+	kept, err := operators.Open(operators.Config{Requests: reopenIntents(t, file)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -245,4 +245,13 @@ func TestDrainsAreTasks(t *testing.T) {
 	if _, err := c.ChangeTask(ctx, id, "skip", "", Wish{Reason: "r"}); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("skip of a drain: %v", err)
 	}
+}
+
+func reopenIntents(t *testing.T, file string) *intents.Store {
+	t.Helper()
+	s, err := intents.Open(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }

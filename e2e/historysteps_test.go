@@ -182,7 +182,7 @@ func init() {
 				return "-"
 			}
 			w.assigner.kill()
-			for _, name := range []string{"intents", "journal", "intents.charts", "intents.states", "intents.tasks"} {
+			for _, name := range []string{"intents", "journal", "intents.charts", "intents.states", "intents.versions"} {
 				if err := os.RemoveAll(filepath.Join(w.dir, name)); err != nil {
 					w.Fatal(err)
 				}

@@ -75,8 +75,12 @@ type poolMembers struct {
 	replicas   int                // that the pool keeps by default
 	find       map[peer.ID]string // base URLs of their find APIs
 	publishers map[peer.ID]bool   // that some of them had
+	summary    bool               // the map does not list publishers, so any member may have any of them
 	alone      bool               // the pool has this indexer only
 }
+
+// mayHave reports whether another member may have content of the publisher.
+func (m *poolMembers) mayHave(publisher peer.ID) bool { return m.summary || m.publishers[publisher] }
 
 func newCopier(ix *Indexer) *copier {
 	token := copyToken(ix.cfg.IndexSecret)
@@ -115,9 +119,13 @@ func copyToken(secret []byte) string {
 
 // setMap records the version and the members of the pool map.
 func (c *copier) setMap(poolMap admin.PoolMap) {
-	mapped := poolMap.Members
+	mapped := slices.Clip(poolMap.Members)
+	for _, s := range poolMap.Summary {
+		mapped = append(mapped, admin.MappedMember{ID: s.ID, Find: s.Find, Plain: s.Plain})
+	}
 	m := &poolMembers{find: make(map[peer.ID]string), publishers: make(map[peer.ID]bool), alone: len(mapped) == 1}
 	m.version, m.replicas = poolMap.Version, poolMap.Replicas
+	m.summary = poolMap.Summary != nil
 	for _, one := range mapped {
 		if one.ID == c.ix.id || one.Find == "" || one.Plain {
 			continue
@@ -391,11 +399,12 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 // which stays an owner. What is older is filled. Publishers that no indexer has anything of are left to the caller.
 func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
+	members := c.members.Load()
 	for _, id := range ids {
 		if ctx.Err() != nil || c.ix.store.Frozen() { // an indexer that leaves does not read on through a long list
 			return nil
 		}
-		if _, known, err := c.ix.store.Newest(id); err == nil && !known && c.members.Load().publishers[id] {
+		if _, known, err := c.ix.store.Newest(id); err == nil && !known && members.mayHave(id) {
 			wanted = append(wanted, copies.Part{Publisher: id})
 		}
 	}

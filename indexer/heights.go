@@ -69,7 +69,7 @@ func (c *copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark 
 	st := c.ix.store
 	marks := make(map[peer.ID]estimatedMark)
 	for _, a := range st.Assignments() {
-		if a.Role != store.RoleOwner || !members.publishers[a.Publisher] {
+		if a.Role != store.RoleOwner || !members.mayHave(a.Publisher) {
 			continue
 		}
 		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(a.Publisher); ok {

@@ -347,7 +347,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload, Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(),
-		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(),
+		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))
 	serve(ix.cfg.Relay, api.Below(relay.Path+meteringPath, metering, relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))

@@ -3,10 +3,12 @@ package indexer
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
 // poolMapFile is the map an assigner leaves, in the data directory. It is a
@@ -36,19 +38,32 @@ func (r local) PoolMap(context.Context) (admin.PoolMap, error) {
 	return m, nil
 }
 
-// SetPoolMap keeps the map unless one as new is there.
+// SetPoolMap stores the map, unless the stored one has the same or a higher version.
 func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	if err := r.assignerMode(); err != nil {
 		return err
 	}
 	r.ix.mapping.Lock()
 	defer r.ix.mapping.Unlock()
-	if r.ix.readPoolMap().Version >= m.Version {
+	// The file is read only to confirm that a map which seems older is not needed to repair it.
+	if r.ix.copier.members.Load().version >= m.Version && r.ix.readPoolMap().Version >= m.Version {
 		return nil
 	}
 	if err := durable.ReplaceJSON(r.ix.poolMapPath(), m); err != nil {
-		return err
+		return fmt.Errorf("%w: store the pool map: %w", admin.ErrUnavailable, err)
 	}
 	r.ix.copier.setMap(m)
 	return nil
+}
+
+// poolStateFile is this indexer's copy of the pool's intents, in the data directory.
+const poolStateFile = "poolstate.json"
+
+// openPoolState returns the handler of the indexer's copy of the pool's intents.
+func (ix *Indexer) openPoolState() http.Handler {
+	state, err := poolstate.Open(filepath.Join(ix.cfg.DataDir, poolStateFile))
+	if err != nil {
+		ix.log.Warn("cannot read the copy of the pool's intents; the assigner will replace it", "err", err)
+	}
+	return state
 }

@@ -56,6 +56,9 @@ func (ix *Indexer) leave(ctx context.Context) {
 
 // onlyHere lists the publishers that have content at this indexer alone, by the pool map.
 func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
+	if m.Summary != nil {
+		return nil // the map does not say
+	}
 	others := make(map[peer.ID][]holdings.Part)
 	for _, m := range m.Members {
 		for _, p := range m.Publishers {

@@ -55,6 +55,8 @@ type HandlerConfig struct {
 	Node Node
 	// Roles, if not nil, is what RolesPath and the like serve.
 	Roles RoleKeeper
+	// PoolState, if not nil, is served at PoolStatePath.
+	PoolState http.Handler
 	// Snapshots, if not nil, is what SnapshotPath serves.
 	Snapshots Snapshotter
 	// Health, if not nil, is served at /signpost/v1/health.
@@ -152,6 +154,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Open)}))
 		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Backfill)}))
 		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Release)}))
+	}
+	if cfg.PoolState != nil {
+		mux.Handle(PoolStatePath, cfg.PoolState)
 	}
 	if s := cfg.Snapshots; s != nil {
 		id := func(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, SnapshotPath+"/") }

@@ -174,6 +174,10 @@ type PoolMap struct {
 	Added []string `json:",omitempty"`
 	// Replicas is the number of replicas that the pool keeps of each publisher by default.
 	Replicas int `json:",omitzero"`
+	// Summary replaces Members in the map of a large pool. It lists the members without their publishers.
+	Summary []MemberSummary `json:",omitempty"`
+	// Packed accompanies Summary at a few indexers. It is the map with Members, as gzipped JSON.
+	Packed []byte `json:",omitempty"`
 }
 
 // MappedMember is one indexer of a PoolMap.
@@ -187,6 +191,13 @@ type MappedMember struct {
 	Publishers []MappedPublisher
 	// HeldUntil is until when the indexer is sure to stay frozen, by the assigner's clock (Node.Hold).
 	HeldUntil time.Time `json:",omitzero"`
+}
+
+// MemberSummary has the fields of a MappedMember that other indexers need.
+type MemberSummary struct {
+	ID    peer.ID `json:",omitempty"`
+	Find  string  `json:",omitempty"`
+	Plain bool    `json:",omitzero"`
 }
 
 // MappedPublisher is what an indexer was to a publisher.
@@ -296,6 +307,8 @@ const (
 	RolesPath    = "/signpost/v1/roles"
 	CoveragePath = "/signpost/v1/coverage"
 	PoolMapPath  = "/signpost/v1/poolmap"
+	// PoolStatePath serves the copy of the pool's intents that an indexer stores for the assigners.
+	PoolStatePath = "/signpost/v1/poolstate"
 
 	closePath    = RolesPath + "/close"
 	takeOverPath = RolesPath + "/takeover"
@@ -316,7 +329,7 @@ const (
 
 // limitBodies bounds the bodies of requests by their path.
 func limitBodies(h http.Handler) http.Handler {
-	limits := map[string]int64{takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes}
+	limits := map[string]int64{takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(limits[r.URL.Path], maxRequestBody))
 		h.ServeHTTP(w, r)

@@ -71,6 +71,9 @@ const (
 	JournalFailed   Code = "journal-failed"
 	DrainStuck      Code = "drain-stuck"
 	StandingBy      Code = "standing-by"
+
+	PoolMapFailed       Code = "pool-map-failed"
+	AssignersBothActive Code = "assigners-both-active"
 )
 
 // Definition is what a code means.
@@ -150,6 +153,10 @@ var definitions = []Definition{
 		"check the disk of --journal"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, because no other indexer can accept the content",
 		"add an indexer, or cancel the drain with signpost pool undrain"},
+	{PoolMapFailed, Warning, "assigner", "indexers do not store the pool map or the intents",
+		"check the disk and the log of the indexers that the detail names"},
+	{AssignersBothActive, Warning, "assigner", "two assigners are active at the same time",
+		"restore the connection from the standby to the primary, and check --standby-for"},
 	{StandingBy, Info, "assigner", "this assigner is on standby for another one",
 		"no action is needed while the other assigner responds"},
 }

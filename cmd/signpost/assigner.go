@@ -52,7 +52,7 @@ func assignerCommand() *cli.Command {
 				"base `URL` at which frontends reach --listen; needed behind NAT or with TLS (default: the address that indexers see)"),
 			stringFlag(flagPool, "", "pool `FILE` with a line for each indexer (required)"),
 			resolverFlag(),
-			stringFlag(flagIntents, "", "`FILE` for the requests of signpost pool, made if missing; without it they end with the process"),
+			stringFlag(flagIntents, "", "`FILE` for the requests of signpost pool, created if missing; without it, only the indexers store them"),
 			stringFlag(flagEvents, "", "`FILE` that gets a JSON line for each event; at 16 MiB it becomes FILE.old"),
 			stringFlag(flagListenAdmin, "127.0.0.1:3004", "`ADDR` for signpost pool and the pool page, or none"),
 			&cli.IntFlag{Name: flagReplication, Value: 1, EnvVars: settings.Env(flagReplication), Usage: "`N` indexers that own each publisher"},

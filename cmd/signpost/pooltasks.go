@@ -63,7 +63,7 @@ func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 		out.Line("no upgrade, no re-index, no drain, and no older ads are being fetched")
 	}
 	if !p.Kept {
-		out.Line("Upgrades and re-indexes are not kept when the assigner ends: it has no --intents file.")
+		out.Line("Only the indexers store upgrades and re-indexes: the assigner has no --intents file.")
 	}
 	return out.String()
 }

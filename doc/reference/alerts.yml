@@ -286,6 +286,24 @@ groups:
           doc: doc/reference/health.md#drain-stuck
           summary: "a drain cannot finish, because no other indexer can accept the content"
           remedy: "add an indexer, or cancel the drain with signpost pool undrain"
+      - alert: SignpostPoolMapFailed
+        expr: signpost_health_condition{code="pool-map-failed"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: pool-map-failed
+          doc: doc/reference/health.md#pool-map-failed
+          summary: "indexers do not store the pool map or the intents"
+          remedy: "check the disk and the log of the indexers that the detail names"
+      - alert: SignpostAssignersBothActive
+        expr: signpost_health_condition{code="assigners-both-active"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: assigners-both-active
+          doc: doc/reference/health.md#assigners-both-active
+          summary: "two assigners are active at the same time"
+          remedy: "restore the connection from the standby to the primary, and check --standby-for"
       # What only others can say.
       - alert: SignpostDown
         expr: up{job=~"signpost.*"} == 0

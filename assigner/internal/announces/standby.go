@@ -2,6 +2,7 @@ package announces
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -124,11 +125,21 @@ func (s *Standby) checked(answered bool) (changed bool) {
 // Leaving is what /health of an assigner says with status 503 while clients are to leave it.
 const Leaving = "assigner shutting down"
 
-// Healthy asks whether the assigner at a base URL answers.
+// CutOffHeader is set in the response to /health by an assigner that reaches no indexer.
+const CutOffHeader = "X-Signpost-Cut-Off"
+
+// ErrCutOff is returned by Healthy for an assigner that responds with CutOffHeader.
+var ErrCutOff = errors.New("it reaches no indexer")
+
+// Healthy returns an error unless the daemon at a base URL responds and can do its work.
 func Healthy(ctx context.Context, hc *http.Client, baseURL string) error {
 	s, err := fetch.At(baseURL, hc, "")
-	if err == nil {
-		_, err = s.Do(ctx, fetch.Ask{Path: "health", Limit: 1 << 10}, nil)
+	if err != nil {
+		return err
+	}
+	header, err := s.Do(ctx, fetch.Ask{Path: "health", Limit: 1 << 10}, nil)
+	if header.Get(CutOffHeader) != "" {
+		return ErrCutOff
 	}
 	return err
 }

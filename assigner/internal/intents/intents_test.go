@@ -234,7 +234,7 @@ func TestIntentsFileKeepsWishes(t *testing.T) {
 			t.Error(diff)
 		}
 	}
-	if left, err := filepath.Glob(file + ".*"); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(file + ".*"); err != nil || len(left) != 1 || left[0] != file+versionsSuffix {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }

@@ -1,43 +1,73 @@
 package intents
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
-// Store keeps the operator's requests in a file or, without one, in memory. It is safe for
-// concurrent use. Losing the file loses requests, never facts.
-type Store struct {
-	file string // empty: in memory only
-	lost bool
-	now  atomic.Pointer[Requests]
+// Config configures a Store.
+type Config struct {
+	// File is the intents file. If it is empty, the Store is in memory only.
+	File string
+	// Standby makes the lines of a file without versions lose against those of the primary's file.
+	Standby bool
+	// ReadToken returns the token in a member's token file. It may be nil.
+	ReadToken func(file string) (string, error)
+	// CheckMember returns an error if a line from another assigner cannot be added to the pool. It may be nil.
+	CheckMember func(admin.PoolLine) error
+}
 
-	mu      sync.Mutex // one change at a time; held while the file is written
+// Store is one assigner's copy of the pool's intents. It is safe for concurrent use.
+//
+// It writes two files. The intents file is for people, who may edit it while the assigner is stopped. The versions
+// file beside it has the replicated entries. A difference between the two at startup is such an edit.
+type Store struct {
+	cfg  Config
+	lost bool
+	now  atomic.Pointer[state]
+
+	mu      sync.Mutex // serializes changes; held while the files are written
 	changed atomic.Pointer[chan struct{}]
 	changes atomic.Uint64
 }
 
-// Open reads the file, if there is one. The first change makes a file that is
-// absent. A file that cannot be read as a whole is an error: guessing at
-// requests might empty the wrong indexer.
-func Open(file string) (*Store, error) {
-	s := &Store{file: file, lost: true}
-	s.now.Store(new(Requests))
+// state is an immutable version of a Store's content.
+type state struct {
+	requests Requests
+	entries  poolstate.Set
+	digest   string
+}
+
+const versionsSuffix = ".versions"
+
+// Open is OpenConfig for a file and no other setting.
+func Open(file string) (*Store, error) { return OpenConfig(Config{File: file}) }
+
+// OpenConfig reads the intents file, if it exists. Otherwise the first change creates it. A file with an invalid line
+// is an error, because guessing might drain the wrong indexer.
+func OpenConfig(cfg Config) (*Store, error) {
+	s := &Store{cfg: cfg, lost: true}
+	s.now.Store(&state{digest: poolstate.Set{}.Digest()})
 	s.changed.Store(new(make(chan struct{})))
-	if file == "" {
+	if cfg.File == "" {
 		return s, nil
 	}
-	f, err := os.Open(file)
+	f, err := os.Open(cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(filepath.Dir(file)); err != nil {
+		if _, err := os.Stat(filepath.Dir(cfg.File)); err != nil {
 			return nil, fmt.Errorf("intents file: %w; make the directory first", err)
 		}
 		return s, nil
@@ -48,45 +78,196 @@ func Open(file string) (*Store, error) {
 	defer f.Close()
 	in, err := parse(f)
 	if err != nil {
-		return nil, fmt.Errorf("intents file %s: %w; correct the line, or move the file away: then all requests are forgotten and indexers keep what they have", file, err)
+		return nil, fmt.Errorf("intents file %s: %w; correct the line, or move the file away to restore the intents from the indexers",
+			cfg.File, err)
 	}
-	s.now.Store(&in)
 	s.lost = false
-	return s, nil
+	return s, s.load(in)
 }
 
-// Current are the requests in force. The caller does not change them.
-func (s *Store) Current() Requests { return *s.now.Load() }
+// load combines the intents from the file with their versions. An edited line gets the lowest stamp that replaces the
+// version that was edited, so commands that the other assigner has received since then take precedence.
+func (s *Store) load(in Requests) error {
+	var entries poolstate.Set
+	file := s.cfg.File + versionsSuffix
+	if err := errors.Join(durable.ReadJSON(file, &entries), entries.Validate()); err != nil {
+		return fmt.Errorf("versions of the intents: %w; delete %s to restore them from the indexers", err, file)
+	}
+	stamp := uint64(stampOfFile + 1)
+	if s.cfg.Standby {
+		stamp = stampOfFile
+		if entries == nil {
+			// A standby of an earlier release copied drains from the pool map, and never learned of their end.
+			in.Drains = without(in.Drains, func(d Drain) bool { return d.Reason == reasonOfMap })
+		}
+	}
+	entries = entries.Merge(s.changesOf(entries, s.requestsOf(entries, in.Added), in, stamp))
+	s.now.Store(&state{in, entries, entries.Digest()})
+	return nil
+}
 
-// Lost reports whether there was no file at the start. The assigner then takes earlier
-// requests from the indexers, as far as these know them.
+// Current returns the intents in effect. The caller must not modify them.
+func (s *Store) Current() Requests { return s.now.Load().requests }
+
+// Entries returns the replicated form of the Store, and its digest.
+func (s *Store) Entries() (poolstate.Set, string) {
+	now := s.now.Load()
+	return now.entries, now.digest
+}
+
+// Lost reports whether there was no file at startup.
 func (s *Store) Lost() bool { return s.lost }
 
-// Kept reports whether requests outlive the process.
-func (s *Store) Kept() bool { return s.file != "" }
+// Kept reports whether the Store has a file.
+func (s *Store) Kept() bool { return s.cfg.File != "" }
 
-// Changed is closed at the next change.
+// Changed returns a channel that is closed at the next change of the intents.
 func (s *Store) Changed() <-chan struct{} { return *s.changed.Load() }
 
-// Changes counts the changes since the start.
+// Changes returns the number of changes of the intents since startup.
 func (s *Store) Changes() uint64 { return s.changes.Load() }
 
-// Change has f change the requests, on disk first. After an error, of f or of the disk,
-// they are as before.
+// Change applies f to the intents and writes them to disk. If f or the write fails, nothing changes.
 func (s *Store) Change(f func(*Requests) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	in := s.Current()
+	old := s.now.Load()
+	in := old.requests
 	if err := f(&in); err != nil {
 		return err
 	}
-	if s.file != "" {
-		if err := durable.Replace(s.file, in.text(), 0o600); err != nil {
-			return fmt.Errorf("%w: the request cannot be kept, and is not in force: intents file: %w", admin.ErrUnavailable, err)
+	return s.commit(old.entries.Merge(s.changesOf(old.entries, old.requests, in, clockStamp())), &in)
+}
+
+// Merge merges entries from an indexer.
+func (s *Store) Merge(entries poolstate.Set) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.now.Load()
+	merged := old.entries.Merge(entries)
+	if maps.Equal(merged, old.entries) {
+		return nil
+	}
+	for key := range merged.Newer(old.entries) {
+		if kind, _, _ := strings.Cut(key, " "); slices.Contains(kinds, kind) {
+			return s.commit(merged, new(s.requestsOf(merged, old.requests.Added)))
 		}
 	}
-	s.now.Store(&in)
-	s.changes.Add(1)
-	close(*s.changed.Swap(new(make(chan struct{}))))
+	return s.commit(merged, nil)
+}
+
+// Values returns the replicated values whose keys begin with prefix.
+func (s *Store) Values(prefix string) map[string]string { return s.now.Load().entries.Values(prefix) }
+
+// Value returns the replicated value of a key, or "".
+func (s *Store) Value(key string) string { return s.now.Load().entries[key].Value }
+
+// ChangeValues applies f to the values whose keys begin with prefix. It is for state that is replicated with the
+// intents but has no line in the intents file. If f or the write fails, nothing changes.
+func (s *Store) ChangeValues(prefix string, f func(values map[string]string) error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entries := s.now.Load().entries
+	before := entries.Values(prefix)
+	after := maps.Clone(before)
+	if err := f(after); err != nil || maps.Equal(before, after) {
+		return err
+	}
+	return s.commit(entries.Merge(diff(entries, before, after, clockStamp())), nil)
+}
+
+// Identify gives the pool a random identity, unless it has one.
+func (s *Store) Identify() error {
+	return s.ChangeValues(poolstate.PoolPrefix, func(ids map[string]string) error {
+		if len(ids) == 0 {
+			ids[poolstate.PoolPrefix+rand.Text()] = "true"
+		}
+		return nil
+	})
+}
+
+// reasonOfMap is the reason of a drain that is known only from a pool map.
+const reasonOfMap = "known from an indexer's pool map"
+
+// MergeMap merges the added members and the drains in a pool map. Releases that do not replicate intents record nothing
+// else. They rank below all other intents, and a later map that lacks them withdraws them.
+//
+// An added member keeps its token file only if it equals tokenFile, that of the indexer which stored the map.
+func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.now.Load()
+	var mapped Requests
+	for _, line := range m.Added {
+		l, ok := s.addedLine(line, "", nil)
+		if !ok {
+			continue
+		}
+		if original, _ := admin.ParsePoolLine(line); original.TokenFile == tokenFile {
+			l = original
+		}
+		_ = mapped.Add(l) // duplicates are skipped
+	}
+	for _, member := range m.Members {
+		if member.Draining {
+			_ = mapped.Drain(Drain{Indexer: member.ID, Wish: Wish{Reason: reasonOfMap}})
+		}
+	}
+	stamp := min(m.Version, stampOfFile-1)
+	values := mapped.values()
+	changes := make(poolstate.Set)
+	for key, value := range values {
+		if e := old.entries[key]; e.Stamp < stamp && e.Value != value {
+			changes[key] = poolstate.Entry{Stamp: stamp, Value: value}
+		}
+	}
+	for key, e := range old.entries {
+		if e.Stamp < stamp && e.Value != "" && values[key] == "" {
+			changes[key] = poolstate.Entry{Stamp: stamp}
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	for _, l := range mapped.Added {
+		if e, ok := changes[addKey(l)]; ok {
+			e.Proof = s.proof(l)
+			changes[addKey(l)] = e
+		}
+	}
+	merged := old.entries.Merge(changes)
+	return s.commit(merged, new(s.requestsOf(merged, old.requests.Added)))
+}
+
+// commit writes a new state and puts it into effect. in is nil if the intents are unchanged. The caller holds mu.
+func (s *Store) commit(entries poolstate.Set, in *Requests) error {
+	next := &state{s.Current(), entries, entries.Digest()}
+	if in != nil {
+		next.requests = *in
+	}
+	if err := s.write(next); err != nil {
+		return fmt.Errorf("%w: the request cannot be kept, and is not in force: intents file: %w", admin.ErrUnavailable, err)
+	}
+	s.now.Store(next)
+	if in != nil {
+		s.changes.Add(1)
+		close(*s.changed.Swap(new(make(chan struct{}))))
+	}
+	return nil
+}
+
+// write writes the intents file first. After a crash between the two files, the change then looks like an edit.
+func (s *Store) write(next *state) error {
+	if !s.Kept() {
+		return nil
+	}
+	if err := durable.Replace(s.cfg.File, next.requests.text(), 0o600); err != nil {
+		return err
+	}
+	err := durable.ReplaceJSON(s.cfg.File+versionsSuffix, next.entries)
+	if err != nil {
+		// A restart must not apply a change that has failed.
+		return errors.Join(err, durable.Replace(s.cfg.File, s.Current().text(), 0o600))
+	}
 	return nil
 }

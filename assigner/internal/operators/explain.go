@@ -247,6 +247,7 @@ func (o *Operators) Checks() []health.Check {
 		{Code: health.PoolNodeSilent, Look: o.silent},
 		{Code: health.PoolFileStale, Look: o.Roster.Stale},
 		{Code: health.AssignerNoRoom, Look: o.noRoom},
+		{Code: health.PoolMapFailed, Look: o.Pool.WriteFailures},
 		{Code: health.DrainStuck, Look: o.stuck},
 	}
 }

@@ -2,10 +2,12 @@ package operators
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/signpost-index/signpost/api"
@@ -37,7 +39,7 @@ func (o *Operators) addMember(r *request) (Done, error) {
 	return Done{Text: "added to the pool: " + l.String()}, o.wantMembers(r, func(in *intents.Requests) error { return in.Add(l) })
 }
 
-// wantMembers changes the requests about members for r, and puts them in force.
+// wantMembers changes the intents about members for r, and puts them into effect.
 func (o *Operators) wantMembers(r *request, f func(*intents.Requests) error) error {
 	if err := o.want(r, f); err != nil {
 		return err
@@ -117,9 +119,9 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	if err := o.together(r); err != nil {
 		return done, err
 	}
-	if o.Pool.DropLost(m.ID(), "an operator removed it") {
-		o.Pool.LeaveMap(r.Context()) // else the next assigner would miss it again
-		return done, nil
+	if m.LostDisk {
+		r.kept = true
+		return done, o.Pool.GiveUp(m.ID())
 	}
 	removal := intents.Removal{Admin: m.Admin, Indexer: m.ID(), Wish: r.why()}
 	o.Pool.Asked(m.ID(), m.Admin, removal.Wish)
@@ -189,7 +191,7 @@ func (o *Operators) Removable(m pool.Seen) error {
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxNamed, ", "), first)
 }
 
-// standaloneRemovable returns an error if an indexer that runs without --assigned-only has content.
+// standaloneRemovable returns an error if an indexer that runs without --assigned-only has content, or may have.
 // Frontends query such a member, but it reports no roles.
 func standaloneRemovable(m pool.Seen) error {
 	operator, ok := m.Client.(admin.Operator)
@@ -199,8 +201,14 @@ func standaloneRemovable(m pool.Seen) error {
 	ctx, cancel := context.WithTimeout(context.Background(), memberTimeout)
 	defer cancel()
 	stored, err := operator.Store(ctx)
-	if err != nil || stored.Records == 0 {
-		return nil // an indexer that has stopped since, or is not Signpost, cannot be checked
+	stopped := errors.Is(err, syscall.ECONNREFUSED)
+	notSignpost := errors.Is(err, admin.ErrNotFound) || errors.Is(err, admin.ErrNotSupported)
+	if stopped || notSignpost || err == nil && stored.Records == 0 {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%w: indexer %s runs standalone, and its store cannot be checked for content (%s): "+
+			"try again, or stop it to give its content up", admin.ErrRefused, m.Name(), pool.Cause(err))
 	}
 	return fmt.Errorf("%w: indexer %s runs standalone and has content that would disappear from lookups: "+
 		"restart it with --assigned-only and drain it, or stop it to give that content up", admin.ErrRefused, m.Name())
@@ -228,66 +236,24 @@ func (o *Operators) callMember(done string, call func(pool.Client, context.Conte
 	}
 }
 
-// TakeRequests repeats what a pool map has of operators' requests. The indexer that kept the map is
-// shown the token in tokenFile.
-func (o *Operators) TakeRequests(m *admin.PoolMap, tokenFile string) {
-	o.takeMembers(m, tokenFile)
-	for _, mm := range m.Members {
-		if !mm.Draining || o.Requests.Current().Drained(mm.ID) {
-			continue
-		}
-		d := intents.Drain{Indexer: mm.ID, Wish: intents.Wish{Since: m.Time, Reason: "known from an indexer's pool map"}}
-		e := events.Event{Kind: pool.EventMember, Indexer: mm.ID, Text: "is drained, as its pool map says"}
-		if err := o.Requests.Change(func(in *intents.Requests) error { return in.Drain(d) }); err != nil {
-			e.Error = err.Error()
-		}
-		o.Events.Add(e)
+// MergeMap merges the intents in a pool map, and reports indexers with content that the map names and the pool lacks.
+// tokenFile is that of the indexer which stored the map.
+func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
+	err := o.Requests.MergeMap(m, tokenFile)
+	if err == nil {
+		err = o.inForce()
 	}
-}
-
-// takeMembers adds the members that an operator had added before the file of requests was lost.
-// It takes back members that only an older map names, as the operator removed them. A map
-// cannot make the assigner give away a token: an added member gets a token only if the indexer
-// that kept the map gets the same token.
-func (o *Operators) takeMembers(m *admin.PoolMap, tokenFile string) {
-	removed := func(l admin.PoolLine) bool {
-		line, taken := o.taken[l.String()]
-		return taken && !slices.Contains(m.Added, line)
-	}
-	if slices.ContainsFunc(o.Requests.Current().Added, removed) {
-		err := o.Requests.Change(func(in *intents.Requests) error {
-			in.Unadd(removed)
-			return nil
-		})
-		o.Logger.Warn("members are taken out of the pool again, as a newer pool map does not have them", "err", err)
-	}
-	for _, line := range m.Added {
-		l, err := admin.ParsePoolLine(line)
-		if l.TokenFile != tokenFile {
-			l.TokenFile = ""
-		}
-		if err == nil {
-			err = o.addable(l)
-		}
-		if err == nil {
-			err = o.Requests.Change(func(in *intents.Requests) error { return in.Add(l) })
-		}
-		if err != nil {
-			o.Logger.Debug("a line of a pool map is not added to the pool", "line", line, "err", err)
-			continue
-		}
-		o.taken[l.String()] = line
-		o.Events.Add(events.Event{Kind: pool.EventMember, Text: "added to the pool, as its pool map says: " + l.String()})
-	}
-	if err := o.inForce(); err != nil {
+	if err != nil {
 		o.Logger.Warn("members of a pool map are not in force yet", "err", err)
 	}
 	for _, mm := range m.Members {
-		if _, ok := o.Pool.Find(mm.Admin, mm.ID); ok || len(mm.Publishers) == 0 {
+		_, member := o.Pool.Find(mm.Admin, mm.ID)
+		if member || len(mm.Publishers) == 0 || !o.Requests.Lost() || o.mapMerged {
 			continue
 		}
 		o.Events.Add(events.Event{Kind: pool.EventMember, Indexer: mm.ID, Text: fmt.Sprintf(
 			"an indexer with %s is in the pool map and not in the pool: if it still runs, add it with signpost pool add find=%s ingest=URL admin=%s",
 			text.Count(len(mm.Publishers), "publisher"), mm.Find, mm.Admin)})
 	}
+	o.mapMerged = true
 }

@@ -5,7 +5,7 @@
 //	                 ├─▶ task ─▶ a look at its step each second ─▶ calls to the indexer
 //	                 └─▶ proposal, until a second operator confirms it
 //
-// Requests and tasks are on disk before they are in force.
+// Requests and tasks are on disk before they take effect, and at the indexers before they are acknowledged.
 package operators
 
 import (
@@ -41,7 +41,9 @@ type Config struct {
 	Events   *events.Log
 	// Active reports whether this assigner acts, and stands by for no other.
 	Active func() bool
-	// TasksFile keeps tasks. If it is empty, they end with the process.
+	// Shared reports whether the pool is known to have another assigner.
+	Shared func() bool
+	// TasksFile is where earlier releases kept tasks. It may be empty.
 	TasksFile string
 	// PoolFile is the file beside which token files may lie, and ReadToken reads one. It may
 	// be nil.
@@ -61,16 +63,17 @@ type Config struct {
 type Operators struct {
 	Config
 	taskStore
-	began time.Time         // of this process: no indexer was silent to it before
-	taken map[string]string // lines that pool maps brought, by what became of them; TakeRequests's
+	began time.Time // of this process: no indexer was silent to it before
+	// mapMerged is true after the first call of MergeMap, which one goroutine makes.
+	mapMerged bool
 
 	taskFailures wait.Streak // of saving the progress of a task
 }
 
 // Open reads the tasks of earlier processes. Run goes on with them.
 func Open(cfg Config) (*Operators, error) {
-	o := &Operators{Config: cfg, began: time.Now(), taken: make(map[string]string)}
-	return o, o.open(cfg.TasksFile)
+	o := &Operators{Config: cfg, began: time.Now()}
+	return o, o.open(cfg.Requests, cfg.TasksFile)
 }
 
 // Paths of the operator's API.
@@ -113,7 +116,10 @@ type Done struct {
 	Proposal string `json:",omitempty"`
 }
 
-// NotKept is the note on a request without a file.
+// catchUpTimeout bounds how long a command waits for the indexers' copies of the intents.
+const catchUpTimeout = 2 * time.Second
+
+// NotKept is the note on a request that is neither in a file nor at an indexer.
 const NotKept = "not kept: no --intents file"
 
 // methods are the functions that answer a path, by HTTP method.
@@ -227,12 +233,17 @@ func (r *request) yes(key string, optional bool) bool {
 func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (any, error) {
 	return func(hr *http.Request) (any, error) {
 		r := &request{Request: hr, o: o, event: events.Event{Kind: EventOperator}}
+		o.catchUp(hr.Context())
 		done, err := f(r)
 		if errors.Is(err, errSecond) {
 			done, err = o.propose(r, done.Text)
 		}
 		if done.DryRun {
 			return done, err
+		}
+		var note string
+		if r.kept && err == nil {
+			note, err = o.replicate(hr.Context())
 		}
 		e := r.event
 		e.Text = done.Text
@@ -246,9 +257,7 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 			e.Text += " (" + strings.Trim(why.By+": "+why.Reason, ": ") + ")"
 		}
 		o.Events.Add(e)
-		if r.kept && !o.Requests.Kept() {
-			done.Note = strings.TrimLeft(done.Note+"; "+NotKept, "; ")
-		}
+		done.Note = strings.Trim(done.Note+"; "+note, "; ")
 		return done, err
 	}
 }
@@ -256,14 +265,39 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 // want changes the requests for r.
 func (o *Operators) want(r *request, f func(*intents.Requests) error) error {
 	r.kept = true
-	before := o.Requests.Current()
-	if err := o.Requests.Change(f); err != nil {
-		return err
+	return o.Requests.Change(f)
+}
+
+// catchUp reads the commands that the other assigner has acknowledged since the last poll.
+func (o *Operators) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	before := o.Requests.Changes()
+	o.Pool.Replicate(ctx)
+	if o.Requests.Changes() != before {
+		_ = o.Roster.Update() // Roster.Run retries, and logs the error
 	}
-	if now := o.Requests.Current(); len(now.Added) != len(before.Added) || len(now.Drains) != len(before.Drains) {
-		o.Pool.LeaveMap(r.Context()) // so that the request outlives the assigner's disk
+}
+
+// replicate stores a command at the indexers, so that it survives the loss of this assigner. If no indexer stores it,
+// that is an error in a pool with two assigners, because the other one would not apply it.
+func (o *Operators) replicate(ctx context.Context) (note string, err error) {
+	stored := o.Pool.Replicate(ctx)
+	if o.Pool.NeedsMap() {
+		o.Pool.LeaveMap(ctx)
 	}
-	return nil
+	switch {
+	case stored > 0:
+		return "", nil
+	case o.Shared() && o.Pool.CanReplicate():
+		return "", fmt.Errorf("%w: no indexer has stored the command: it applies at this assigner, "+
+			"and reaches the other one only when an indexer responds", admin.ErrUnavailable)
+	case o.Shared():
+		return "no indexer is recent enough to store the command: repeat it at the other assigner", nil
+	case !o.Requests.Kept():
+		return NotKept, nil
+	}
+	return "", nil
 }
 
 // anyMember is the member of the pool that indexer, a peer ID or an admin URL, names.
@@ -309,7 +343,8 @@ type IntentsPage struct {
 	Intents intents.Intents
 }
 
-func (o *Operators) askIntents(*http.Request) (any, error) {
+func (o *Operators) askIntents(r *http.Request) (any, error) {
+	o.catchUp(r.Context())
 	return IntentsPage{Kept: o.Requests.Kept(), Intents: o.Requests.Current().Intents}, nil
 }
 

@@ -61,8 +61,9 @@ func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 	if s == was {
 		return
 	}
+	o.catchUp(ctx) // an operator may have changed the step at the other assigner
 	err := o.UpdateTask(t.ID, func(t Task) (Task, error) {
-		if t.Steps[n] != was {
+		if n >= len(t.Steps) || t.Steps[n] != was {
 			return t, errChanged
 		}
 		return t.with(n, s, now), nil
@@ -76,6 +77,7 @@ func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 		return
 	}
 	if s.State != was.State {
+		o.Pool.Replicate(ctx) // the other assigner must not repeat the step
 		e := events.Event{Kind: string(t.Kind), Indexer: s.Indexer, Text: t.ID + ": " + string(s.State)}
 		if s.State == StepFailed {
 			e.Error = s.Text

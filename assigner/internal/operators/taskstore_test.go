@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
 // TestATasksFileThatCannotBeCarriedOutIsRefused, with what to do about it: a task
@@ -27,7 +29,7 @@ func TestATasksFileThatCannotBeCarriedOutIsRefused(t *testing.T) {
 			if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			_, err := Open(Config{TasksFile: file})
+			_, err := Open(Config{TasksFile: file, Requests: inMemory()})
 			if tc.good && err != nil || !tc.good && (err == nil || !strings.Contains(err.Error(), "move the file away")) {
 				t.Errorf("opened with %v", err)
 			}
@@ -54,7 +56,7 @@ func TestATaskOfAnOlderReleaseGoesOn(t *testing.T) {
 	if err := os.WriteFile(file, []byte(older), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o, err := Open(Config{TasksFile: file})
+	o, err := Open(Config{TasksFile: file, Requests: inMemory()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,5 +68,44 @@ func TestATaskOfAnOlderReleaseGoesOn(t *testing.T) {
 	}
 	if next, err := o.Begin(Task{Kind: TaskReindex, Reindex: &ReindexSettings{}}); err != nil || next.ID != "reindex-3" {
 		t.Errorf("the next task is %q, %v", next.ID, err)
+	}
+}
+
+func inMemory() *intents.Store {
+	s, _ := intents.Open("") // fails only for a file
+	return s
+}
+
+func TestPauseAtOneAssignerAndProgressAtTheOtherAreBothKept(t *testing.T) {
+	primary, standby := &Operators{}, &Operators{}
+	primary.store, standby.store = inMemory(), inMemory()
+	merge := func(to, from *Operators) {
+		entries, _ := from.store.Entries()
+		if err := to.store.Merge(entries); err != nil {
+			t.Fatal(err)
+		}
+	}
+	id, err := intents.DecodePeer("12D3KooWGC6TvWhfapngX6wvJHMYvKpDMXPb3ZnCZ6dMoaMtimQ5")
+	if err != nil {
+		t.Fatal(err)
+	}
+	step := TaskStep{Indexer: id, State: StepPending}
+	task, err := standby.Begin(Task{Kind: TaskReindex, State: TaskRunning, Reindex: &ReindexSettings{}, Steps: []TaskStep{step, step}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	merge(primary, standby)
+	if _, err := standby.ChangeTask(task.ID, TaskChange{Do: "pause"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := primary.ChangeTask(task.ID, TaskChange{Do: "skip", Reason: "test"}); err != nil {
+		t.Fatal(err)
+	}
+	merge(primary, standby)
+	merge(standby, primary)
+	for _, o := range []*Operators{primary, standby} {
+		if got, _ := o.ActiveTask(); got.State != TaskPaused || got.current() != 1 {
+			t.Errorf("got %+v, want a paused task at its second step", got)
+		}
 	}
 }

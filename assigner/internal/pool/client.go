@@ -8,6 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/branch"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
 // Client is what the assigner asks of a member. An indexer without the roles API answers all
@@ -27,7 +28,9 @@ type Client interface {
 type httpClient struct {
 	*admin.Client
 	branch.Witness
-	find *find.Client
+	poolstate.Keeper
+	find   *find.Client
+	server *fetch.Server // the admin API
 }
 
 // Connect returns a client that asks the member over HTTP.
@@ -40,10 +43,23 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	if err != nil {
 		return nil, err
 	}
+	server, err := fetch.At(m.Admin, hc, token)
+	if err != nil {
+		return nil, err
+	}
+	server.Refused, server.Silent = admin.ReadError, admin.ErrUnavailable
 	ingest, err := fetch.At(m.Ingest, hc, "") // a firewall may keep the assigner from the find API
-	return httpClient{a, branch.Client{Server: ingest}, f}, err
+	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
 }
 
 func (c httpClient) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	return c.find.Providers(ctx)
+}
+
+func (c httpClient) writeMap(ctx context.Context, json string) error {
+	_, err := c.server.Do(ctx, fetch.Ask{
+		Method: http.MethodPut, Path: admin.PoolMapPath, Header: http.Header{"Content-Type": {"application/json"}},
+		Body: fetch.Text(json), Limit: 1 << 10,
+	}, nil)
+	return err
 }

@@ -3,6 +3,7 @@ package pool
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -42,7 +43,7 @@ func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) 
 // keepLost keeps an indexer that is gone as a lost member, with the publishers of which other
 // members lack content. The caller holds mu.
 func (p *Pool) keepLost(f *Facts, now time.Time) {
-	if p.byID(f.ID) != nil {
+	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
 		return
 	}
 	roles := missed(p.seen(now), f, true)
@@ -87,7 +88,8 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 			roles = append(roles, r)
 		}
 	}
-	id, err := multihash.Sum([]byte("what "+old.ID.String()+" has lost"), multihash.SHA2_256, -1)
+	// Each restore has its own ID, so that giving up one does not give up the next.
+	id, err := multihash.Sum(fmt.Appendf(nil, "what %s has lost at %d", old.ID, f.Node.Started.UnixNano()), multihash.SHA2_256, -1)
 	if len(roles) == 0 || err != nil {
 		return
 	}
@@ -96,15 +98,53 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	p.keepLost(lost, now)
 }
 
-// keepLostOf keeps the lost members that a pool map names. A map of this assigner, or of the one that it stands by
-// for, may also name members that have left the pool file or DNS while this assigner did not run. The caller holds mu.
+// keepLostOf keeps the lost members that a pool map names. A map of one of the pool's assigners may also name members
+// that have left the pool file or DNS while this assigner did not run. The caller holds mu.
 func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
-	own := (m.Assigner == p.cfg.ID || p.cfg.Standby) && p.cfg.Absent(now) == 0
+	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
 		left := own && !slices.ContainsFunc(p.members, func(n *Member) bool { return n.Admin == mm.Admin })
 		if mm.ID != "" && (left || strings.HasSuffix(mm.Admin, lostDisk)) {
 			p.keepLost(FactsOf(mm), now)
 		}
+	}
+}
+
+// givenUpPrefix begins the replicated keys of lost members that an operator has removed. The value is the time.
+const (
+	givenUpPrefix = "given-up "
+	maxGivenUp    = 1000
+)
+
+func (p *Pool) givenUp(id peer.ID) bool { return p.cfg.Requests.Value(givenUpPrefix+id.String()) != "" }
+
+// GiveUp drops a lost member at both assigners, although no other indexer has its content.
+func (p *Pool) GiveUp(id peer.ID) error {
+	err := p.cfg.Requests.ChangeValues(givenUpPrefix, func(values map[string]string) error {
+		oldestFirst := slices.SortedFunc(maps.Keys(values), func(a, b string) int { return strings.Compare(values[a], values[b]) })
+		for _, key := range oldestFirst[:max(0, len(values)-maxGivenUp+1)] {
+			delete(values, key)
+		}
+		values[givenUpPrefix+id.String()] = time.Now().UTC().Format(time.RFC3339)
+		return nil
+	})
+	if err == nil {
+		p.DropLost(id, "an operator removed it")
+	}
+	return err
+}
+
+// cancelGiveUp undoes GiveUp for an indexer that has joined the pool again as n, so that a later loss is noticed.
+func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
+	if !p.givenUp(id) || p.requests().Removes(n.url, id) {
+		return
+	}
+	err := p.cfg.Requests.ChangeValues(givenUpPrefix+id.String(), func(values map[string]string) error {
+		clear(values)
+		return nil
+	})
+	if err != nil {
+		p.cfg.Logger.Warn("cannot record that a lost indexer has returned", "indexer", id, "err", err)
 	}
 }
 
@@ -123,11 +163,13 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	return true
 }
 
-// DropReplaced drops lost members whose content clients find at other indexers.
+// DropReplaced drops lost members whose content other indexers have, or an operator has given up.
 func (p *Pool) DropReplaced(now time.Time) {
 	members := p.Members(now)
 	for _, m := range members {
-		if m.LostDisk && len(missed(members, m.Facts, true)) == 0 {
+		if m.LostDisk && p.givenUp(m.ID()) {
+			p.DropLost(m.ID(), "an operator removed it")
+		} else if m.LostDisk && len(missed(members, m.Facts, true)) == 0 {
 			p.DropLost(m.Facts.ID, "others have what it had")
 		}
 	}

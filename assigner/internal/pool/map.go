@@ -4,29 +4,76 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/poolstate"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Indexers keep the pool map that the assigner leaves at them. After a start it tells the assigner
-// what silent indexers have, and which requests operators had made, if their file is lost.
+// The active assigner writes the pool map to the indexers. It tells an assigner that starts or stands by what
+// unresponsive and lost indexers have.
 
 // maxMapVersion is where versions of pool maps end that are taken for one.
 const maxMapVersion = 1 << 62
 
-// takeMap takes the map that n keeps, if the map is from before the start and the newest so far.
-func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
+// mapReadCalls is the timeout for reading a pool map, in call timeouts. The map of a large pool takes tens of megabytes.
+const mapReadCalls = 4
+
+// readMap reads n's pool map if it is from before the start (earlier), or if the other assigner has written it since.
+// old and f are n's facts from the previous and the current poll. After an error, the next poll tries again.
+func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts, earlier bool) {
+	version := f.Node.PoolMapVersion
+	p.mu.Lock()
+	// The map of an indexer that has just joined may be from another pool, but one that changes is being written now.
+	n.mapRewritten = old != nil && old.ID == f.ID && (n.mapRewritten || version != old.Node.PoolMapVersion)
+	rewritten := n.mapRewritten && version > p.version && version != n.mapRead && !p.readingMap
+	if rewritten {
+		p.readingMap = true
+	}
+	p.mu.Unlock()
+	if !earlier && !rewritten {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, mapReadCalls*p.cfg.CallTimeout)
+	defer cancel()
+	m, err := ix.PoolMap(ctx)
+	read := err == nil || foreign(err)
+	if read {
+		if m, err = unpack(m); err != nil {
+			p.cfg.Logger.Warn("ignoring a damaged pool map", "url", n.url, "err", err)
+			m = admin.PoolMap{}
+		}
+		p.takeMap(n, &m, rewritten, time.Now())
+	} else {
+		p.cfg.Logger.Debug("pool map not read", "url", n.url, "err", err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if rewritten {
+		p.readingMap = false
+	}
+	if read {
+		n.mapRead = version
+	}
+}
+
+// ignoreMap records that the pool map which n stores is from another pool.
+func (p *Pool) ignoreMap(n *Member) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n.earlier, n.mapRewritten = false, false
+}
+
+// takeMap uses the map that n stores, if it is the newest so far, and either from before the start or rewritten since.
+func (p *Pool) takeMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	earlier, known := n.earlier, uint64(0)
 	if n.earlier = false; p.hint != nil {
 		known = p.hint.Version
 	}
-	if !earlier || m.Version <= known || m.Version >= maxMapVersion {
+	if !earlier && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
 	// If the map was written by a clock that is ahead of this one, its holds may have ended already.
@@ -40,21 +87,20 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, now time.Time) {
 	}
 	p.hint, p.version = m, max(p.version, m.Version)
 	p.untaken, p.tokenFile = m, n.TokenFile
+	p.ownMap = len(n.replica.entries.Values(poolstate.PoolPrefix)) > 0
 	for _, n := range p.members {
 		p.useHint(n)
 	}
 	wait.Wake(p.changed)
 }
 
-// recall repeats the requests in the newest pool map, if the assigner has lost its own, and misses
-// members that were there when this assigner left the map, and are not now. It reports whether there was a new
-// map.
+// recall takes the intents and the lost members from a pool map that has just been read. It reports whether there was one.
 func (p *Pool) recall() bool {
 	p.mu.Lock()
 	m, tokenFile := p.untaken, p.tokenFile
 	p.mu.Unlock()
-	if m != nil && p.cfg.RequestsLost {
-		p.cfg.TakeRequests(m, tokenFile)
+	if m != nil {
+		p.cfg.MergeMap(m, tokenFile)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,43 +114,15 @@ func (p *Pool) recall() bool {
 	return m != nil
 }
 
-// Restarted has the pool begin as if the assigner had just started: it begins or ceases to
-// stand by, and the other assigner may have left newer pool maps.
+// Restarted makes the pool read all members and their pool maps again before it plans. It is called when the assigner
+// becomes active or passive.
 func (p *Pool) Restarted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
 		n.earlier = n.moved == "" // an indexer that has moved keeps its map at its new address
-		n.lookSoon()
 	}
-}
-
-// keepRequests makes the file of requests once all pool maps of before the start are read, also if it has no line.
-// Otherwise each assigner would take the requests for lost until an operator has made one.
-func (p *Pool) keepRequests(now time.Time) {
-	p.mu.Lock()
-	read := p.untaken == nil && len(p.members) > 0 && p.cfg.Absent(now) == 0 && !slices.ContainsFunc(p.members, func(n *Member) bool {
-		return n.earlier && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain)
-	})
-	p.mu.Unlock()
-	if !read {
-		return
-	}
-	p.kept.Do(func() {
-		if err := p.cfg.Requests.Change(func(*intents.Requests) error { return nil }); err != nil {
-			p.cfg.Logger.Warn("the next assigner will take requests for lost", "err", err)
-		}
-	})
-}
-
-// Complete reports whether the pool has all members that operators had added, and all lost ones. If the
-// operators' requests are lost, an indexer that does not answer and is in no pool map may have the only map
-// that names them.
-func (p *Pool) Complete() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	now := time.Now()
-	return !p.forgot && p.complete(func(n *Member) bool { return p.expected(n, now).IsZero() })
+	p.refresh(time.Now())
 }
 
 // expected is until when a member that was never read passes for an indexer that restarts, as that comes back
@@ -132,9 +150,10 @@ func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 	return until
 }
 
-// complete leaves out indexers that are not waited for.
+// complete reports false if the intents file was lost, and an unresponsive member that is in no pool map may have the
+// only copy of the intents. It ignores members for which waited returns false. The caller holds mu.
 func (p *Pool) complete(waited func(*Member) bool) bool {
-	return !p.cfg.RequestsLost || p.untaken == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
+	return !p.cfg.Requests.Lost() || p.untaken == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
 		return n.earlier && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && waited(n)
 	})
 }
@@ -152,33 +171,6 @@ func (p *Pool) useHint(n *Member) {
 		p.cfg.Logger.Info("indexer was not read yet; what it had is known from a pool map",
 			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.hint.Time)
 	}
-}
-
-// LeaveMap leaves the pool map at all indexers within reach, and reports whether it did. An assigner
-// that stands by leaves none, as operators may have asked the other assigner for more. Nor does an
-// assigner that waits for indexers with earlier maps: the new map would outrank these.
-func (p *Pool) LeaveMap(ctx context.Context) bool {
-	if active, _ := p.cfg.Active(); !active {
-		return false
-	}
-	members := p.Members(time.Now())
-	m, to := p.newMap(time.Now())
-	if len(to) == 0 {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
-	for _, ix := range to {
-		wg.Go(func() {
-			if err := ix.SetPoolMap(ctx, m); err != nil && ctx.Err() == nil {
-				p.cfg.Logger.Debug("pool map not left", "err", err)
-			}
-		})
-	}
-	wg.Wait()
-	p.noteMapped(members)
-	return true
 }
 
 // noteMapped records that a pool map with these members was distributed.
@@ -203,44 +195,6 @@ func (p *Pool) hasUnmappedOffChain() bool {
 		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r admin.PublisherRole) bool { return r.OffChain })
 	}
 	return slices.ContainsFunc(p.members, unmapped) && slices.ContainsFunc(p.members, hasOffChain)
-}
-
-// newMap returns a map, and the indexers at which to leave it.
-func (p *Pool) newMap(now time.Time) (m admin.PoolMap, to []Client) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.complete(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
-		return m, nil
-	}
-	for _, n := range p.members {
-		// An indexer ignores lower versions, and its map may come from a clock that is ahead of this one.
-		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
-			p.version = max(p.version, n.facts.Node.PoolMapVersion)
-		}
-	}
-	p.version = max(p.version+1, uint64(now.UnixMilli()))
-	m.Version, m.Time, m.Assigner = p.version, now, p.cfg.ID
-	m.Replicas = p.cfg.Replication
-	for _, l := range p.requests().Added {
-		m.Added = append(m.Added, l.String())
-	}
-	for _, n := range p.members {
-		if n.facts == nil {
-			continue
-		}
-		mm := n.facts.Mapped(n.Admin)
-		mm.Find = n.Find
-		mm.HeldUntil = wait.Rebase(mm.HeldUntil, now)
-		mm.Draining = p.requests().Drained(mm.ID)
-		m.Members = append(m.Members, mm)
-		if n.up() && !n.facts.Plain {
-			to = append(to, n.indexer)
-		}
-	}
-	if slices.ContainsFunc(p.members, func(n *Member) bool { return n.earlier && n.answers(now) && !n.facts.Plain }) {
-		return m, nil // it may keep a newer map of the other assigner, which is read first
-	}
-	return m, to
 }
 
 // Version grows whenever a look brought other facts, or requests changed.

@@ -47,6 +47,8 @@ type Member struct {
 	url     string // Admin, which never changes
 	indexer Client
 	since   time.Time // when it joined the pool
+	initial bool      // it was a member when the assigner started
+	replica replica
 	started bool
 	stays   context.Context // ends when it leaves the pool
 	leave   func()
@@ -63,8 +65,15 @@ type Member struct {
 	looking  time.Time // when the look under way began; the zero time: none is
 	read     uint64    // the newest look that succeeded
 	looked   time.Time // when the last look that succeeded ended
+	polled   time.Time // when the last finished poll began, whatever its result
 	crashes  crashes
 	outage   State // of the outage that an event has told; empty: there is none
+
+	sentRoster     string // Pool.roster at the last write of the pool map
+	mapRewritten   bool   // its pool map has changed since it joined
+	mapRead        uint64 // the version of its pool map that was read last
+	mapFailure     failure
+	intentsFailure failure
 
 	underway     map[peer.ID]*Underway // by publisher
 	queued       int                   // calls queued or running

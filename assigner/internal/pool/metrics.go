@@ -15,6 +15,8 @@ type Metrics struct {
 	unplaced          prometheus.Gauge       `metric:"signpost_assigner_publishers_unplaced" help:"Publishers that have no indexer which takes their content, and that none can take now. Above 0: add an indexer."`
 	lookFailures      prometheus.Counter     `metric:"signpost_assigner_look_failures_total" help:"Failed reads of an indexer's state. signpost pool list names the cause."`
 	preferredFailures prometheus.Counter     `metric:"signpost_assigner_preferred_failures_total" help:"Failed reads of the list of publishers that an indexer has content of already. The plan is correct without it."`
+	mapFailures       prometheus.Counter     `metric:"signpost_assigner_pool_map_failures_total" help:"Failed attempts to store the pool map or the intents at an indexer. If they persist, signpost health names the cause."`
+	mapBytes          prometheus.Gauge       `metric:"signpost_assigner_pool_map_bytes" help:"Size of the largest form of the pool map in the last write. Indexers accept up to 64 MiB."`
 	lookSeconds       prometheus.Histogram   `metric:"signpost_assigner_look_seconds" buckets:"0.001 4 8" help:"Seconds one read of one indexer's state took."`
 	planSeconds       prometheus.Histogram   `metric:"signpost_assigner_plan_seconds" buckets:"0.0001 4 8" help:"Seconds to plan the pool and hand out the steps."`
 }

@@ -9,6 +9,7 @@ package pool
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -42,10 +43,13 @@ type Config struct {
 
 	Requests *intents.Store // the operator's
 	Events   *events.Log
-	// RequestsLost: there may have been other requests before the start. TakeRequests then repeats those
-	// in a pool map. It is called without the lock, with the token file of the indexer that kept the map.
-	RequestsLost bool
-	TakeRequests func(m *admin.PoolMap, tokenFile string)
+	// MergeMap merges the intents in a pool map. It is called without the lock, with the token file of the indexer that
+	// stored the map.
+	MergeMap func(m *admin.PoolMap, tokenFile string)
+	// Pending reports whether the intents add members that SetMembers has not been given yet.
+	Pending func() bool
+	// Shared reports whether the pool is known to have another assigner.
+	Shared func() bool
 	// Absent is how many names may still bring members.
 	Absent func(now time.Time) int
 	// Active reports whether this assigner acts, and returns a channel that is closed when that
@@ -69,14 +73,20 @@ type Config struct {
 // under way. mu guards everything in it and in its members, and is not held during calls.
 type Pool struct {
 	cfg Config
+	// name identifies this process to the members.
+	name string
 	// changed is signalled when a new plan may differ from the last.
 	changed chan struct{}
 	// lost is signalled when the pool has another lost member.
 	lost chan struct{}
+	// planned is signalled after each round of Run.
+	planned chan struct{}
+	// writingMap has an element while the pool map is being written.
+	writingMap chan struct{}
 	// firstPlan ends when Run has made its first plan: all members are known then.
 	firstPlan sync.WaitGroup
-	// kept makes the file of requests.
-	kept sync.Once
+	// identified gives the pool its identity.
+	identified sync.Once
 	// cleaning is true while surplus is to be freed.
 	cleaning atomic.Bool
 
@@ -88,13 +98,20 @@ type Pool struct {
 	mostLost int  // roles of lost members; maxLostRoles, less in tests
 	forgot   bool // a lost member, as there were more
 
-	adds      adds
-	hint      *admin.PoolMap // the newest of before the start that an indexer kept
-	untaken   *admin.PoolMap // hint, until its requests are repeated
-	tokenFile string         // of the indexer that kept it
-	recalled  bool           // members that join from now on are new
-	version   uint64         // of the newest pool map
-	moves     *rate.Limiter  // of moves for balance
+	departed   []*Member // the members that left last
+	departedAt time.Time
+	lastRead   time.Time // when the last successful poll of any member ended
+	refreshed  time.Time // plans wait for polls that began after this time
+
+	adds       adds
+	hint       *admin.PoolMap // the newest of before the start that an indexer kept
+	untaken    *admin.PoolMap // hint, until its requests are repeated
+	tokenFile  string         // of the indexer that kept it
+	ownMap     bool           // that indexer stores this pool's intents, so the map is this pool's too
+	recalled   bool           // members that join from now on are new
+	version    uint64         // of the newest pool map
+	readingMap bool           // a poll is reading a map of the other assigner
+	moves      *rate.Limiter  // of moves for balance
 	// changes grows whenever a look brought other facts.
 	changes uint64
 
@@ -105,7 +122,11 @@ type Pool struct {
 // New returns a pool without members.
 func New(cfg Config) *Pool {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
-	return &Pool{cfg: cfg, moves: moves, mostLost: maxLostRoles, changed: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
+	return &Pool{
+		cfg: cfg, name: rand.Text(), moves: moves, mostLost: maxLostRoles,
+		changed: make(chan struct{}, 1), lost: make(chan struct{}, 1),
+		planned: make(chan struct{}, 1), writingMap: make(chan struct{}, 1),
+	}
 }
 
 // Connected is a member with the client that talks to it.
@@ -130,6 +151,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 			n = newMember(now)
 			n.pool, n.url = p, m.Admin
 			n.earlier = !p.recalled || p.untaken != nil
+			n.initial = !p.recalled
 		}
 		delete(old, m.Admin)
 		n.PoolMember, n.indexer = m.PoolMember, m.Client
@@ -147,6 +169,9 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	})
 	for _, n := range p.members {
 		p.useHint(n)
+	}
+	if len(old) > 0 {
+		p.departed, p.departedAt = slices.Collect(maps.Values(old)), now
 	}
 	for _, n := range old {
 		p.noteLeft(n, now)
@@ -238,7 +263,13 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	if err == nil && n.facts != nil && !n.hinted && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
 		p.noteRestart(n, now)
 	}
-	n.err, n.looking = err, time.Time{}
+	if err == nil && n.looking.Sub(p.lastRead) > p.staleAfter() && !p.lastRead.IsZero() {
+		p.refresh(n.looking) // the assigner was suspended or cut off
+	}
+	if err == nil {
+		p.lastRead = now
+	}
+	n.err, n.polled, n.looking = err, n.looking, time.Time{}
 	if err != nil {
 		n.failures++
 		if n.failing.IsZero() {

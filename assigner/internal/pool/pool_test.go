@@ -23,6 +23,7 @@ func newPool() *Pool {
 	return New(Config{
 		Replication: 1, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
 		Requests: requests, Events: happened, Absent: func(time.Time) int { return 0 }, Announced: func() []peer.ID { return nil }, Got: func(*Member, peer.ID) {},
+		Pending: func() bool { return false }, Shared: func() bool { return false },
 		Metrics: metrics.New[Metrics](nil), Logger: log,
 	})
 }
@@ -76,6 +77,7 @@ func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
 	for i := range many {
 		lose(i)
 	}
+	p.noteNoCopy(p.members[0]) // the pool has been read
 	if n := len(p.Members(time.Now())); n != many || !p.Complete() {
 		t.Errorf("%d of %d are missed, complete: %v", n, many, p.Complete())
 	}

@@ -2,6 +2,7 @@ package pool
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -17,13 +18,6 @@ const (
 	// firstLooks is how long the first plan waits for every member to have been
 	// looked at once: else those that answer first would get everything.
 	firstLooks = time.Second
-	// Changed facts are left at the indexers after mapPause, or later if that takes long, but within mapEvery.
-	// The progress of publishers is left after mapAge.
-	mapPause = time.Second
-	mapEvery = 10 * time.Second
-	mapAge   = time.Minute
-	// endMap bounds how long the end waits for indexers that do not take the last map.
-	endMap = 2 * time.Second
 )
 
 // Run reads the members of the pool as they join it, and plans and hands out steps whenever
@@ -40,11 +34,12 @@ func (p *Pool) Run(ctx context.Context) {
 		for _, n := range p.starting() {
 			p.start(ctx, &wg, n)
 		}
-		if first != nil && !p.allLooked() {
+		if first != nil && (!p.allLooked() || p.cfg.Pending()) {
 			select {
 			case <-ctx.Done():
 				return
 			case <-p.changed: // as after the first look at a member
+			case <-time.After(firstLooks / 20):
 			case <-first:
 				first = nil
 			}
@@ -55,19 +50,18 @@ func (p *Pool) Run(ctx context.Context) {
 		}
 		first = nil
 		looked()
-		if p.cfg.Requests.Lost() && p.cfg.Requests.Kept() {
-			p.keepRequests(time.Now())
-		}
+		p.identify(time.Now())
 		requested := p.cfg.Requests.Changed() // before the requests are read
 		p.TellStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
-		if active {
+		if active && p.mayPlan(time.Now()) {
 			started := time.Now()
 			p.Plan(started)
 			elapsed = time.Since(started)
 			p.cfg.Metrics.planSeconds.Observe(elapsed.Seconds())
 		}
+		wait.Wake(p.planned)
 		if !wait.For(ctx, planPause*elapsed) {
 			return
 		}
@@ -125,8 +119,8 @@ func (p *Pool) look(ctx context.Context, n *Member) time.Duration {
 	if ctx.Err() != nil {
 		return 0
 	}
-	if err == nil && mapped && !f.Plain {
-		p.readMap(ctx, n, ix)
+	if err == nil {
+		p.readShared(ctx, n, ix, old, f, mapped)
 	}
 	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
 		p.readBranches(ctx, w, old, f)
@@ -153,7 +147,7 @@ func (p *Pool) carryOut(ctx context.Context, n *Member) {
 			}
 			t.Steps = steps
 			if t.Kind == plan.Assign && p.hasUnmappedOffChain() {
-				p.LeaveMap(ctx)
+				p.leaveMap(ctx, p.hasUnmappedOffChain)
 			}
 			call, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 			outcomes, err := t.Do(call, ix)
@@ -167,39 +161,18 @@ func (p *Pool) carryOut(ctx context.Context, n *Member) {
 	}
 }
 
-// readMap takes the pool map that n keeps. If n does not answer, the next look asks again.
-func (p *Pool) readMap(ctx context.Context, n *Member, ix Client) {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
-	defer cancel()
-	m, err := ix.PoolMap(ctx)
-	if err != nil && !foreign(err) {
-		p.cfg.Logger.Debug("pool map not read", "err", err)
+// readShared reads what assigners store at n: the intents and the pool map. The arguments are those of readMap.
+func (p *Pool) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, earlier bool) {
+	if f.Plain {
+		p.noteNoCopy(n)
 		return
 	}
-	p.takeMap(n, &m, time.Now())
-}
-
-// leaveMaps leaves the pool map at the indexers whenever facts have changed, until ctx ends, and then once
-// more. What only the map tells, it leaves there at once.
-func (p *Pool) leaveMaps(ctx context.Context) {
-	left, at, pause := uint64(0), time.Time{}, mapEvery
-	for ended := false; !ended; {
-		select {
-		case <-ctx.Done():
-			if left == 0 {
-				return // it may not know all yet
-			}
-			end, cancel := context.WithTimeout(context.WithoutCancel(ctx), endMap)
-			defer cancel()
-			ctx, ended = end, true
-		case <-p.lost:
-		case <-time.After(pause):
-			p.DropReplaced(time.Now())
-		}
-		began := time.Now()
-		if now := p.Version(); (ended || now != left || began.Sub(at) > mapAge) && p.LeaveMap(ctx) {
-			left, at = now, began
-		}
-		pause = min(max(mapPause, 20*time.Since(began)), mapEvery)
+	if errors.Is(p.exchange(ctx, n), errForeignCopy) {
+		p.ignoreMap(n)
+		return
 	}
+	if old == nil {
+		p.cancelGiveUp(n, f.ID)
+	}
+	p.readMap(ctx, n, ix, old, f, earlier)
 }

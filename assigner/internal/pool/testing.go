@@ -14,12 +14,15 @@ func (p *Pool) Learn(adminURL string, f *Facts, err error, now time.Time) {
 	if n := p.At(adminURL); n != nil {
 		look, _, _, _ := p.startLook(n, now)
 		p.finishLook(n, look, f, err, now)
+		if err == nil {
+			p.noteNoCopy(n)
+		}
 	}
 }
 
 // LearnMap notes a pool map that the member with that admin URL keeps.
 func (p *Pool) LearnMap(adminURL string, m *admin.PoolMap, now time.Time) {
-	p.takeMap(p.At(adminURL), m, now)
+	p.takeMap(p.At(adminURL), m, false, now)
 	p.recall()
 }
 

@@ -53,6 +53,7 @@ type Roster struct {
 	file   *members.File // nil: there is none
 	lines  atomic.Pointer[[]admin.PoolLine]
 	absent atomic.Pointer[absence]
+	added  atomic.Pointer[[]admin.PoolLine] // the operator's lines that are in effect
 
 	applying sync.Mutex         // held while members are worked out and applied
 	applied  []admin.PoolMember // guarded by applying
@@ -70,6 +71,7 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 	r := &Roster{cfg: cfg}
 	r.lines.Store(new([]admin.PoolLine))
 	r.absent.Store(new(absence))
+	r.added.Store(new([]admin.PoolLine))
 	r.names = &members.Names{Ask: cfg.Ask, Note: cfg.NoteName, Failures: cfg.Failures, Keep: func(m admin.PoolMember, _ time.Duration) bool {
 		id, waited := cfg.Known(m.Admin)
 		return (id != "" || waited) && !cfg.Left(m.Admin)
@@ -126,12 +128,16 @@ func (r *Roster) MembersOf(name string) []admin.PoolMember {
 
 // Absent is how many names to wait for before new publishers are assigned: each
 // may bring any number of indexers, with any publisher. They are waited for no
-// longer than a member that was never read.
+// longer than a member that was never read. Added members that are not in effect yet count as one name.
 func (r *Roster) Absent(now time.Time, grace time.Duration) int {
-	if a := r.absent.Load(); now.Sub(a.since) < grace {
-		return a.names
+	a := r.absent.Load()
+	if now.Sub(a.since) >= grace {
+		return 0
 	}
-	return 0
+	if a.names == 0 && r.Pending() {
+		return 1
+	}
+	return a.names
 }
 
 // Update works out the members and makes them the pool, if they have changed.
@@ -141,7 +147,8 @@ func (r *Roster) Update() error { return r.update(false) }
 func (r *Roster) update(force bool) error {
 	r.applying.Lock()
 	defer r.applying.Unlock()
-	lines := r.all()
+	added := r.cfg.Requests.Current().Added
+	lines := append(r.Lines(), added...)
 	absent := &absence{r.names.Unanswered(lines), time.Now()}
 	if before := r.absent.Load(); before.names > 0 {
 		absent.since = before.since
@@ -151,14 +158,26 @@ func (r *Roster) update(force bool) error {
 		id, _ := r.cfg.Known(m.Admin)
 		return r.cfg.Requests.Current().Removes(m.Admin, id)
 	})
-	if !force && reflect.DeepEqual(wanted, r.applied) {
-		return nil
+	if force || !reflect.DeepEqual(wanted, r.applied) {
+		if err := r.cfg.Apply(wanted); err != nil {
+			return err
+		}
+		r.applied = wanted
 	}
-	if err := r.cfg.Apply(wanted); err != nil {
-		return err
-	}
-	r.applied = wanted
+	r.added.Store(new(slices.DeleteFunc(slices.Clone(added), func(l admin.PoolLine) bool {
+		return r.names.Unanswered([]admin.PoolLine{l}) > 0
+	})))
 	return nil
+}
+
+// Pending reports whether the pool lacks members that an operator has added: the change has not been applied yet, it
+// cannot be applied, or a name has not been resolved.
+func (r *Roster) Pending() bool {
+	inEffect := make(map[string]bool)
+	for _, l := range *r.added.Load() {
+		inEffect[l.Admin+l.Name()] = true
+	}
+	return slices.ContainsFunc(r.cfg.Requests.Current().Added, func(l admin.PoolLine) bool { return !inEffect[l.Admin+l.Name()] })
 }
 
 // Reload reads the pool file and the tokens again, changed or not.
@@ -175,7 +194,13 @@ func (r *Roster) Stale(time.Time) string { return r.file.Stale() }
 // Run follows the pool file, the names and the operator's requests until ctx ends.
 func (r *Roster) Run(ctx context.Context) error {
 	tick, lookedUp, refused := time.Tick(fileEvery), time.Time{}, ""
+	// The intents may have changed since Open, so the first round starts immediately.
+	first := make(chan struct{})
+	close(first)
 	changed := r.cfg.Requests.Changed()
+	if r.cfg.Requests.Changes() > 0 {
+		changed = first
+	}
 	for {
 		select {
 		case <-ctx.Done():

@@ -1,0 +1,56 @@
+package assigner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/announces"
+	"github.com/signpost-index/signpost/internal/assigners"
+)
+
+// handoverTime is how long both assigners may appear active while a standby steps back: three checks of the primary,
+// and a heartbeat in each direction.
+const handoverTime = 10 * time.Second
+
+// shared reports whether the pool is known to have another assigner. It is called with the pool's lock held, so it must
+// not ask the standby for its state.
+func (a *Assigner) shared() bool {
+	a.peers.mu.Lock()
+	defer a.peers.mu.Unlock()
+	isStandby := func(other assigners.Assigner) bool { return other.Role == assigners.Standby }
+	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
+}
+
+// bothActiveCheck returns the health check for another assigner that has been active together with this one for
+// longer than a handover.
+func (a *Assigner) bothActiveCheck() health.Check {
+	var since time.Time
+	return health.Check{Code: health.AssignersBothActive, Look: func(now time.Time) string {
+		all := a.assigners()
+		n := slices.IndexFunc(all[1:], func(other assigners.Assigner) bool { return other.ID != "" && other.State == assigners.Active })
+		if n < 0 || all[0].State != assigners.Active || a.pool.CutOff(now) {
+			since = time.Time{}
+			return ""
+		}
+		since = cmp.Or(since, now)
+		if now.Sub(since) < handoverTime {
+			return ""
+		}
+		return fmt.Sprintf("the %s at %s is active too", all[1+n].Role, all[1+n].URL)
+	}}
+}
+
+// checkPrimary returns an error if this standby should take over. A primary that responds but reaches no indexer cannot
+// manage the pool, and may not know its members. The standby replaces it, unless it is cut off too.
+func (a *Assigner) checkPrimary(ctx context.Context, baseURL string) error {
+	err := a.links.healthy(ctx, baseURL)
+	if errors.Is(err, announces.ErrCutOff) && a.pool.CutOff(time.Now()) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,173 @@
+package intents
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/poolstate"
+)
+
+// This file converts between Requests and the entries that assigners replicate. Each line of the intents file is one
+// entry. Its key names the subject, such as "drain 12D3KooW...", and its value is the line.
+//
+// Stamps fall into three ranges, so that better evidence always wins:
+//
+//	below stampOfFile   inferred from a pool map; the stamp is the map's version
+//	from stampOfFile    found in an intents file, at an unknown time
+//	from stampOfClock   a command; the stamp is the time in microseconds, or one more than the stamp that it replaces
+const (
+	stampOfFile  = 1e14
+	stampOfClock = 2e14
+)
+
+// kinds are the first words of the lines, in the order in which entries are applied. "add" follows "remove", so that
+// a member stays in the pool if one assigner added it while the other removed it.
+var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
+
+// underDeny ends the value of an exception to "policy deny". An exception only applies under the policy for which it
+// was made. Otherwise a concurrent change of the policy would invert its meaning.
+const underDeny = " (allowed)"
+
+// values returns the intents as values by key.
+func (in Requests) values() map[string]string {
+	values := make(map[string]string)
+	for line := range strings.Lines(string(in.text())) {
+		line = strings.TrimSpace(line)
+		words := strings.SplitN(line, " ", 3)
+		switch words[0] {
+		case "#", "add":
+		case "policy", "rebalance":
+			values[words[0]] = line
+		case "except":
+			values[line] = line
+			if in.Policy.Deny {
+				values[line] += underDeny
+			}
+		default:
+			values[words[0]+" "+words[1]] = line
+		}
+	}
+	for _, l := range in.Added {
+		values[addKey(l)] = "add " + l.String()
+	}
+	return values
+}
+
+func addKey(l admin.PoolLine) string { return "add " + cmp.Or(l.Admin, l.Name()) }
+
+// requestsOf returns the intents in entries. It skips entries that this version cannot apply; they stay in the Set.
+//
+// The assigner sends a member's token to the address in the member's line, and any indexer can invent entries. An added
+// member therefore keeps its token file only if its line is among the trusted ones, or its proof is valid.
+func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requests {
+	byKind := make(map[string][]string)
+	for _, key := range slices.Sorted(maps.Keys(entries)) {
+		if entries[key].Value != "" {
+			kind, _, _ := strings.Cut(key, " ")
+			byKind[kind] = append(byKind[kind], key)
+		}
+	}
+	var in Requests
+	for _, kind := range kinds {
+		keys := byKind[kind]
+		if kind == "add" || kind == "proposal" {
+			slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(entries[a].Stamp, entries[b].Stamp) })
+		}
+		for _, key := range keys {
+			e := entries[key]
+			rest, ok := strings.CutPrefix(e.Value, kind+" ")
+			if !ok || len(e.Value) > MaxLine {
+				continue
+			}
+			switch kind {
+			case "add":
+				if l, ok := s.addedLine(rest, e.Proof, trusted); ok && addKey(l) == key {
+					_ = in.Add(l)
+				}
+			case "except":
+				if id, allowed := strings.CutSuffix(rest, underDeny); allowed == in.Policy.Deny {
+					_ = in.read(kind, id)
+				}
+			default:
+				// The key must match the line, or no command could delete the entry.
+				if e.Value == key || strings.HasPrefix(e.Value, key+" ") {
+					_ = in.read(kind, rest)
+				}
+			}
+		}
+	}
+	return in
+}
+
+// addedLine parses the line of an added member, and drops a token file that is not authenticated.
+func (s *Store) addedLine(text, proof string, trusted []admin.PoolLine) (admin.PoolLine, bool) {
+	l, err := admin.ParsePoolLine(text)
+	if err != nil || s.cfg.CheckMember != nil && s.cfg.CheckMember(l) != nil {
+		return l, false
+	}
+	if l.TokenFile == "" || slices.ContainsFunc(trusted, func(t admin.PoolLine) bool { return t.String() == l.String() }) {
+		return l, true
+	}
+	if proof == "" || !hmac.Equal([]byte(proof), []byte(s.proof(l))) {
+		l.TokenFile = ""
+	}
+	return l, true
+}
+
+// proof returns a MAC of a member's line under the member's token, or "" if there is no readable token.
+func (s *Store) proof(l admin.PoolLine) string {
+	if l.TokenFile == "" || s.cfg.ReadToken == nil {
+		return ""
+	}
+	token, err := s.cfg.ReadToken(l.TokenFile)
+	if err != nil {
+		return ""
+	}
+	mac := hmac.New(sha256.New, []byte(token))
+	mac.Write([]byte("signpost add " + l.String()))
+	return hex.EncodeToString(mac.Sum(nil))
+}
+
+// diff returns the entries that turn the values before into the values after. Their stamps are at least minStamp, and
+// above those in base.
+func diff(base poolstate.Set, before, after map[string]string, minStamp uint64) poolstate.Set {
+	changes := make(poolstate.Set)
+	for _, values := range []map[string]string{before, after} {
+		for key := range values {
+			if before[key] != after[key] {
+				changes[key] = poolstate.Entry{Stamp: max(minStamp, base[key].Stamp+1), Value: after[key]}
+			}
+		}
+	}
+	return changes
+}
+
+// changesOf returns the entries that turn the intents before into the intents after. It also renews the proofs of
+// added members whose tokens have been rotated.
+func (s *Store) changesOf(base poolstate.Set, before, after Requests, minStamp uint64) poolstate.Set {
+	old, values := before.values(), after.values()
+	if before.Policy.Deny != after.Policy.Deny {
+		maps.Copy(old, base.Values("except ")) // including those that did not apply
+	}
+	changes := diff(base, old, values, minStamp)
+	for _, l := range after.Added {
+		key, proof := addKey(l), s.proof(l)
+		if e, changed := changes[key]; changed {
+			e.Proof = proof
+			changes[key] = e
+		} else if proof != "" && proof != base[key].Proof {
+			changes[key] = poolstate.Entry{Stamp: base[key].Stamp + 1, Value: values[key], Proof: proof}
+		}
+	}
+	return changes
+}
+
+// clockStamp returns the lowest stamp for a command that is given now.
+func clockStamp() uint64 { return uint64(max(time.Now().UnixMicro(), stampOfClock)) }

@@ -1,0 +1,93 @@
+package pool
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file decides whether the assigner's knowledge is current. The other assigner may change the pool whenever this
+// one is stopped, suspended or partitioned from the indexers. Then this one must neither plan nor claim to know all members.
+
+const (
+	// contactSlack is how long after the poll interval an assigner that has read no member counts as cut off.
+	contactSlack = 3 * time.Second
+	// takeoverTime is how long the other assigner needs to take over from one that is cut off.
+	takeoverTime = 5 * time.Second
+)
+
+// staleAfter returns the age at which knowledge of the pool is outdated.
+func (p *Pool) staleAfter() time.Duration { return p.cfg.PollInterval + contactSlack }
+
+// lastContact returns when a current member's intents were last read, or the zero time. The caller holds mu.
+func (p *Pool) lastContact() (last time.Time) {
+	for _, n := range p.members {
+		if n.replica.readAt.After(last) {
+			last = n.replica.readAt
+		}
+	}
+	return last
+}
+
+// CutOff reports whether the assigner has read no member recently, or none since it started. Its standby then takes over.
+func (p *Pool) CutOff(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return now.Sub(p.lastContact()) > p.staleAfter()
+}
+
+// Complete reports whether the member list is certain to have all members, including lost ones.
+func (p *Pool) Complete() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	last := p.lastContact()
+	if p.forgot || last.IsZero() || p.cfg.Pending() || p.cfg.Shared() && now.Sub(last) > p.staleAfter()+takeoverTime {
+		return false
+	}
+	return p.complete(func(n *Member) bool { return p.expected(n, now).IsZero() })
+}
+
+// AwaitCurrent waits for up to a second while the member list is about to be updated: at startup, after a change of
+// the intents, and after the process was suspended.
+func (p *Pool) AwaitCurrent(ctx context.Context) {
+	p.AwaitFirstPlan()
+	ctx, cancel := context.WithTimeout(ctx, firstLooks)
+	defer cancel()
+	for p.updating(time.Now()) && wait.For(ctx, 10*time.Millisecond) {
+	}
+}
+
+func (p *Pool) updating(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	outdated := slices.ContainsFunc(p.members, (*Member).up) && now.Sub(p.lastContact()) > p.staleAfter()
+	return p.cfg.Pending() || outdated && p.cfg.Shared()
+}
+
+// suspended reports whether members seem to be up only because they have not been polled for a long time. The caller holds mu.
+func (p *Pool) suspended(now time.Time) bool {
+	return slices.ContainsFunc(p.members, (*Member).up) && now.Sub(p.lastRead) > p.staleAfter()
+}
+
+// refresh polls all members again, including those in backoff, and suspends planning until that is done. The caller holds mu.
+func (p *Pool) refresh(since time.Time) {
+	p.refreshed = since
+	for _, n := range p.members {
+		wait.Wake(n.lookNow)
+	}
+}
+
+// mayPlan reports whether the facts about the members are recent enough for a plan. Without this check, the first member
+// that responds after a partition would get the publishers of all others.
+func (p *Pool) mayPlan(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.suspended(now) {
+		return false
+	}
+	outdated := func(n *Member) bool { return !n.isLostDisk() && n.polled.Before(p.refreshed) }
+	return now.Sub(p.refreshed) > p.cfg.CallTimeout+firstLooks || !slices.ContainsFunc(p.members, outdated)
+}

@@ -1,0 +1,342 @@
+package pool
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file writes the pool map to the indexers.
+//
+// A map takes about 300 bytes per replica. A small pool sends it to every indexer. In a large pool, the traffic would grow
+// with the product of publishers and indexers, so only mapKeepers indexers get the whole map, compressed. The others get
+// a summary with just the members. In both cases the pause after a write keeps the mean traffic below mapBytesPerSecond.
+
+const (
+	// maxPlainTraffic is the most bytes that one write of the whole map to every indexer may take.
+	maxPlainTraffic   = 16 << 20
+	mapKeepers        = 3
+	mapBytesPerSecond = 2 << 20
+	// maxUnpackedMap bounds the JSON in a packed map.
+	maxUnpackedMap = 256 << 20
+
+	// Changed facts are written after at least mapPause, and the progress of publishers after mapAge.
+	mapPause = time.Second
+	mapAge   = time.Minute
+	// endMap bounds how long the shutdown waits for the last write.
+	endMap = 2 * time.Second
+)
+
+// mapTarget is a member to which a map is written.
+type mapTarget struct {
+	member *Member
+	client Client
+	old    bool // its release understands only whole, plain maps
+}
+
+// encodedMap is a form of the pool map with its JSON, which all recipients share.
+type encodedMap struct {
+	admin.PoolMap
+	json string
+	err  error
+}
+
+// mapWriter is a Client that can send a map without encoding it again.
+type mapWriter interface {
+	writeMap(ctx context.Context, json string) error
+}
+
+func encodeMap(m admin.PoolMap) *encodedMap {
+	b, err := json.Marshal(m)
+	return &encodedMap{m, string(b), err}
+}
+
+// sendable returns an error if indexers would refuse the map.
+func (e *encodedMap) sendable() error {
+	if e.err == nil && len(e.json) >= admin.MaxPoolMapBytes {
+		return fmt.Errorf("it takes %d MiB, above the indexer's limit of %d MiB", len(e.json)>>20, admin.MaxPoolMapBytes>>20)
+	}
+	return e.err
+}
+
+// formsOf returns the form of the map for each target. The first targets that can be keepers are chosen.
+func formsOf(m admin.PoolMap, targets []mapTarget) []*encodedMap {
+	plain := encodeMap(m)
+	forms := slices.Repeat([]*encodedMap{plain}, len(targets))
+	if plain.err != nil || len(plain.json)*len(targets) <= maxPlainTraffic {
+		return forms
+	}
+	for _, member := range m.Members {
+		m.Summary = append(m.Summary, admin.MemberSummary{ID: member.ID, Find: member.Find, Plain: member.Plain})
+	}
+	m.Members = nil
+	summary := encodeMap(m)
+	m.Packed = compress(plain.json)
+	packed := encodeMap(m)
+	if len(plain.json) > maxUnpackedMap {
+		packed.err = fmt.Errorf("it takes %d MiB, above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
+	}
+	keepers := 0
+	for i, t := range targets {
+		switch {
+		case t.old:
+		case keepers < mapKeepers:
+			forms[i] = packed
+			keepers++
+		default:
+			forms[i] = summary
+		}
+	}
+	return forms
+}
+
+func compress(s string) []byte {
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	_, _ = io.WriteString(w, s) // writes to a buffer do not fail
+	_ = w.Close()
+	return b.Bytes()
+}
+
+// unpack returns the whole map in one that an indexer stores, or an empty map if that is only a summary.
+func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
+	if m.Summary == nil {
+		return m, nil
+	}
+	if m.Packed == nil {
+		return whole, nil
+	}
+	r, err := gzip.NewReader(bytes.NewReader(m.Packed))
+	if err != nil {
+		return whole, err
+	}
+	b, err := io.ReadAll(io.LimitReader(r, maxUnpackedMap))
+	if err != nil {
+		return whole, err
+	}
+	err = json.Unmarshal(b, &whole)
+	return whole, err
+}
+
+// leaveMaps writes the pool map whenever it is due, until ctx ends, and then once more.
+func (p *Pool) leaveMaps(ctx context.Context) {
+	var (
+		version uint64 // of the facts that were written last
+		began   time.Time
+		elapsed time.Duration
+		sent    int
+	)
+	tick := time.Tick(mapPause)
+	for {
+		urgent := false
+		select {
+		case <-ctx.Done():
+			if !began.IsZero() { // otherwise it may not know all members yet
+				end, cancel := context.WithTimeout(context.WithoutCancel(ctx), endMap)
+				defer cancel()
+				p.LeaveMap(end)
+			}
+			return
+		case <-p.lost:
+			urgent = true
+		case <-p.planned:
+		case <-tick:
+			p.DropReplaced(time.Now())
+		}
+		now, current := time.Now(), p.Version()
+		outdated, failed := p.mapState()
+		urgent = urgent || outdated && now.Sub(began) >= 2*elapsed
+		pause := max(mapPause, min(20*elapsed, 10*time.Second), time.Duration(sent)*time.Second/mapBytesPerSecond)
+		due := now.Sub(began) >= pause && (current != version || failed || now.Sub(began) > mapAge)
+		if !urgent && !due || !p.mayPlan(now) {
+			continue
+		}
+		if n, ok := p.leaveMap(ctx, nil); ok {
+			version, began, elapsed, sent = current, now, time.Since(now), n
+		}
+	}
+}
+
+// roster returns a text that changes when an indexer needs a new map without delay. The caller holds mu.
+func (p *Pool) roster() string {
+	var b strings.Builder
+	for _, n := range p.members {
+		if n.facts != nil {
+			b.WriteString(string(n.facts.ID) + n.Find)
+		}
+	}
+	return b.String()
+}
+
+// mapState reports whether a responding member has not been sent the current members, and whether a write has failed.
+func (p *Pool) mapState() (outdated, failed bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	roster := p.roster()
+	for _, n := range p.members {
+		if n.up() && !n.facts.Plain {
+			outdated = outdated || n.sentRoster != roster
+			failed = failed || n.mapFailure.err != nil
+		}
+	}
+	return outdated, failed
+}
+
+// LeaveMap writes the pool map to all responding indexers. A passive assigner writes none.
+func (p *Pool) LeaveMap(ctx context.Context) { p.leaveMap(ctx, nil) }
+
+// leaveMap is LeaveMap, and returns the bytes sent and whether it tried. It waits for a write that is in progress, and
+// then calls needed, if that is not nil, to see whether another one is required.
+func (p *Pool) leaveMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
+	select {
+	case p.writingMap <- struct{}{}:
+		defer func() { <-p.writingMap }()
+	case <-ctx.Done():
+		return 0, false
+	}
+	if active, _ := p.cfg.Active(); !active || !p.mapsRead(time.Now()) || needed != nil && !needed() {
+		return 0, false
+	}
+	members := p.Members(time.Now())
+	m, targets := p.newMap(time.Now())
+	if len(targets) == 0 {
+		return 0, false
+	}
+	var wg sync.WaitGroup
+	largest := 0
+	for i, form := range formsOf(m, targets) {
+		largest = max(largest, len(form.json))
+		if form.sendable() == nil {
+			sent += len(form.json)
+		}
+		wg.Go(func() { p.writeMap(ctx, targets[i], form) })
+	}
+	wg.Wait()
+	p.cfg.Metrics.mapBytes.Set(float64(largest))
+	p.noteMapped(members)
+	return sent, true
+}
+
+// mapsRead reports whether the maps that responding members store have been read and used. A new map would replace them.
+func (p *Pool) mapsRead(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	unread := func(n *Member) bool { return n.earlier && n.answers(now) && !n.facts.Plain }
+	return p.recalled && p.untaken == nil && !slices.ContainsFunc(p.members, unread)
+}
+
+// writeMap writes the map to one member, and records the result.
+func (p *Pool) writeMap(ctx context.Context, t mapTarget, m *encodedMap) {
+	call, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout+time.Duration(len(m.json))*time.Second/mapBytesPerSecond)
+	defer cancel()
+	err := m.sendable()
+	if w, ok := t.client.(mapWriter); err == nil && ok {
+		err = w.writeMap(call, m.json)
+	} else if err == nil {
+		err = t.client.SetPoolMap(call, m.PoolMap)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		err = fmt.Errorf("write pool map: %w", WithCause(err))
+		p.cfg.Metrics.mapFailures.Inc()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t.member.mapFailure.note(err)
+}
+
+// newMap returns a map and the members to write it to. There are none while the pool waits for members after the loss of
+// the intents file. Members whose last write failed come last, so that they do not become keepers.
+func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.complete(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
+		return m, nil
+	}
+	for _, n := range p.members {
+		// An indexer ignores lower versions, and its map may come from a clock that is ahead of this one.
+		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
+			p.version = max(p.version, n.facts.Node.PoolMapVersion)
+		}
+	}
+	p.version = max(p.version+1, uint64(now.UnixMilli()))
+	m.Version, m.Time, m.Assigner = p.version, now, p.cfg.ID
+	m.Replicas = p.cfg.Replication
+	for _, l := range p.requests().Added {
+		m.Added = append(m.Added, l.String())
+	}
+	roster := p.roster()
+	var failing []mapTarget
+	for _, n := range p.members {
+		if n.facts == nil {
+			continue
+		}
+		mm := n.facts.Mapped(n.Admin)
+		mm.Find = n.Find
+		mm.HeldUntil = wait.Rebase(mm.HeldUntil, now)
+		mm.Draining = p.requests().Drained(mm.ID)
+		m.Members = append(m.Members, mm)
+		if !n.up() || n.facts.Plain {
+			continue
+		}
+		n.sentRoster = roster
+		t := mapTarget{n, n.indexer, errors.Is(n.replica.err, errNoCopy)}
+		if n.mapFailure.err != nil {
+			failing = append(failing, t)
+		} else {
+			targets = append(targets, t)
+		}
+	}
+	return m, append(targets, failing...)
+}
+
+// failure is an operation that has failed ever since some time. The zero value means that it succeeded.
+type failure struct {
+	err   error
+	since time.Time
+}
+
+func (f *failure) note(err error) {
+	if err == nil {
+		*f = failure{}
+		return
+	}
+	f.err, f.since = err, cmp.Or(f.since, time.Now())
+}
+
+// WriteFailures names the members that respond to polls but do not store the pool map or the intents. It returns ""
+// if there are none. The failure of a member that has just died is not reported.
+func (p *Pool) WriteFailures(time.Time) string {
+	active, _ := p.cfg.Active()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var details []string
+	for _, n := range p.members {
+		failures := []failure{n.intentsFailure}
+		if active {
+			failures = append(failures, n.mapFailure)
+		}
+		for _, f := range failures {
+			if f.err != nil && n.up() && n.polled.Sub(f.since) > contactSlack {
+				details = append(details, fmt.Sprintf("%s: %v", n.Admin, f.err))
+			}
+		}
+	}
+	return text.Some(details, 3, "; ")
+}

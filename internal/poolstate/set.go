@@ -1,0 +1,130 @@
+// Package poolstate replicates a small key-value document between the assigners of a pool. The document holds what
+// operators asked for. Every indexer stores a copy, and assigners exchange it only through the indexers:
+//
+//	primary ◀──▶ indexers ◀──▶ standby
+//
+// The document is a last-writer-wins map. It gives these guarantees without consensus:
+//
+//  1. Merging is commutative and idempotent, so copies converge in whatever order they are exchanged.
+//  2. Concurrent changes to different keys are all kept.
+//  3. A change wins over every version of the key that its writer had seen, whatever the clocks say. Wall clocks
+//     only decide between concurrent changes to the same key.
+//  4. A deleted key stays deleted, unless a copy has missed more than MaxTombstones later deletions.
+//
+// Indexers do not interpret keys or values.
+package poolstate
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const (
+	// MaxBytes is the maximum size of a Set in JSON.
+	MaxBytes = 32 << 20
+	// MaxTombstones is the number of deletions that a Set remembers.
+	MaxTombstones = 10_000
+	// maxStamp leaves room to increment any valid stamp.
+	maxStamp = 1 << 62
+)
+
+// PoolPrefix begins the keys that identify the pool to which a Set belongs. A Set has several of them if two
+// assigners have chosen an identity independently.
+const PoolPrefix = "pool "
+
+// Entry is a version of the value of one key.
+type Entry struct {
+	// Stamp orders the versions of a key.
+	Stamp uint64
+	// Value is empty if the key was deleted. Such an entry is a tombstone.
+	Value string `json:",omitempty"`
+	// Proof authenticates a value that refers to a secret.
+	Proof string `json:",omitempty"`
+}
+
+func (e Entry) compare(other Entry) int {
+	return cmp.Or(cmp.Compare(e.Stamp, other.Stamp), cmp.Compare(e.Value, other.Value), cmp.Compare(e.Proof, other.Proof))
+}
+
+// Set is a copy of the document, or a part of it. A Set that has been shared is never modified.
+type Set map[string]Entry
+
+// Newer returns the entries of s that other lacks, or has in an older version.
+func (s Set) Newer(other Set) Set {
+	newer := make(Set)
+	for key, e := range s {
+		if e.compare(other[key]) > 0 {
+			newer[key] = e
+		}
+	}
+	return newer
+}
+
+// Merge returns the newest version of each key in s and other, without the oldest tombstones beyond MaxTombstones.
+func (s Set) Merge(other Set) Set {
+	merged := make(Set, len(s))
+	maps.Copy(merged, s)
+	maps.Copy(merged, other.Newer(s))
+	var deleted []string
+	for key, e := range merged {
+		if e.Value == "" {
+			deleted = append(deleted, key)
+		}
+	}
+	if excess := len(deleted) - MaxTombstones; excess > 0 {
+		slices.SortFunc(deleted, func(a, b string) int {
+			return cmp.Or(cmp.Compare(merged[a].Stamp, merged[b].Stamp), cmp.Compare(a, b))
+		})
+		for _, key := range deleted[:excess] {
+			delete(merged, key)
+		}
+	}
+	return merged
+}
+
+// Values returns the values of the keys that begin with prefix and are not deleted.
+func (s Set) Values(prefix string) map[string]string {
+	values := make(map[string]string)
+	for key, e := range s {
+		if e.Value != "" && strings.HasPrefix(key, prefix) {
+			values[key] = e.Value
+		}
+	}
+	return values
+}
+
+// Foreign reports whether s and other belong to different pools. A Set without an identity fits any pool.
+func (s Set) Foreign(other Set) bool {
+	ids := s.Values(PoolPrefix)
+	for key := range ids {
+		if other[key].Value != "" {
+			return false
+		}
+	}
+	return len(ids) > 0 && len(other.Values(PoolPrefix)) > 0
+}
+
+// Digest returns a hash that is equal for equal Sets.
+func (s Set) Digest() string {
+	h := sha256.New()
+	for _, key := range slices.Sorted(maps.Keys(s)) {
+		e := s[key]
+		fmt.Fprintf(h, "%d %d %d %d %s%s%s", e.Stamp, len(key), len(e.Value), len(e.Proof), key, e.Value, e.Proof)
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
+}
+
+// Validate returns an error if an entry could not be replaced by a later version.
+func (s Set) Validate() error {
+	for key, e := range s {
+		if e.Stamp == 0 || e.Stamp >= maxStamp {
+			return fmt.Errorf("entry %.100q has the invalid stamp %d", key, e.Stamp)
+		}
+	}
+	return nil
+}
