@@ -352,7 +352,7 @@ func (w *world) mayBeLost(by *worldPublisher, r *record) bool {
 
 // keepsOld says whether an indexer of the reference implementation is being drained: it no longer
 // follows publishers that others have, and still answers (doc/reference/storetheindex.md, "In a
-// pool of Signpost").
+// Signpost pool").
 func (w *world) keepsOld() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(w.members)), func(ix *worldIndexer) bool {
 		return ix.reference && ix.draining && !ix.removed && ix.running()
