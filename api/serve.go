@@ -48,7 +48,8 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	// Requests outlive ctx by the grace period, so they need a separate context.
-	requests, cancelRequests := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), drainKey{}, draining))
+	base := context.WithValue(context.WithoutCancel(ctx), drainKey{}, draining)
+	requests, cancelRequests := context.WithCancel(context.WithValue(base, stopKey{}, ctx.Done()))
 	defer cancelRequests()
 	gate := newGate(ln, maxConns)
 	var running sync.WaitGroup // running handlers, including those of hijacked connections
@@ -196,6 +197,16 @@ type drainKey struct{}
 func Draining(ctx context.Context) bool {
 	draining, _ := ctx.Value(drainKey{}).(<-chan struct{})
 	return closed(draining)
+}
+
+type stopKey struct{}
+
+// Stopping returns a channel that is closed when the server begins to shut down. A handler that waits for an event must
+// then respond, or it is cut off five seconds later. ctx must be a request's context. The channel is nil if the request
+// was not received by [Serve] or [ServeDraining].
+func Stopping(ctx context.Context) <-chan struct{} {
+	stopping, _ := ctx.Value(stopKey{}).(<-chan struct{})
+	return stopping
 }
 
 func closed(c <-chan struct{}) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
 	"net/http"
 
@@ -25,14 +26,16 @@ const (
 )
 
 type handler struct {
-	source Source
-	log    *slog.Logger
+	source  Source
+	watcher *watcher
+	log     *slog.Logger
 }
 
-// NewHandler serves a source below Path, and if it is a Prober below ProbePath. log may
-// be nil.
+// NewHandler returns a handler that serves s below Path, and also below ProbePath if s is a Prober. A request for the
+// status of advertisements with a wait parameter, such as ?wait=30s, is a long poll: it returns as soon as all of them are
+// findable or finally refused. log may be nil.
 func NewHandler(s Source, log *slog.Logger) http.Handler {
-	h := handler{s, cmp.Or(log, slog.New(slog.DiscardHandler))}
+	h := handler{source: s, watcher: &watcher{source: s}, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	mux := http.NewServeMux()
 	mux.HandleFunc(adsPath, h.ads)
 	mux.HandleFunc("/sync/status/ad/{cid}", h.ad)
@@ -69,6 +72,10 @@ func (h handler) ad(w http.ResponseWriter, r *http.Request) {
 	if !accepted(w, r, http.MethodGet) {
 		return
 	}
+	wait, ok := requestedWait(w, r)
+	if !ok {
+		return
+	}
 	c, err := ParseAd(r.PathValue("cid"))
 	switch {
 	case errors.Is(err, errBadCID):
@@ -78,8 +85,7 @@ func (h handler) ad(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	all, err := h.source.Ads(r.Context(), []cid.Cid{c})
-	if h.answered(w, err) {
+	if all, ok := h.statuses(w, r, []cid.Cid{c}, wait); ok {
 		api.JSON(w, http.StatusOK, all[0])
 	}
 }
@@ -88,8 +94,20 @@ func (h handler) ads(w http.ResponseWriter, r *http.Request) {
 	if !accepted(w, r, http.MethodPost) {
 		return
 	}
+	wait, ok := requestedWait(w, r)
+	if !ok {
+		return
+	}
+	limit := int64(maxBody)
+	if wait > 0 {
+		limit = maxWaitingBody
+	}
 	var asked struct{ Ads []string }
-	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&asked)
+	body := http.MaxBytesReader(w, r.Body, limit)
+	err := json.NewDecoder(body).Decode(&asked)
+	if err == nil {
+		_, err = io.Copy(io.Discard, body) // the server detects a disconnect only after the end of the body
+	}
 	if err != nil || len(asked.Ads) == 0 || len(asked.Ads) > maxAds {
 		api.Error(w, http.StatusBadRequest, `want {"Ads":["<cid>",...]} with 1 to 128 CIDs`)
 		return
@@ -106,8 +124,8 @@ func (h handler) ads(w http.ResponseWriter, r *http.Request) {
 		ads, at = append(ads, c), append(at, n)
 	}
 	if len(ads) > 0 {
-		all, err := h.source.Ads(r.Context(), ads)
-		if !h.answered(w, err) {
+		all, ok := h.statuses(w, r, ads, wait)
+		if !ok {
 			return
 		}
 		for i, n := range at {

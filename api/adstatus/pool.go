@@ -29,6 +29,8 @@ const (
 	hungWithin  = 250 * time.Millisecond
 	maxAnswer   = 8 << 20
 	askedAtOnce = 64
+	// singlesAtOnce limits the concurrent requests that replace one batch at an indexer without the batch form.
+	singlesAtOnce = 4
 	// maxQuestions bounds the questions to the whole pool at once, because the API is public.
 	maxQuestions = 16
 	// probeWithin is more than the 15 s that an indexer takes to try a publisher. With the
@@ -75,19 +77,7 @@ func NewClient(url string, client *http.Client) *Pool {
 // Ads returns the status of advertisements in the pool. With one replica, an advertisement is indexed as soon as any
 // indexer has it. With more, it stays pending until the crash of an indexer can no longer turn it into "not found".
 func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
-	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) {
-		var one [1]Ad
-		if len(ads) == 1 {
-			err := p.status(ctx, ix, fetch.Ask{Path: adsPath + "/" + ads[0].String()}, &one[0])
-			return one[:], err
-		}
-		var all struct{ Statuses []Ad }
-		err := p.status(ctx, ix, fetch.Ask{Method: http.MethodPost, Path: adsPath, Body: map[string][]string{"Ads": text.All(ads)}}, &all)
-		if len(all.Statuses) != len(ads) { // also of an answer that lacks an indexer's part
-			err = fmt.Errorf("%w: %d of %d advertisements: %v", find.ErrMalformed, len(all.Statuses), len(ads), err)
-		}
-		return all.Statuses, err
-	})
+	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) { return p.adsAt(ctx, ix, ads) })
 	out := make([]Ad, len(ads))
 	for n, ad := range ads {
 		var of []Ad
@@ -100,6 +90,52 @@ func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
 		}
 	}
 	return out, partial
+}
+
+// adsAt returns the status of each advertisement at one indexer.
+func (p *Pool) adsAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad, error) {
+	if len(ads) == 1 {
+		return p.adsSinglyAt(ctx, ix, ads)
+	}
+	var all struct{ Statuses []Ad }
+	err := p.status(ctx, ix, fetch.Ask{Method: http.MethodPost, Path: adsPath, Body: map[string][]string{"Ads": text.All(ads)}}, &all)
+	if status := fetch.StatusOf(err); len(ads) > 0 && (status == http.StatusNotFound || status == http.StatusMethodNotAllowed) {
+		return p.adsSinglyAt(ctx, ix, ads) // an older indexer may have only the single form
+	}
+	if len(all.Statuses) != len(ads) { // this also applies to a partial answer
+		err = fmt.Errorf("%w: %d of %d advertisements: %v", find.ErrMalformed, len(all.Statuses), len(ads), err)
+	}
+	return all.Statuses, err
+}
+
+// adsSinglyAt is like adsAt, but sends one request per advertisement. ads must not be empty.
+func (p *Pool) adsSinglyAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad, error) {
+	ask := func(ad cid.Cid) (Ad, error) {
+		var a Ad
+		err := p.status(ctx, ix, fetch.Ask{Path: adsPath + "/" + ad.String()}, &a)
+		return withState(a), err
+	}
+	// The first request is sent alone, so that an indexer without a status API does not receive all of them.
+	first, err := ask(ads[0])
+	if _, partial := errors.AsType[*find.PartialError](err); err != nil && !partial {
+		return nil, err
+	}
+	rest, errs := fetch.All(ads[1:], singlesAtOnce, ask)
+	return append([]Ad{first}, rest...), cmp.Or(cmp.Or(errs...), err)
+}
+
+// withState derives the State of an answer that lacks it, as those of early releases do.
+func withState(a Ad) Ad {
+	switch {
+	case a.State != "":
+	case a.Indexed:
+		a.State = Indexed
+	case a.Verdict == "pending":
+		a.State = Pending
+	case a.Verdict == "rejected":
+		a.State, a.Skipped, a.SkippedTime, a.SkipReason = Skipped, true, a.Time, a.Reason
+	}
+	return a
 }
 
 // Publisher returns the status of the indexer that worked for the publisher last, with the

@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -167,8 +168,10 @@ func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, err
 }
 
 const (
-	// watchInterval is how often the pool is asked whether a head is indexed.
+	// watchInterval is how often the pool is asked whether a head is indexed, if long polls are not available.
 	watchInterval = 200 * time.Millisecond
+	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the polls.
+	longPollFor = 2 * time.Second
 	// stillAfter is how long the pool may take until it is asked why, and stillEvery how often it is asked then.
 	stillAfter = 5 * time.Second
 	stillEvery = 30 * time.Second
@@ -179,6 +182,7 @@ const (
 // indexWatch asks a frontend or indexer how far a provider's chain is indexed.
 type indexWatch struct {
 	client *find.Client
+	http   *http.Client
 	ads    *adstatus.Pool
 	say    *teller
 	text   string // what was learned last
@@ -195,7 +199,9 @@ func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWat
 		if err != nil {
 			return nil, misused("--%s: %v", flagFind, err)
 		}
-		all = append(all, &indexWatch{client: client, ads: adstatus.NewClient(client.String(), hc), say: say, text: "the pool does not know this provider yet"})
+		all = append(all, &indexWatch{
+			client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say, text: "the pool does not know this provider yet",
+		})
 	}
 	return all, nil
 }
@@ -253,18 +259,22 @@ func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	}
 }
 
-// until waits until head and all advertisements before it are indexed. If that takes long it
-// calls why, which says what is wrong with the publisher, if anything is. The error is of an index
-// that does not answer, or the context's.
+// until waits until head and all advertisements before it are indexed. If that takes long, it calls why, which reports
+// what is wrong with the publisher, if anything. It returns an error if the index stops responding or ctx is done.
+//
+// Between its checks, until waits in a long poll on head. It checks every watchInterval instead once a long poll has shown
+// that it cannot help, or while the index does not respond.
 func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, why func(context.Context) error) error {
 	defer w.say.progress("")
 	shown, ask, heard := "", time.Now().Add(stillAfter), time.Now()
-	return every(ctx, watchInterval, func() (bool, error) {
+	longPolls := true
+	for ctx.Err() == nil {
+		began := time.Now()
 		done, answers, err := w.look(ctx, provider, head)
 		if answers {
 			heard = time.Now()
 		} else if time.Since(heard) > silentLimit {
-			return false, fmt.Errorf("whether it is indexed is not known: %w", err)
+			return fmt.Errorf("whether it is indexed is not known: %w", err)
 		}
 		if !done && time.Now().After(ask) {
 			if cause := why(ctx); cause != nil {
@@ -277,8 +287,39 @@ func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, 
 			shown = err.Error()
 			w.say.event("trouble", map[string]any{"error": shown}, "not indexed yet: %s", shown)
 		}
-		return done, nil
-	})
+		if done {
+			return nil
+		}
+		if answers && longPolls {
+			longPolls = w.longPoll(ctx, head)
+			continue
+		}
+		wait.For(ctx, watchInterval-time.Since(began))
+	}
+	return ctx.Err()
+}
+
+// longPoll waits up to longPollFor until the index reports head as findable or refused. It reports whether another long
+// poll is useful, which is only the case if the index held this one for the whole time and has heard from all its indexers.
+// An index without long polls responds immediately, or with an error.
+func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
+	d := longPollFor
+	if deadline, ok := ctx.Deadline(); ok {
+		d = min(d, time.Until(deadline)/2) // leave time for a last check, which supplies the error message
+	}
+	if d < watchInterval {
+		return false
+	}
+	server, err := fetch.At(w.client.String(), w.http, "")
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, d+stillAfter)
+	defer cancel()
+	start := time.Now()
+	ask := fetch.Ask{Path: adstatus.Path + "ad/" + head.String(), Query: url.Values{"wait": {d.String()}}, Limit: 1 << 20}
+	header, err := server.Do(ctx, ask, nil)
+	return err == nil && header.Get(find.HeaderPartial) == "" && time.Since(start) >= d
 }
 
 // look asks the index once, and records its progress in w.text. answers is false if the index does not respond.

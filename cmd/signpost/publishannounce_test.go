@@ -1,11 +1,15 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -44,5 +48,80 @@ func TestAFrozenIndexDoesNotHaveWhatItLeavesOut(t *testing.T) {
 		if done != tc.done || !answers || (err == nil) != tc.done || err != nil && !strings.Contains(err.Error(), "takes no new content") {
 			t.Errorf("frozen at %v: done %t, answers %t, %v", tc.frozen, done, answers, err)
 		}
+	}
+}
+
+// lateIndex is an adstatus.Source that reports every advertisement as indexed from a given time on.
+type lateIndex struct {
+	adstatus.Source
+	from time.Time
+}
+
+func (ix lateIndex) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
+	if time.Now().Before(ix.from) {
+		return []adstatus.Ad{{Ad: ads[0].String(), State: adstatus.Pending}}, nil
+	}
+	return []adstatus.Ad{{Ad: ads[0].String(), State: adstatus.Indexed, Indexed: true, Complete: true}}, nil
+}
+
+// handlerTransport passes requests to a handler without a network, which synctest requires.
+type handlerTransport struct{ http.Handler }
+
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), r.Body))
+	return w.Result(), nil
+}
+
+// TestWaitUsesLongPolls checks that --wait ends promptly at every kind of index, with few requests if the index supports
+// long polls, and without a busy loop if it does not.
+func TestWaitUsesLongPolls(t *testing.T) {
+	const indexedAfter = 10500 * time.Millisecond
+	head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
+	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for kind, maxRequests := range map[string]int64{"long polls": 25, "ignores wait": 120, "no status": 120, "too many waiters": 120} {
+		synctest.Test(t, func(t *testing.T) {
+			index := lateIndex{from: time.Now().Add(indexedAfter)}
+			status := adstatus.NewHandler(index, nil)
+			var requests atomic.Int64
+			server := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if requests.Add(1) > 1000 {
+					time.Sleep(time.Second) // let the clock advance in a busy loop, so that the test ends
+				}
+				switch {
+				case strings.HasPrefix(r.URL.Path, "/providers/"):
+					info := find.ProviderInfo{AddrInfo: peer.AddrInfo{ID: id}}
+					if !time.Now().Before(index.from) {
+						info.LastAdvertisement = head
+					}
+					w.Header().Set("Content-Type", "application/json")
+					_ = json.NewEncoder(w).Encode(info)
+				case kind == "no status":
+					http.NotFound(w, r)
+				case kind == "too many waiters" && r.URL.Query().Has("wait"):
+					w.WriteHeader(http.StatusTooManyRequests)
+				case kind == "ignores wait":
+					r.URL.RawQuery = ""
+					status.ServeHTTP(w, r)
+				default:
+					status.ServeHTTP(w, r)
+				}
+			})
+			hc := &http.Client{Transport: handlerTransport{server}}
+			watches, err := newIndexWatches("http://index", hc, newTeller(io.Discard, io.Discard, false))
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = watches[0].until(t.Context(), id, head, func(context.Context) error { return nil })
+			if late := time.Since(index.from); err != nil || late < 0 || late > watchInterval {
+				t.Errorf("%s: got %v, %v after the head was indexed; want success within %v", kind, err, late, watchInterval)
+			}
+			if n := requests.Load(); n > maxRequests {
+				t.Errorf("%s: got %d requests, want at most %d", kind, n, maxRequests)
+			}
+		})
 	}
 }

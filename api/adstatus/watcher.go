@@ -1,0 +1,161 @@
+package adstatus
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the source, and is the delay
+	// with which a waiter learns of a change if all waiters fit into one poll.
+	pollInterval = 100 * time.Millisecond
+	// maxWaiters leaves most of a listener's 8,000 connections to other requests.
+	maxWaiters = 1024
+	// maxWatchedAds limits the advertisements of all waiters together, and with that the time until each one is polled again.
+	maxWatchedAds = 4096
+)
+
+// watcher polls a Source on behalf of all long polls of one handler.
+//
+// It polls, instead of passing the wait on to the indexers, because the status of a pool also changes with time alone
+// (see confirm), and because not every indexer supports long polls.
+//
+// One goroutine runs while there are waiters. Each poll is a single call of Source.Ads with up to maxAds distinct
+// advertisements, and the waiters take turns if they have more. However many requests wait, they therefore cost the source
+// at most one call per pollInterval, and occupy at most one of a Pool's maxQuestions slots.
+type watcher struct {
+	source Source
+
+	mu       sync.Mutex
+	queue    []*waiter // the waiter that is polled next comes first
+	watched  int       // the number of advertisements of all waiters
+	nextPoll time.Time
+	stop     func() // stops the goroutine and waits for it; nil if there are no waiters
+}
+
+// waiter is one long poll.
+type waiter struct {
+	ads      []cid.Cid    // at most maxAds
+	readings chan reading // holds the newest reading that the waiter has not received
+}
+
+// reading is the result of Source.Ads for the advertisements of one waiter.
+type reading struct {
+	statuses []Ad
+	err      error
+}
+
+// add registers a waiter, which the caller must pass to remove. It returns nil if there are too many.
+func (w *watcher) add(ads []cid.Cid) *waiter {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.queue) >= maxWaiters || w.watched+len(ads) > maxWatchedAds {
+		return nil
+	}
+	added := &waiter{ads: ads, readings: make(chan reading, 1)}
+	w.queue = append(w.queue, added)
+	w.watched += len(ads)
+	if w.stop == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() { w.run(ctx) })
+		w.stop = func() {
+			cancel()
+			running.Wait()
+		}
+	}
+	return added
+}
+
+// remove unregisters a waiter. If it was the last one, remove waits for the goroutine to exit, so that the source is not
+// used after the server's handlers have returned.
+func (w *watcher) remove(removed *waiter) {
+	w.mu.Lock()
+	w.queue = slices.DeleteFunc(w.queue, func(other *waiter) bool { return other == removed })
+	w.watched -= len(removed.ads)
+	var stop func()
+	if len(w.queue) == 0 {
+		stop, w.stop = w.stop, nil
+	}
+	w.mu.Unlock()
+	if stop != nil {
+		stop()
+	}
+}
+
+func (w *watcher) run(ctx context.Context) {
+	for wait.For(ctx, w.untilNextPoll()) {
+		waiters, ads := w.startPoll()
+		if len(ads) == 0 {
+			return // the last waiter has left
+		}
+		statuses, err := w.source.Ads(ctx, ads)
+		if ctx.Err() != nil {
+			return
+		}
+		for _, to := range waiters {
+			r := reading{err: err}
+			if len(statuses) == len(ads) {
+				for _, ad := range to.ads {
+					r.statuses = append(r.statuses, statuses[slices.Index(ads, ad)])
+				}
+			}
+			to.deliver(r)
+		}
+	}
+}
+
+func (w *watcher) untilNextPoll() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Until(w.nextPoll)
+}
+
+// startPoll selects the waiters of the next poll and moves them to the end of the queue. It also returns their distinct
+// advertisements. A waiter is never split across polls, so its statuses are consistent with the poll's error.
+func (w *watcher) startPoll() (selected []*waiter, ads []cid.Cid) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.nextPoll = time.Now().Add(pollInterval)
+	included := make(map[cid.Cid]bool)
+	var skipped []*waiter
+	for _, candidate := range w.queue {
+		missing := 0
+		for _, ad := range candidate.ads {
+			if !included[ad] {
+				missing++
+			}
+		}
+		if len(ads)+missing > maxAds {
+			skipped = append(skipped, candidate)
+			continue
+		}
+		selected = append(selected, candidate)
+		for _, ad := range candidate.ads {
+			if !included[ad] {
+				included[ad] = true
+				ads = append(ads, ad)
+			}
+		}
+	}
+	w.queue = append(skipped, selected...)
+	return selected, ads
+}
+
+// deliver passes r to the waiter without blocking, and discards an older reading that it has not received.
+func (w *waiter) deliver(r reading) {
+	select {
+	case <-w.readings:
+	default:
+	}
+	select {
+	case w.readings <- r:
+	default:
+	}
+}
