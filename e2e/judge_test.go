@@ -47,10 +47,10 @@ func TestAllPagesAndCommandsSayTheSameOfAPublisher(t *testing.T) {
 			t.Fatalf("%v: %s", args, r.stderr)
 		}
 	}
-	all("bound to a frozen indexer", "takes nothing new", "but no indexer takes what comes next")
+	all("bound to a frozen indexer", "stopped", "but no indexer will ingest its next advertisement")
 	b.publish(8)
 	b.announce(p.announce)
-	all("with new content", "waiting", "The content of 1 advertisement waits, as no indexer takes it.")
+	all("with new content", "waiting", "The content of 1 advertisement is waiting for an indexer that can ingest it.")
 	eventually(t, "the alarm names the publisher and the remedy", func() error {
 		if r := command(t, "health", p.admin); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "signpost pool assign "+id) {
 			return errors.New(r.stdout)

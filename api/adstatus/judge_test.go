@@ -37,10 +37,10 @@ func TestAProviderReadsWhatItsIndexersSayTogether(t *testing.T) {
 		indexers []Indexer
 		want     string
 	}{
-		{"bound to a frozen indexer", []Indexer{serve(fmt.Sprintf(frozen, somebody, "owner"), "")}, "waits, as no indexer takes it"},
+		{"bound to a frozen indexer", []Indexer{serve(fmt.Sprintf(frozen, somebody, "owner"), "")}, "is waiting for an indexer that can ingest it"},
 		{"another goes on", []Indexer{serve(fmt.Sprintf(frozen, somebody, "holder"), ""), serve(fmt.Sprintf(owner, somebody), "")}, "Clients find all of its content."},
-		{"the other does not answer", []Indexer{serve(fmt.Sprintf(frozen, somebody, "holder"), ""), gone}, "do not know enough"},
-		{"a frozen storetheindex", []Indexer{serve("{}", fmt.Sprintf(record, `{"/":"`+otherAd+`"},"FrozenAtTime":"2026-01-01T00:00:00Z"`))}, "New content waits"},
+		{"the other does not answer", []Indexer{serve(fmt.Sprintf(frozen, somebody, "holder"), ""), gone}, "have not reported enough"},
+		{"a frozen storetheindex", []Indexer{serve("{}", fmt.Sprintf(record, `{"/":"`+otherAd+`"},"FrozenAtTime":"2026-01-01T00:00:00Z"`))}, "New content is waiting"},
 		{"a storetheindex", []Indexer{serve("{}", fmt.Sprintf(record, "null"))}, "Clients find all of its content."},
 	} {
 		source := NewPool(func() []Indexer { return c.indexers }, nil)

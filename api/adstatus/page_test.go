@@ -186,6 +186,7 @@ func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
 				t.Errorf("%q: %v %s", query, w.Header(), w.Body)
 			}
 		}
+		time.Sleep(2 * answerWithin) // requests to the hung indexer run until their deadline
 	})
 }
 

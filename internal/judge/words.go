@@ -20,13 +20,13 @@ type wording struct {
 // wordings has all states, from the one that needs a look least.
 var wordings = []wording{
 	{Indexed, "Indexed", "ok", "Clients find all of its content."},
-	{Unreached, "Not reached", "warn", "Clients find all content that is known of it, but the last visit to the publisher failed."},
-	{Unfetched, "Never fetched", "calm", "No indexer has ever fetched anything of it."},
+	{Unreached, "Not reached", "warn", "Clients find all of its known content, but the last visit to the publisher failed."},
+	{Unfetched, "Never fetched", "calm", "No indexer has fetched any of its advertisements."},
 	{Indexing, "Being indexed", "calm", "MISSING is being indexed."},
-	{Unknown, "Not known", "calm", "The indexers that were read do not know enough to tell."},
+	{Unknown, "Not known", "calm", "The indexers have not reported enough to tell."},
 	{Failing, "Not fetched", "warn", "MISSING cannot be fetched."},
-	{Stopped, "Takes nothing new", "warn", "Clients find all of its content, but no indexer takes what comes next."},
-	{Waiting, "Waiting", "warn", "MISSING waits, as no indexer takes it."},
+	{Stopped, "Stopped", "warn", "Clients find all of its content, but no indexer will ingest its next advertisement."},
+	{Waiting, "Waiting", "warn", "MISSING is waiting for an indexer that can ingest it."},
 	{Silent, "Not findable", "bad", "MISSING cannot be found: an indexer that has it does not answer."},
 }
 

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/store/internal/database"
 )
@@ -82,13 +84,15 @@ func (x *Index) compactions() int {
 
 func (x *Index) eventListener() *pebble.EventListener {
 	log := x.cfg.Logger
+	// Pebble retries a failed compaction immediately, and does not report its eventual success.
+	warnings := &rate.Sometimes{Interval: time.Minute}
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
 			x.metrics.backgroundErrors.Inc()
 			if isDamage(err) {
 				x.metDamage()
 			}
-			log.Warn("background work of the postings failed, it is tried again", "err", err)
+			warnings.Do(func() { log.Warn("background work of the postings failed and will be retried", "err", err) })
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) { x.sawDamage(fmt.Errorf("%s: %w", info.Path, info.Details)) },
 	}

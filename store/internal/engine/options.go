@@ -1,8 +1,11 @@
 package engine
 
 import (
+	"time"
+
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/postings"
@@ -44,10 +47,12 @@ func (s *DB) PebbleOptions() *pebble.Options {
 
 func (s *DB) eventListener() *pebble.EventListener {
 	log := s.Config.Logger
+	// Pebble retries a failed compaction immediately, and does not report its eventual success.
+	warnings := &rate.Sometimes{Interval: time.Minute}
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
 			s.Metrics.backgroundErrors.Inc()
-			log.Warn("background work of the database failed, it is tried again", "err", err)
+			warnings.Do(func() { log.Warn("background work of the database failed and will be retried", "err", err) })
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.Metrics.backgroundErrors.Inc()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -62,7 +63,8 @@ func (s *DB) watch(ctx context.Context) {
 			delay = s.Config.HealMin
 		}
 		s.pause()
-		for !wait.For(ctx, delay) || !s.tryRecovery(cause) {
+		var reopens wait.Streak
+		for !wait.For(ctx, delay) || !s.tryRecovery(cause, &reopens) {
 			if ctx.Err() != nil {
 				s.Disk.endPause()
 				return
@@ -109,13 +111,14 @@ func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Co
 }
 
 // tryRecovery makes one recovery attempt and reports whether it succeeded.
-func (s *DB) tryRecovery(cause error) bool {
+func (s *DB) tryRecovery(cause error, reopens *wait.Streak) bool {
 	if err := s.probe(cause); err != nil {
 		s.Config.Logger.Debug("disk is not well yet", "dir", s.Config.Dir, "err", err)
 		return false
 	}
 	if err := s.reopen(cause); err != nil {
-		s.Config.Logger.Warn("store could not be reopened, it is tried again", "dir", s.Config.Dir, "err", err)
+		level := reopens.Fail(slog.LevelWarn)
+		s.Config.Logger.Log(context.Background(), level, "reopening the store failed and will be retried", "dir", s.Config.Dir, "err", err)
 		return false
 	}
 	return true
