@@ -90,14 +90,17 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 			}
 			return err
 		})
-		worst := 0
-		now, _ := o.conditions(name)
-		for _, severity := range now {
-			worst = max(worst, exitOf[severity])
-		}
-		if r := command(o.t, "health", "--admin", o.daemons[name]); r.code != worst || !strings.Contains(r.stdout, code) {
-			o.t.Errorf("signpost health of %s: status %d, want %d, and to read %s\n%s%s", name, r.code, worst, code, r.stdout, r.stderr)
-		}
+		eventually(o.t, "signpost health agrees with "+name, func() error { // a further condition may begin between the two requests
+			worst := 0
+			now, _ := o.conditions(name)
+			for _, severity := range now {
+				worst = max(worst, exitOf[severity])
+			}
+			if r := command(o.t, "health", "--admin", o.daemons[name]); r.code != worst || !strings.Contains(r.stdout, code) {
+				return fmt.Errorf("got status %d, want %d and the code %s\n%s%s", r.code, worst, code, r.stdout, r.stderr)
+			}
+			return nil
+		})
 	}
 	o.t.Logf("%v: after %v", codes, time.Since(began).Round(time.Millisecond))
 	return fault{o.healthy, scrape(o.t, o.daemons), time.Since(began)}
@@ -312,7 +315,8 @@ func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--denylist", list, "--listen-p2p", anyPort, "--mirror", filepath.Join(dir, "mirror"))
 	p := &pool{dir: dir, file: writePool(t, dir, ix)}
 	primary := spawn(t, dir, "primary", "assigner", "--listen", anyPort, "--pool", p.file, "--listen-p2p", "none", "--listen-admin", "none")
-	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"), "--standby-for", primary.ready().HTTP)
+	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"),
+		"--standby-for", primary.ready().HTTP)
 	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--assigner", p.announce, "--denylist", list,
 		"--index-secret", filepath.Join(ix.dir, "index-secret"), "--listen-metrics", anyPort).ready()
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin, "assigner": p.assigner.ready().Metrics, "frontend": fe.Metrics}}

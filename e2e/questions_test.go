@@ -181,17 +181,17 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 			}
 		}
 		told := command(t, "health", p.admin).stdout
-		verdict, _, _ := strings.Cut(told, "\n") // a second warning if the quota is near
-		warnings, _, _ := strings.Cut(verdict, " ")
+		verdict, _, _ := strings.Cut(told, "\n") // critical because lookups fail; also a warning if the quota is near
+		warnings := fmt.Sprint(strings.Count(verdict, "warning"))
 		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`,
 			`Time until full\s+\d.*\s+for `+filling+`.*\s+entire pool: (in|not within) `,
 			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+no response from `+hung, `(?s)Example Storage\s+Not reached.*?1 ad\b`,
 			`(?s)`+hung+` is down.*bound to it stay.*2 publishers cannot be found\.`, `Stale figures`)
-		says("signpost health", told, `^(1 warning|2 warnings)\n`, hung+` is down`, `backend-down`)
+		says("signpost health", told, `^1 critical(, 1 warning)?\n`, hung+` is down`, `backend-down`, `% of lookups fail`)
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
 			`slowest publisher is `+gone+`, waiting for `, `at most `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
 		panels, err := p.dashboard()
-		says("the dashboard", panels, `Is all well\? \| critical \| 0\n`, `Is all well\? \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
+		says("the dashboard", panels, `Is all well\? \| critical \| 1\n`, `Is all well\? \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
 			`When is the pool full\? \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Why are lookups slow\? \| `+p.hung.Find+` does not answer \| [0-9]`,
 			`Publishers that lag for more than half an hour \| `+filling+` \| 0\n`)
 		return errors.Join(append(errs, err)...)

@@ -87,7 +87,9 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 	q := f.currentQuality()
 	measured := make(map[string]frontends.Indexer)
 	for find, b := range q.Backends {
-		ix := frontends.Indexer{Find: find, State: frontends.IndexerOK, PerSecond: b.PerSecond, Seconds99: b.Seconds99, FailedShare: b.FailedShare}
+		ix := frontends.Indexer{
+			Find: find, State: frontends.IndexerOK, PerSecond: b.PerSecond, Seconds99: b.Seconds99, FailedShare: b.FailedShare,
+		}
 		if q.bad[find] >= badSamples {
 			ix.State = frontends.IndexerFailing
 		}

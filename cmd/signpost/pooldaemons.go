@@ -22,7 +22,8 @@ func daemonTable(s screen.Layout, p assigner.PoolPage) string {
 	for _, f := range p.Frontends {
 		row := []any{"frontend", f.Address, daemonState(f.State, f.State == frontends.Down, f.SilentSeconds), "", "", "", ""}
 		if f.State == frontends.Up {
-			row = append(row[:3], text.Rate(f.PerSecond), latency(f.Seconds99), frontends.Percent(f.FailedShare), frontends.Percent(f.PartialShare))
+			failed, partial := frontends.Percent(f.FailedShare), frontends.Percent(f.PartialShare)
+			row = append(row[:3], text.Rate(f.PerSecond), latency(f.Seconds99), failed, partial)
 		}
 		rows = append(rows, row)
 	}
