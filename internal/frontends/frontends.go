@@ -121,7 +121,7 @@ func (rs *Reports) makeRoom(now time.Time) bool {
 }
 
 // forget drops expired entries, and each dead frontend that another one has replaced, as when Kubernetes starts a pod
-// at a new address. A frontend that first reported after the dead one's last report replaces it, but only one.
+// at a new address. A frontend replaces at most one other, which fell silent before its first report and which it has outlived.
 func (rs *Reports) forget(now time.Time) {
 	for address, e := range rs.known {
 		silent := now.Sub(e.last)
@@ -133,7 +133,8 @@ func (rs *Reports) forget(now time.Time) {
 			continue
 		}
 		for other, successor := range rs.known {
-			if successor.state(now) == Up && successor.first.After(e.last) {
+			outlived := successor.last.Sub(e.last) > downAfter
+			if successor.state(now) == Up && successor.first.After(e.last) && outlived {
 				successor.first = e.first
 				rs.known[other] = successor
 				delete(rs.known, address)
