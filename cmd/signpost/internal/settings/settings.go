@@ -177,11 +177,14 @@ const hidden = "(hidden)"
 
 var (
 	// userInfo matches the user information in a URL, including a percent-encoded URL nested in another.
-	userInfo    = regexp.MustCompile(`(?i)(://|%3A%2F%2F)[^/@\s?#]*?(@|%40)`)
-	secretQuery = regexp.MustCompile(`(?i)([?&][^=&]*(?:token|secret|password|key|signature)[^=&]*=)[^&]*`)
+	userInfo = regexp.MustCompile(`(?i)(://|%3A%2F%2F)[^/@\s?#]*?(@|%40)`)
+	// bareUserInfo matches a user and password in front of a host without a scheme.
+	bareUserInfo = regexp.MustCompile(`(^|[,=\s])[^/@\s?#:,=]*:[^/\s?#]*@`)
+	secretQuery  = regexp.MustCompile(`(?i)([?&][^=&]*(?:token|secret|password|key|signature)[^=&]*=)[^&]*`)
 )
 
 func withoutSecrets(text string) string {
+	text = bareUserInfo.ReplaceAllString(text, "${1}"+hidden+"@")
 	return secretQuery.ReplaceAllString(userInfo.ReplaceAllString(text, "${1}"+hidden+"${2}"), "${1}"+hidden)
 }
 
