@@ -195,7 +195,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication, Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
 		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.operators.MergeMap(m, tokenFile) },
-		Pending:  func() bool { return a.operators.Roster.Pending() },
+		Pending:  a.pending,
 		Shared:   a.shared,
 		Absent:   func(now time.Time) int { return a.operators.Roster.Absent(now, cfg.Grace) },
 		Active:   func() (bool, <-chan struct{}) { return a.standby.State() },

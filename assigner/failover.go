@@ -26,6 +26,12 @@ func (a *Assigner) shared() bool {
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
+// pending reports whether added members are not in the pool yet. A name that cannot be resolved counts only for the grace
+// period, so that a typing error does not turn misses into 503 for ever.
+func (a *Assigner) pending() bool {
+	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
+}
+
 // bothActiveCheck returns the health check for another assigner that has been active together with this one for
 // longer than a handover.
 func (a *Assigner) bothActiveCheck() health.Check {

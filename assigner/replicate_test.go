@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -154,6 +155,53 @@ func TestAssignerMovesNothingWhenItsPartitionFromAllIndexersEnds(t *testing.T) {
 		time.Sleep(time.Minute)
 		if calls := s.calls(); calls != "none" {
 			t.Errorf("got calls\n%s\nwant none", calls)
+		}
+	})
+}
+
+// In a rolling upgrade, the pool map is all that indexers of an earlier release store.
+func TestReturningPrimaryLearnsMembersFromIndexersOfAnEarlierRelease(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "intents")
+	withPool(t, "a ours", func(t *testing.T, s *story) {
+		s.stop()
+		s.member([]string{"b", "ours"})
+		s.intents, s.ours["a"].state, s.ours["b"].state = file, nil, nil
+		s.mustStart()
+		time.Sleep(time.Second)
+		s.stop()
+
+		standby := &story{t: t, fakes: s.fakes, ours: s.ours, members: s.members}
+		standby.announces.StandbyFor = "http://primary.example"
+		standby.primary = func(context.Context, string) error { return admin.ErrUnavailable }
+		standby.mustStart()
+		time.Sleep(5 * time.Second)
+		standby.add("b")
+		standby.stop()
+
+		s.mustStart()
+		if page := s.poolPage(); len(page.Members) != 2 || s.assigner.intents.Lost() {
+			t.Errorf("the primary has the members %+v, want both", page.Members)
+		}
+	})
+}
+
+func TestAssignerWithoutItsFileFindsThePoolThroughARemovedIndexer(t *testing.T) {
+	withPool(t, "a ours valid-id", func(t *testing.T, s *story) {
+		s.add("b")
+		s.mustCommand(http.MethodDelete, operators.MembersPath+"?indexer="+url("admin", "a"), "")
+		time.Sleep(time.Minute)
+		s.add("c") // the removed indexer does not learn of this
+		s.stop()
+		s.setMode("b", isDown)
+		s.mustStart()
+		time.Sleep(time.Minute)
+		if page := s.poolPage(); !page.Incomplete {
+			t.Errorf("the members %+v are called complete, although only a removed indexer was read", page.Members)
+		}
+		s.setMode("b", up)
+		time.Sleep(time.Minute)
+		if page := s.poolPage(); page.Incomplete || len(page.Members) != 2 {
+			t.Errorf("got the members %+v, incomplete: %v; want b and c", page.Members, page.Incomplete)
 		}
 	})
 }

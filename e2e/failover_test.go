@@ -33,7 +33,7 @@ func startPairedAssigner(t *testing.T, dir, name, poolFile string, flags ...stri
 	}
 	a.process = spawn(t, dir, name, append([]string{
 		"assigner", "--listen", freeAddr(t), "--listen-admin", freeAddr(t), "--listen-p2p", "none", "--pool", poolFile,
-		"--poll-interval", "200ms", "--intents", filepath.Join(a.disk, "intents.txt"),
+		"--listen-metrics", anyPort, "--poll-interval", "200ms", "--intents", filepath.Join(a.disk, "intents.txt"),
 	}, flags...)...)
 	a.readyLine = a.ready()
 	return a
@@ -220,10 +220,12 @@ func TestTwoActiveAssignersAreReportedAndShareTheirCommands(t *testing.T) {
 	ix := startIndexer(t, dir, "indexer", "--assigned-only")
 	file := writePool(t, dir, ix)
 	primary := startPairedAssigner(t, dir, "primary", file)
-	var healed atomic.Bool
-	link := switchedProxy(t, primary.HTTP, healed.Load)
+	var cut atomic.Bool
+	link := switchedProxy(t, primary.HTTP, func() bool { return !cut.Load() })
 	standby := startPairedAssigner(t, dir, "standby", file, "--standby-for", link)
-	standby.awaitPassive(false)
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"primary": primary.Metrics}}
+	o.untilHealthy()
+	f := o.after(func() { cut.Store(true) }, map[string]string{"primary": "assigners-both-active"})
 	p, q := floodPeer(t, "p").String(), floodPeer(t, "q").String()
 	primary.run("replication", p, "2")
 	standby.run("replication", q, "3")
@@ -233,9 +235,30 @@ func TestTwoActiveAssignersAreReportedAndShareTheirCommands(t *testing.T) {
 			t.Errorf("%s has the intents %s, want both commands", a.name, got)
 		}
 	}
-	healed.Store(true)
+	cut.Store(false)
 	primary.awaitCondition("assigners-both-active", false)
 	standby.awaitCondition("assigners-both-active", false)
+	f.fires(t, dir, map[string][]string{"SignpostAssignersBothActive": {"primary"}})
+}
+
+func TestAlertsWhenAnIndexerCannotStoreThePoolMap(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "indexer", "--assigned-only")
+	a := startPairedAssigner(t, dir, "assigner", writePool(t, dir, ix))
+	a.awaitMembers(ix)
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": a.Metrics}}
+	o.untilHealthy()
+	obstacle := filepath.Join(ix.dir, ".poolmap.json.new") // the file that the indexer writes and renames
+	f := o.after(func() {
+		eventually(t, "a directory blocks the write", func() error { return os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700) })
+		a.run("rebalance", "off") // any change causes a write
+	}, map[string]string{"assigner": "pool-map-failed"})
+	if err := os.RemoveAll(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	a.awaitCondition("pool-map-failed", false)
+	f.fires(t, dir, map[string][]string{"SignpostPoolMapFailed": {"assigner"}})
 }
 
 func TestResumedPrimaryDoesNotServeItsOldMembers(t *testing.T) {

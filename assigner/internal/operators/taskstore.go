@@ -147,7 +147,8 @@ func firstUnfinished(tasks []Task) (Task, bool) {
 func (s *taskStore) Begin(t Task) (Task, error) {
 	err := s.change(func(tasks []Task) ([]Task, error) {
 		if a, ok := firstUnfinished(tasks); ok {
-			return nil, fmt.Errorf("%w: %s is %s: go on with it, or end it (signpost pool tasks end %s)", admin.ErrRefused, a.ID, a.State, a.ID)
+			return nil, fmt.Errorf("%w: %s is %s: go on with it, or end it (signpost pool tasks end %s)",
+				admin.ErrRefused, a.ID, a.State, a.ID)
 		}
 		last := 0
 		if len(tasks) > 0 {

@@ -34,8 +34,8 @@ type PoolPage struct {
 	Frontends []frontends.Frontend `json:",omitempty"`
 	// Passive is true while the assigner is a standby, and the other assigner answers.
 	Passive bool `json:",omitzero"`
-	// Incomplete is true if members may be missing: the assigner has lost the operators' requests,
-	// and an indexer that may know them does not answer.
+	// Incomplete is true if members may be missing: the assigner has not read the pool's current intents from the
+	// indexers, or has not applied them yet.
 	Incomplete bool `json:",omitzero"`
 }
 
