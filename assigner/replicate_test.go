@@ -122,7 +122,7 @@ func TestLostIndexerIsKnownToTheStandbyAndCanBeGivenUpThere(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, assigner := range []*story{s, standby} {
 			if m, _ := assigner.assigner.pool.Find("", b.id); !m.LostDisk {
-				t.Fatalf("an assigner sees %+v, want a lost indexer", m)
+				t.Fatalf("an assigner (passive: %v) has no lost indexer among %+v", assigner == standby, assigner.poolPage().Members)
 			}
 		}
 		standby.mustCommand(http.MethodDelete, operators.MembersPath+"?indexer="+b.id.String(), "")

@@ -248,10 +248,14 @@ func (p *Pool) startLook(n *Member, now time.Time) (look uint64, ix Client, old 
 	return n.looks, n.indexer, n.facts, n.earlier
 }
 
-// finishLook records what a look brought and returns when to look next.
+// finishLook records the result of a poll and returns the time until the next one. It ignores a member that has left
+// during the poll, which would otherwise displace the lost member that stands for its content.
 func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if n.stays.Err() != nil {
+		return p.cfg.PollInterval
+	}
 	defer p.tell(n, now)
 	if err == nil {
 		err = p.claimID(n, f, now)

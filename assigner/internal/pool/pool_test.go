@@ -85,3 +85,18 @@ func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
 		t.Error("one was forgotten, and the pool is said to be complete")
 	}
 }
+
+func TestPollThatEndsAfterARemovalDoesNotDropTheLostMember(t *testing.T) {
+	p, now := newPool(), time.Now()
+	p.SetMembers([]Connected{{PoolMember: admin.PoolMember{Admin: "http://a"}}}, now)
+	f := &Facts{ID: "indexer"}
+	f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
+	p.Learn("http://a", f, nil, now)
+	n := p.At("http://a")
+	look, _, _, _ := p.startLook(n, now)
+	p.SetMembers(nil, now)
+	p.finishLook(n, look, f, nil, now)
+	if m, _ := p.Find("", f.ID); !m.LostDisk {
+		t.Error("the pool has forgotten content that no member has")
+	}
+}
