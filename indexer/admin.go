@@ -21,41 +21,39 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// handoffTimeout bounds asking the frozen indexer what it knows.
+// handoffTimeout is the timeout for fetching the frozen indexer's providers.
 const handoffTimeout = 30 * time.Second
 
-// handoffPosition is the mark's position on the node that takes over: there is
-// room below it for nothing, and above it for every ad to come.
+// handoffPosition is the position of the progress mark on an indexer that takes over a chain. New advertisements get
+// higher positions.
 const handoffPosition = store.Position(1) << 32
 
-// local is the indexer as all interfaces of the admin API.
+// local implements the interfaces of package admin for an Indexer.
 type local struct{ ix *Indexer }
 
-// Admin is the indexer's part of the admin API that the reference implementation has
-// too.
+// Admin returns the part of the admin API that storetheindex also has.
 func (ix *Indexer) Admin() admin.Indexer { return local{ix} }
 
-// Roles is the API by which the assigner gives publishers to the indexer and takes
-// them away.
+// Roles returns the API through which the assigner assigns and withdraws publishers.
 func (ix *Indexer) Roles() admin.RoleKeeper { return local{ix} }
 
-// Node reports the state of the whole indexer, and freezes it.
+// Node returns the API that reports the indexer's overall state, and holds or unfreezes it.
 func (ix *Indexer) Node() admin.Node { return local{ix} }
 
-// Operator gives operators the indexer's store.
+// Operator returns the API for maintaining the indexer's store.
 func (ix *Indexer) Operator() admin.Operator { return local{ix} }
 
-// Registry gives operators the indexer's publishers, providers and policy.
+// Registry returns the API for the indexer's publishers, providers and policy.
 func (ix *Indexer) Registry() admin.Registry { return local{ix} }
 
-// IngestOperator gives operators the progress of each chain.
+// IngestOperator returns the API for inspecting and controlling the progress of each chain.
 func (ix *Indexer) IngestOperator() admin.IngestOperator { return local{ix} }
 
 func (a local) Status(context.Context) (admin.Status, error) {
 	return admin.Status{Frozen: a.ix.store.Frozen(), ID: a.ix.id, Usage: a.ix.disk.percent()}, nil
 }
 
-// assignerMode guards the calls that only an assigner makes.
+// assignerMode returns ErrNotAssigner unless the indexer accepts assignments.
 func (a local) assignerMode() error {
 	if !a.ix.cfg.AssignedOnly {
 		return admin.ErrNotAssigner
@@ -63,8 +61,8 @@ func (a local) assignerMode() error {
 	return nil
 }
 
-// Assigned lists the publishers that the indexer owns or holds, as the reference's list
-// keeps what a frozen node has.
+// Assigned lists the publishers that the indexer owns or holds. Held publishers are included because a frozen
+// storetheindex also keeps them in its list.
 func (a local) Assigned(context.Context) ([]admin.Assignment, error) {
 	if err := a.assignerMode(); err != nil {
 		return nil, err
@@ -76,8 +74,7 @@ func (a local) Assigned(context.Context) ([]admin.Assignment, error) {
 	return out, nil
 }
 
-// Preferred lists publishers with ingested ads that are not assigned and were
-// not unassigned in this run.
+// Preferred lists the unassigned publishers that have ingested ads, except those unassigned since the process started.
 func (a local) Preferred(context.Context) ([]peer.ID, error) {
 	if err := a.assignerMode(); err != nil {
 		return nil, err
@@ -102,7 +99,7 @@ func (a local) Assign(ctx context.Context, publisher peer.ID) error {
 	return frozenKind(a.open(ctx, []peer.ID{publisher})[publisher])
 }
 
-// frozenKind gives the error of a node that froze meanwhile its kind.
+// frozenKind converts store.ErrFrozen, which occurs if the indexer freezes during a call, to admin.ErrFrozen.
 func frozenKind(err error) error {
 	if errors.Is(err, store.ErrFrozen) {
 		return admin.ErrFrozen
@@ -126,9 +123,8 @@ func (a local) Unassign(_ context.Context, publisher peer.ID) error {
 	return nil
 }
 
-// Handoff takes over publisher from a frozen indexer: what that node knows of
-// its providers, the ad it stopped at, and the assignment are stored together;
-// then the chain is followed from there.
+// Handoff takes over publisher from a frozen indexer. It atomically stores that indexer's provider records, the ad at
+// which it stopped, and the assignment. It then follows the chain from that ad.
 func (a local) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) error {
 	if err := a.assignerMode(); err != nil {
 		return err
@@ -159,8 +155,8 @@ func (a local) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) 
 	return frozenKind(a.ix.takeOver([]store.Takeover{t}, []peer.AddrInfo{{ID: publisher, Addrs: addrs}})[0])
 }
 
-// frozenProviders asks the frozen node for the providers of publisher. Only
-// the path-less base of frozenURL is used, as the contract says.
+// frozenProviders fetches the providers of publisher from a frozen indexer. The handoff protocol uses only the scheme
+// and host of frozenURL.
 func frozenProviders(ctx context.Context, frozenURL string, publisher peer.ID) ([]find.ProviderInfo, error) {
 	u, err := api.ParseBaseURL(frozenURL)
 	if err != nil {

@@ -19,13 +19,13 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// maxSkipReason is that of the reference.
+// maxSkipReason is the maximum length of a skip reason, as in storetheindex.
 const maxSkipReason = 256
 
-// adStatus serves the status of advertisements, at the find and the ingest port.
+// adStatus returns the handler for the status of advertisements, which the find and ingest ports serve.
 func (ix *Indexer) adStatus() http.Handler { return adstatus.NewHandler(localStatus{ix}, ix.log) }
 
-// localStatus is what this indexer knows, as an adstatus.Source.
+// localStatus implements adstatus.Source for this indexer.
 type localStatus struct{ ix *Indexer }
 
 func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
@@ -56,7 +56,7 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 	return out, nil
 }
 
-// describe sets the state of an advertisement, in the fields of the reference and in ours.
+// describe sets the state of an advertisement, in both storetheindex's fields and Signpost's.
 func describe(a *adstatus.Ad, st store.AdState) {
 	a.Verdict, a.Reason, a.Time = st.Verdict.String(), st.Reason, st.Time
 	if t := st.Trouble; t.Attempts > 0 {
@@ -66,7 +66,7 @@ func describe(a *adstatus.Ad, st store.AdState) {
 	at := st.Time.UTC().Truncate(time.Microsecond)
 	switch {
 	case st.Verdict == store.MarkedDone:
-		// Another indexer may have its content.
+		// The state remains unknown, because another indexer may have the content.
 	case !st.Durable, st.Verdict == store.Pending:
 		a.State = adstatus.Pending
 	case st.Verdict == store.Rejected:
@@ -87,8 +87,8 @@ func (s localStatus) Publisher(_ context.Context, id peer.ID) (json.RawMessage, 
 	return json.Marshal(s.ix.publisherStatus(id, st))
 }
 
-// The indexer tries a publisher for a page once in triedFor, and takes probeWithin at
-// most, as a reader waits. maxTried bounds the publishers that it remembers.
+// Limits of the probes that web pages request. A publisher is probed at most once per triedFor. A probe times out after
+// probeWithin, because a user is waiting. maxTried limits the number of publishers that the rate limiter tracks.
 const (
 	triedFor    = time.Minute
 	probeWithin = 15 * time.Second
@@ -96,7 +96,7 @@ const (
 )
 
 func (s localStatus) Probe(ctx context.Context, id peer.ID) (found adstatus.Probed, err error) {
-	addrs := httpath.Parse(s.ix.store.PublisherAddrs(id)) // which have shown a signed head
+	addrs := httpath.Parse(s.ix.store.PublisherAddrs(id)) // only addresses that have served a signed head
 	if len(addrs) == 0 {
 		return found, adstatus.ErrNoAddress
 	}

@@ -32,51 +32,59 @@ import (
 )
 
 const (
-	// copyFile has the copy under way, in the data directory.
+	// copyFile, in the data directory, stores the state of the running copy.
 	copyFile = "copy.json"
-	// gatherFor is how long requests are collected: one read serves all publishers that come from one
-	// indexer. Requests that could not be met are looked at again after lookAgain.
+	// gatherFor is how long requests are collected before a copy starts, because one scan of the source serves all
+	// publishers that are copied from it. Unfulfilled requests are reconsidered after lookAgain.
 	gatherFor = 2 * time.Second
 	lookAgain = 30 * time.Second
-	// askWithin bounds the question to all members together.
+	// askWithin is the timeout for querying all members.
 	askWithin = 10 * time.Second
-	// openWithin bounds that question while the assigner waits.
+	// openWithin replaces askWithin while the assigner is waiting for a response.
 	openWithin = 2 * time.Second
-	// A copy that gets no further looks for another source after copyTries. Without one it is given up when it
-	// has waited for as long as it has run before, or for copyPatience.
+	// After copyTries attempts without progress, a copy is abandoned if another source exists. Otherwise it is
+	// abandoned once it has stalled for as long as it had been making progress, or for copyPatience if that is shorter.
 	copyTries    = 4
 	copyPatience = time.Hour
 )
 
-// Of a large indexer few multihashes come sooner from their publisher, if that answers: to fetch one
-// takes about as long as to read sourceReads of the other indexer. Tests change both.
+// A copy scans the source's whole index, so fetching a small part of a large source from its publishers is faster. A
+// source is large if it has more than largeSource postings. Fetching one multihash takes about as long as scanning
+// sourceReads postings. Tests change both values.
 var largeSource, sourceReads uint64 = 50_000_000, 64
 
-// copier has the content of publishers that is older than the indexer's ranges copied from other members
-// of the pool. If no member has the content, or the publisher is faster, the ingester fetches it.
+// copier backfills the content that precedes the indexer's ranges by copying it from other members of the pool. If no
+// member has the content, or the publisher is faster, the ingester fetches it instead.
+//
+// Backfill requests are stored durably as revisits (see fill). A single goroutine, run, repeats these steps:
+//
+//  1. choose asks all members which requested parts they have, and selects the member with the most.
+//  2. carryOut transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy
+//     resumes after a restart.
+//  3. finish records the parts as filled, except those whose request has changed in the meantime.
 type copier struct {
 	ix     *Indexer
 	client *copies.Client
 	served *copies.Handler
-	path   string        // of copyFile
-	wake   chan struct{} // capacity 1: something is requested
+	path   string        // path of copyFile
+	wake   chan struct{} // capacity 1; signals a new request
 
 	members atomic.Pointer[poolMembers]
-	now     atomic.Pointer[copies.Progress] // of the copy under way; nil: there is none
+	now     atomic.Pointer[copies.Progress] // progress of the running copy, or nil
 
 	unresponsive   sync.Map // peer IDs of the members whose last query failed
 	heightFailures wait.Streak
 	planFailures   wait.Streak
 }
 
-// poolMembers are the other members of the pool.
+// poolMembers describes the other members of the pool, according to the pool map.
 type poolMembers struct {
 	version    uint64             // of the pool map
-	replicas   int                // that the pool keeps by default
+	replicas   int                // the pool's default number of replicas
 	find       map[peer.ID]string // base URLs of their find APIs
-	publishers map[peer.ID]bool   // that some of them had
+	publishers map[peer.ID]bool   // publishers that at least one of them had
 	summary    bool               // the map does not list publishers, so any member may have any of them
-	alone      bool               // the pool has this indexer only
+	alone      bool               // this indexer is the only member
 }
 
 // mayHave reports whether another member may have content of the publisher.
@@ -104,13 +112,14 @@ func newCopier(ix *Indexer) *copier {
 		}
 		return 0
 	}))
-	if err := os.RemoveAll(filepath.Join(ix.cfg.DataDir, "lists")); err != nil { // of earlier releases
+	if err := os.RemoveAll(filepath.Join(ix.cfg.DataDir, "lists")); err != nil { // left by earlier releases
 		ix.log.Warn("old lists of chains not removed", "err", err)
 	}
 	return c
 }
 
-// copyToken shows that an indexer has the pool's index secret, without which hashes mean nothing.
+// copyToken returns the token that proves knowledge of the pool's index secret. Copied hashes are usable only with the
+// same secret.
 func copyToken(secret []byte) string {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("signpost copy"))
@@ -139,7 +148,8 @@ func (c *copier) setMap(poolMap admin.PoolMap) {
 	wait.Wake(c.wake)
 }
 
-// offers returns a function that says what another indexer needs to go on with a publisher, which stays open here.
+// offers returns a function that builds the offer with which another indexer can resume a publisher. Unlike Close, it
+// does not change this indexer's role.
 func (c *copier) offers() func(peer.ID) *admin.Offer {
 	byPublisher, registryErr := c.ix.store.ProvidersByPublisher()
 	return func(publisher peer.ID) *admin.Offer {
@@ -155,8 +165,8 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 	}
 }
 
-// fill requests what is older than the ranges of a publisher. If the indexer has the whole chain, that is
-// content which the chain no longer has.
+// fill requests the content that precedes the indexer's ranges of a publisher. If the indexer already has the whole
+// chain, it requests the off-chain content instead.
 func (c *copier) fill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
 	if err := c.ix.store.Backfill(publisher); err != nil {
@@ -169,7 +179,7 @@ func (c *copier) fill(publisher peer.ID) error {
 	return bulk.Of(c.ix.store).FillByCopy(publisher, w.Top.Ad, true)
 }
 
-// run copies until ctx ends.
+// run executes copies, one at a time, until ctx is done.
 func (c *copier) run(ctx context.Context) error {
 	defer c.client.HTTP.CloseIdleConnections()
 	for ctx.Err() == nil {
@@ -187,7 +197,8 @@ func (c *copier) run(ctx context.Context) error {
 	return nil
 }
 
-// wanted lists what is to be copied: what is requested, unless publishers serve it.
+// wanted lists the requested parts that should be copied: those marked for copying, and those whose publisher is
+// unavailable.
 func (c *copier) wanted() (all []copies.Part) {
 	st := c.ix.store
 	ids, err := st.Revisits()
@@ -203,14 +214,14 @@ func (c *copier) wanted() (all []copies.Part) {
 	return all
 }
 
-// away tells whether a publisher cannot be relied on for its content: it did not answer, did not serve
-// some block, or has no known address.
+// away reports whether a publisher cannot be relied on to serve its content, because it did not respond, failed to
+// serve a block, or has no known address.
 func (c *copier) away(publisher peer.ID) bool {
 	failure, _ := c.ix.store.PublisherError(publisher)
 	return failure != "" || unanswered(c.ix.book.state(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
 }
 
-// isWhole tells whether ranges lead from the first ad to the newest.
+// isWhole reports whether the ranges are contiguous from the first ad of the chain to the last range.
 func isWhole(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
 		if !r.From.Defined() || n == 0 || !ranges[n-1].To.Equals(r.From) {
@@ -220,14 +231,14 @@ func isWhole(ranges []store.Range) bool {
 	return false
 }
 
-// source is what a member has of what is wanted.
+// source is a member together with the requested parts that it has.
 type source struct {
 	id peer.ID
 	copies.Answer
 }
 
-// ask asks all members at once, and returns what those that answer have, the one with most parts first.
-// silent: some do not answer.
+// ask queries all members concurrently for the wanted parts. It returns those that responded, starting with the one
+// that has the most parts. silent reports whether any member failed to respond.
 func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, silent bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -251,11 +262,11 @@ func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.
 	return all, silent
 }
 
-// choose begins a copy from the member that has most of what is requested. The ingester fetches from the
-// publishers what no member has. The copy has no parts if there is nothing to copy.
+// choose plans a copy from the member that has the most requested parts, and leaves the parts that no member has to the
+// ingester. The result has no parts if there is nothing to copy.
 func (c *copier) choose(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
-	var failing []peer.ID // perhaps the indexer never got anything from these publishers
+	var failing []peer.ID // publishers from which the indexer may never have fetched anything
 	for _, a := range c.ix.store.Assignments() {
 		if a.Role == store.RoleOwner && c.away(a.Publisher) {
 			failing = append(failing, a.Publisher)
@@ -272,7 +283,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 		slow := slower(from.Answer)
 		for _, p := range from.Parts {
 			if slow && p.Left == 0 && !c.away(p.Publisher) {
-				continue // the publisher serves all of it, and sooner
+				continue // the publisher can serve all of it faster
 			}
 			if had[p.Publisher] = true; n == 0 {
 				cp.From, cp.Find, cp.Parts = from.id, c.members.Load().find[from.id], append(cp.Parts, p)
@@ -283,7 +294,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 	for _, w := range wanted {
 		var err error
 		switch {
-		case ctx.Err() != nil || w.OnlyLeft && silent: // only an indexer can have it
+		case ctx.Err() != nil || w.OnlyLeft && silent: // an unresponsive member may have the off-chain content
 		case had[w.Publisher]:
 			err = bulk.Of(c.ix.store).FillByCopy(w.Publisher, w.Top, true)
 		case w.OnlyLeft:
@@ -303,7 +314,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 	return cp
 }
 
-// slower tells whether all that an indexer has of what is wanted comes sooner from the publishers.
+// slower reports whether copying the parts in a would be slower than fetching them from their publishers.
 func slower(a copies.Answer) bool {
 	multihashes := uint64(0)
 	for _, p := range a.Parts {
@@ -312,7 +323,7 @@ func slower(a copies.Answer) bool {
 	return a.Postings > largeSource && multihashes < a.Postings/sourceReads
 }
 
-// carryOut copies until all is here, or another indexer has to be found.
+// carryOut runs a copy with retries, until it is complete or another source must be chosen.
 func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	log := c.ix.log.With("from", cp.From)
 	p := copies.NewProgress(cp.From, c.ix.id, len(cp.Parts))
@@ -334,7 +345,7 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 			err = c.finish(ctx, cp)
 		}
 		if ctx.Err() != nil {
-			return // the next start goes on
+			return // the copy resumes after the next start
 		}
 		if err == nil || errors.Is(err, copies.ErrNothing) {
 			break
@@ -352,24 +363,24 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Error("end of a copy not noted", "err", err)
 	}
-	wait.Wake(c.wake) // for what is older, or another source
+	wait.Wake(c.wake) // look for older parts, or for another source
 }
 
-// ended tells whether a part is not requested any more. If it is requested again, because the publisher was
-// closed or released meanwhile, the copy lacks what came then.
+// ended reports whether the request for a part no longer exists. A new request after the publisher was closed or
+// released does not count, because the running copy would lack what changed in between.
 func (c *copier) ended(p copies.Part) bool {
 	w, _, err := c.ix.store.Revisit(p.Publisher)
 	a, _ := c.ix.store.Assignment(p.Publisher)
 	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
 }
 
-// others tells whether another member has all that is being copied.
+// others reports whether a member other than the current source has all parts of cp.
 func (c *copier) others(ctx context.Context, cp *copies.Copy) bool {
 	all, _ := c.ask(ctx, askWithin, cp.Parts)
 	return slices.ContainsFunc(all, func(s source) bool { return s.id != cp.From && len(s.Parts) == len(cp.Parts) })
 }
 
-// finish notes that the parts of a copy are on disk.
+// finish records that the parts of a copy are durable.
 func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 	taken := make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {
@@ -382,26 +393,27 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 		if p.OnlyLeft {
 			taken[p.Publisher] = p.Left
 		}
-		if p.Behind { // there are removals that the other indexer did not know
+		if p.Behind { // the source has not seen the latest removals
 			c.ix.book.sync(peer.AddrInfo{ID: p.Publisher})
 		}
 	}
 	c.ix.log.Info("content is copied", "from", cp.From, "publishers", len(cp.Parts))
 	if len(taken) > 0 {
-		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil { // the assigner asks for it again then
+		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil { // on failure, the assigner requests the copy again
 			c.ix.log.Warn("the indexer does not know that its content was copied", "from", cp.From, "err", err)
 		}
 	}
 	return nil
 }
 
-// adopt makes the indexer the owner of publishers that are new here, from where another indexer stands,
-// which stays an owner. What is older is filled. Publishers that no indexer has anything of are left to the caller.
+// adopt makes the indexer an additional owner of publishers that are new to it. It resumes each chain from the progress
+// of the most advanced member, which keeps its role, and requests a backfill of the older content. It returns the
+// adopted publishers; the caller must handle those that no member has.
 func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
 	members := c.members.Load()
 	for _, id := range ids {
-		if ctx.Err() != nil || c.ix.store.Frozen() { // an indexer that leaves does not read on through a long list
+		if ctx.Err() != nil || c.ix.store.Frozen() { // stop early during shutdown, because the list may be long
 			return nil
 		}
 		if _, known, err := c.ix.store.Newest(id); err == nil && !known && members.mayHave(id) {
@@ -434,7 +446,7 @@ func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID)
 	return adopted
 }
 
-// progress tells of all copies under way, from here and to here.
+// progress returns the progress of all running copies, both outgoing and incoming.
 func (c *copier) progress() []admin.Copy {
 	all := c.served.Served()
 	if p := c.now.Load(); p != nil {

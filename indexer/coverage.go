@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Coverage tells the ranges that the indexer has, or had a second ago. All of them are on disk.
+// Coverage returns the indexer's ranges, all of which are durable. The result may be up to coverageAge old.
 func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	if err := r.assignerMode(); err != nil {
 		return admin.Coverage{}, err
@@ -23,20 +23,20 @@ func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	return said.Coverage, said.err
 }
 
-// covered is an answer, which is not to be changed.
+// covered is a cached result of coverage. It must not be modified.
 type covered struct {
 	admin.Coverage
 	err error
 }
 
-// coverageAge is how long an answer serves. Clients need no token for it.
+// coverageAge is how long the coverage is cached. The cache limits the cost of this unauthenticated endpoint.
 const coverageAge = time.Second
 
 func (r local) coverage() (admin.Coverage, error) {
 	frozen := r.ix.disk.frozen()
-	held := max(frozen.Held-coverageAge, 0) // the answer may be as old when a frontend gets it
+	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
-	// If the hold is shorter, frontends would rely on it after the indexer has taken content again.
+	// Frontends rely on Frozen for holdings.ReliedOn, so do not report a hold that ends before then.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
 	version, states, err := r.states("")
 	if err != nil {
@@ -51,7 +51,7 @@ func (r local) coverage() (admin.Coverage, error) {
 	}
 	for _, st := range states {
 		if r.ix.book.isGone(st.Publisher) {
-			continue // what it published was removed, and is not here again yet
+			continue // its content was removed and is not reindexed yet
 		}
 		p := admin.CoveredPublisher{
 			Publisher: st.Publisher, Role: roleOf(st.Role), Ranges: rangesOf(st.Ranges),
@@ -59,13 +59,13 @@ func (r local) coverage() (admin.Coverage, error) {
 			OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
 		}
 		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
-			p.Mark = p.Ranges[n-1].To // what came since was left out
+			p.Mark = p.Ranges[n-1].To // the content of later ads was skipped
 		}
 		if passed := cmp.Or(cidText(st.Passed.Ad), cidText(st.Ad)); passed != p.Mark {
 			p.Passed = passed
 		}
 		p.Also = text.All(st.Also())
-		// A frozen indexer skips the advertisements above its stand.
+		// A frozen indexer has no gaps to report, because it skips all ads after its reported progress.
 		if !c.Frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
 			r.gaps(&p)
 		}
@@ -74,7 +74,7 @@ func (r local) coverage() (admin.Coverage, error) {
 	return c, nil
 }
 
-// gaps adds what is known above the mark and not held.
+// gaps adds the ads above the mark that are known but not stored to p.Gaps.
 func (r local) gaps(p *admin.CoveredPublisher) {
 	progress := r.ix.store.DurableProgress(p.Publisher)
 	p.More = p.More || progress.Pending > len(progress.Holes)

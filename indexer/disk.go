@@ -16,13 +16,16 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// statTimeout is how long a check waits for a file system to report its usage. A healthy one answers within a millisecond.
+// statTimeout is how long a check waits for a file system to report its usage. A healthy one answers within a
+// millisecond.
 const statTimeout = 2 * time.Second
 
-// diskWatch measures usage and freezes the indexer when it reaches the limit. Nothing else sets or lifts the latch (frozen.go).
+// diskWatch measures disk usage, and freezes the indexer when it reaches the limit. It is the only component that
+// changes the frozen state; see frozen.go.
 //
-// statfs on a network file system can block indefinitely and cannot be canceled. Each volume is therefore measured by its own
-// goroutine, without holding mu, so a hung volume delays neither health checks, nor the other volumes, nor shutdown.
+// statfs on a network file system can block indefinitely and cannot be canceled. Each volume is therefore measured by
+// its own goroutine, without holding mu, so a hung volume delays neither health checks, nor the other volumes, nor
+// shutdown.
 type diskWatch struct {
 	latch   latch
 	log     *slog.Logger
@@ -30,23 +33,23 @@ type diskWatch struct {
 	metrics *diskMetrics
 
 	mu      sync.Mutex // serializes decisions; never held during a measurement
-	limit   float64    // percent; negative: none
+	limit   float64    // in percent; negative for no limit
 	volumes []*fileSystem
 	hold    hold
 
 	last atomic.Pointer[diskReport] // before the first check, its percent is -1
 }
 
-// diskReport is what a check has found. It is not changed any more.
+// diskReport is the immutable result of one check.
 type diskReport struct {
-	percent float64 // of the fullest
+	percent float64 // usage of the fullest volume
 	volumes []fileSystem
 	limit   float64 // as configured
 	near    bool
 	nearest string        // the usage and limit of a volume that is near its limit
-	left    time.Duration // until the limit
-	growing bool          // left is foreseen
-	trouble error         // usage was not measured, or the freeze not written to disk
+	left    time.Duration // estimated time until the limit is reached
+	growing bool          // left is valid
+	trouble error         // a measurement failed, or the freeze could not be stored
 }
 
 // effectiveLimit returns the usage, in percent, at which the fullest volume freezes the indexer. It is negative if the
@@ -73,7 +76,8 @@ func (r *diskReport) tightest() *fileSystem {
 	return tightest
 }
 
-// frozenWhy describes the current usage of an indexer that a full volume froze. It returns "" if no volume was measured.
+// frozenWhy describes the current usage of an indexer that a full volume froze. It returns "" if no volume was
+// measured.
 func (r *diskReport) frozenWhy() string {
 	if len(r.volumes) == 0 {
 		return ""
@@ -111,7 +115,7 @@ func newDiskWatch(ix *Indexer) (*diskWatch, error) {
 	return d, nil
 }
 
-// setLimit holds from the next check on; what is frozen stays so.
+// setLimit changes the limit, starting with the next check. It does not unfreeze the indexer.
 func (d *diskWatch) setLimit(percent float64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -148,8 +152,8 @@ type measurement struct {
 	done    chan struct{} // closed after the result is stored in the volume
 }
 
-// measure updates the usage of all volumes. It waits for each until statTimeout after its measurement started, so a hung volume
-// delays only the first call. The caller must not hold mu.
+// measure updates the usage of all volumes. It waits for each until statTimeout after its measurement started, so a
+// hung volume delays only the first call. The caller must not hold mu.
 func (d *diskWatch) measure() {
 	d.mu.Lock()
 	var running []*measurement
@@ -210,7 +214,7 @@ func (d *diskWatch) unmeasured() error {
 	return errors.Join(errs...)
 }
 
-// report makes known what a check has found. The caller holds mu.
+// report publishes the result of a check in d.last and in the metrics. The caller holds mu.
 func (d *diskWatch) report(trouble error) {
 	r := &diskReport{percent: -1, limit: d.limit, trouble: trouble}
 	for _, v := range d.volumes {
@@ -231,7 +235,7 @@ func (d *diskWatch) report(trouble error) {
 	d.metrics.show(r)
 }
 
-// full says why the node has to freeze; "" if it need not. The caller holds mu.
+// full returns the reason why the indexer must freeze, or "" if no volume is full. The caller holds mu.
 func (d *diskWatch) full() string {
 	for _, v := range d.volumes {
 		if why := v.full(d.limit); why != "" {
@@ -241,5 +245,5 @@ func (d *diskWatch) full() string {
 	return ""
 }
 
-// percent is the last measurement; -1 if there is none.
+// percent returns the last measured usage, or -1 if there is none.
 func (d *diskWatch) percent() float64 { return d.last.Load().percent }

@@ -12,12 +12,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// fileSystem is one that the node writes to, or the quota of its data
-// directory, and how fast it fills.
+// fileSystem tracks the usage and growth of a volume: either a file system that the indexer writes to, or the quota of
+// its data directory.
 type fileSystem struct {
-	dirs    []string // on it; the first one names it
+	dirs    []string // directories on the volume; the first is used as its name
 	quota   bool
-	minFree uint64 // bytes to stay free; not of a quota
+	minFree uint64 // the reserve in bytes; 0 for a quota
 
 	usage  disk.UsageStat // in bytes
 	known  bool           // usage was measured
@@ -27,7 +27,7 @@ type fileSystem struct {
 	err       error        // of the last measurement that returned
 }
 
-// size is what percent are of.
+// size returns the capacity to which percentages refer.
 func (v *fileSystem) size() float64 {
 	if v.quota {
 		return float64(v.usage.Total)
@@ -35,7 +35,7 @@ func (v *fileSystem) size() float64 {
 	return float64(v.usage.Used) + float64(v.usage.Free)
 }
 
-// percent is the part in use; above 100 only of a quota.
+// percent returns the usage in percent. Only a quota can exceed 100.
 func (v *fileSystem) percent() float64 {
 	if v.size() == 0 {
 		return 100
@@ -48,8 +48,8 @@ func (v *fileSystem) bounds() admin.Disk {
 	return admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree}
 }
 
-// room returns the number of bytes that can be written until the indexer freezes, given the configured limit in percent.
-// It is 0 or less when v is full.
+// room returns the number of bytes that can be written until the indexer freezes, given the configured limit in
+// percent. It is 0 or less when v is full.
 func (v *fileSystem) room(limit float64) float64 {
 	switch {
 	case limit < 0:
@@ -75,8 +75,8 @@ func (v *fileSystem) describe(limit float64) (admin.FrozenBy, string) {
 		v.dirs[0], v.percent(), free, limit)
 }
 
-// full returns the reason to freeze because of v, in the form that the latch stores: an admin.FrozenBy, a colon
-// and a description. It returns "" if v has room.
+// full returns the reason to freeze because of v, in the form that the store keeps: an admin.FrozenBy, a colon and a
+// description. It returns "" if v has room.
 func (v *fileSystem) full(limit float64) string {
 	if !v.known || v.room(limit) > 0 {
 		return ""
@@ -85,19 +85,20 @@ func (v *fileSystem) full(limit float64) string {
 	return string(by) + ": " + description
 }
 
-// diskCheckEvery is how often usage is measured, which takes a part of a millisecond.
+// diskCheckEvery is the interval between measurements, each of which takes less than a millisecond.
 const diskCheckEvery = 250 * time.Millisecond
 
-// When the node is said to be near its limit, and when no more.
+// Thresholds for the warning that a volume is near its limit. The warning clears at higher thresholds, so that it does
+// not flap.
 const (
-	nearPart  = 0.10 // of the size, left until the limit
+	nearPart  = 0.10 // remaining room, as a fraction of the size
 	nearTime  = 10 * time.Minute
-	nearDay   = 24 * time.Hour // of growth that was watched for nearTime
+	nearDay   = 24 * time.Hour // replaces nearTime once growth has been observed for nearTime
 	clearPart = 0.12
-	clearMore = 2 // times as much time
+	clearMore = 2 // factor on the time threshold
 )
 
-// near says whether v comes close to the limit; was, whether it was so before.
+// near reports whether v is close to its limit. was is the previous result.
 func (v *fileSystem) near(limit float64, was bool) bool {
 	part, patience := nearPart, nearTime
 	if v.growth.watched() >= nearTime {
@@ -113,7 +114,7 @@ func (v *fileSystem) near(limit float64, was bool) bool {
 	return v.room(limit) < part*v.size() || growing && left < patience
 }
 
-// joined makes one of those that are on the same device.
+// joined merges the entries that are on the same device.
 func joined(all []*fileSystem, device func(dir string) (string, error)) (volumes []*fileSystem, err error) {
 	on := make(map[string]*fileSystem)
 	for _, v := range all {
@@ -130,10 +131,10 @@ func joined(all []*fileSystem, device func(dir string) (string, error)) (volumes
 	return volumes, nil
 }
 
-// mirrorMinFree is what must be free where a mirror is, bytes.
+// mirrorMinFree is the reserve, in bytes, on the file system of a mirror.
 const mirrorMinFree = 256 << 20
 
-// deviceOf names the file system dir is on.
+// deviceOf returns an identifier for the file system that contains dir.
 func deviceOf(dir string) (string, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil {

@@ -6,47 +6,47 @@ import (
 )
 
 const (
-	// paceOver is the time the rate is averaged over: compactions, which make a
-	// store larger and then smaller, take less.
+	// paceOver is the time constant of the short-term growth rate. It is longer than a compaction, which temporarily
+	// enlarges the store.
 	paceOver = time.Minute
-	// forecastOver is the time over which growth is averaged to foresee its end, so
-	// that a minute without content does not change a forecast of days.
+	// forecastOver is the time constant of the long-term growth rate. It keeps one idle minute from changing a forecast
+	// of several days.
 	forecastOver = time.Hour
-	// forecastSoon: if the disk is full sooner than that, the average of an hour tells too late.
+	// forecastSoon is the horizon within which the short-term rate is used, because the long-term rate would react too
+	// late.
 	forecastSoon = 20 * time.Minute
-	// forecastMin is how long growth must have been seen to be foreseen.
+	// forecastMin is the minimum observation time for a forecast.
 	forecastMin = 5 * time.Second
-	// forecastMax is how far ahead a forecast looks.
+	// forecastMax is the maximum horizon of a forecast.
 	forecastMax = 365 * 24 * time.Hour
 )
 
-// forecast tells from values seen over time how fast they grow, and when they
-// will have grown by so much. It knows no clock.
+// forecast estimates the growth rate of a sampled value, and the time until it has grown by a given amount. The caller
+// supplies all timestamps.
 type forecast struct {
 	first, at    time.Time
 	value        float64
 	seen         int
-	minute, hour mean // of the rate, over paceOver and forecastOver
+	minute, hour mean // the rate, averaged over paceOver and forecastOver
 }
 
-// mean is one that fades. The zero value has seen nothing.
+// mean is an exponentially weighted moving average. The zero value has no samples.
 type mean struct{ sum, weight float64 }
 
-// fade has all values so far count less, as the given time has passed. After the time constant
-// over, they count a third.
+// fade decays the weight of all samples by the elapsed time passed. After the time constant over, their weight is 1/e.
 func (m *mean) fade(passed, over time.Duration) {
 	kept := math.Exp(-passed.Seconds() / over.Seconds())
 	m.sum, m.weight = kept*m.sum, kept*m.weight
 }
 
-// add fades, and adds a value that held for the time that has passed.
+// add decays the average, and adds a value that was in effect for the duration passed.
 func (m *mean) add(value float64, passed, over time.Duration) {
 	m.fade(passed, over)
 	weight := -math.Expm1(-passed.Seconds() / over.Seconds())
 	m.sum, m.weight = m.sum+weight*value, m.weight+weight
 }
 
-// value is 0 if nothing was seen.
+// value returns the average, or 0 if there are no samples.
 func (m mean) value() float64 {
 	if m.weight == 0 {
 		return 0
@@ -54,7 +54,7 @@ func (m mean) value() float64 {
 	return m.sum / m.weight
 }
 
-// add adds a value. One that is not later than the last is passed over.
+// add records a sample. It ignores a sample that is not later than the previous one.
 func (f *forecast) add(at time.Time, value float64) {
 	passed := at.Sub(f.at)
 	switch {
@@ -70,15 +70,14 @@ func (f *forecast) add(at time.Time, value float64) {
 	f.at, f.value, f.seen = at, value, f.seen+1
 }
 
-// watched is for how long values were seen.
+// watched returns the time between the first and the last sample.
 func (f *forecast) watched() time.Duration { return f.at.Sub(f.first) }
 
-// rate is the growth of the last minute, units a second; 0 as long as it is not known.
+// rate returns the short-term growth per second, or 0 if it is not known yet.
 func (f *forecast) rate() float64 { return f.minute.value() }
 
-// until is when room will be used up at the growth of the last hour, or at that of
-// the last minute if this would do it within forecastSoon. False if there is no growth
-// that would do it in a year, or it was not watched for long enough.
+// until returns the time until room is used up. It uses the long-term rate, unless the short-term rate would use up
+// room within forecastSoon. It returns false if that time exceeds forecastMax, or if there are too few samples.
 func (f *forecast) until(room float64) (time.Duration, bool) {
 	if room <= 0 {
 		return 0, true

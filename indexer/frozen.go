@@ -12,10 +12,10 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// The store knows whether it is frozen. Here is what freezes it: a full disk (disk.go), an operator,
-// or a restart (restarting.go); and what all APIs and the health conditions say of it.
+// The store persists the frozen state. This file changes that state, because of a full disk (disk.go), an operator's
+// request or a restart (restarting.go). It also derives the description that all APIs and health conditions share.
 
-// latch is what the watch decides about; a store is one.
+// latch is the part of the store that diskWatch needs. It holds the frozen state.
 type latch interface {
 	Frozen() bool
 	FrozenSince() (at time.Time, why string)
@@ -24,14 +24,14 @@ type latch interface {
 	DiskUsage() int64
 }
 
-// frozenState is what the indexer says of being frozen. It is zero if the indexer is not.
+// frozenState describes why and since when the indexer is frozen. It is zero if the indexer is not frozen.
 type frozenState struct {
 	Frozen bool
 	Since  time.Time
 	Reason string         // as the store keeps it: By, a colon and the original Why
 	By     admin.FrozenBy // empty if an old release froze the indexer, as is Why
 	Why    string
-	Held   time.Duration // the indexer cannot be unfrozen for so long
+	Held   time.Duration // remaining time in which the indexer cannot be unfrozen
 }
 
 func (d *diskWatch) frozen() (s frozenState) {
@@ -51,7 +51,7 @@ func (d *diskWatch) frozen() (s frozenState) {
 	return s
 }
 
-// freeze sets the latch unless it is set. The caller holds mu.
+// freeze freezes the indexer, unless it is already frozen. The caller holds mu.
 func (d *diskWatch) freeze(why string) error {
 	if d.latch.Frozen() {
 		return nil
@@ -63,14 +63,14 @@ func (d *diskWatch) freeze(why string) error {
 	return nil
 }
 
-// freezeOnRequest sets the latch unless it is set.
+// freezeOnRequest freezes the indexer for an operator or the assigner, unless it is already frozen.
 func (d *diskWatch) freezeOnRequest() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.freeze(string(admin.FrozenByRequest) + ": an operator asked for it")
 }
 
-// unfreeze lifts the latch, unless the indexer is held, a volume cannot be measured, or it would freeze again immediately.
+// unfreeze unfreezes the indexer, unless it is held, a volume cannot be measured, or it would freeze again immediately.
 func (d *diskWatch) unfreeze() error {
 	d.measure()
 	d.mu.Lock()
@@ -96,8 +96,8 @@ func (d *diskWatch) unfreeze() error {
 	return nil
 }
 
-// holdFile is the promise to stay frozen, in the data directory. Frontends rely
-// on it while the node does not run: one that cannot be read stops the start.
+// holdFile, in the data directory, stores the hold. Frontends rely on a hold even while the indexer is down, so the
+// indexer refuses to start if the file is unreadable.
 const holdFile = "hold.json"
 
 // hold is a promise to stay frozen until a time. The zero value promises nothing.
@@ -143,8 +143,8 @@ func (h hold) left(now time.Time) time.Duration {
 	return max(h.Until.Sub(now), 0)
 }
 
-// holdFor freezes the node, if it is not frozen, and promises that it stays so
-// for a time. Both are on disk when it returns nil.
+// holdFor freezes the indexer if necessary, and promises that it stays frozen for length. It never shortens an existing
+// hold. Both changes are durable when it returns nil.
 func (d *diskWatch) holdFor(length time.Duration, reason string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

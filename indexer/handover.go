@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Close makes the node a holder. What the offers say is on disk when Close returns.
+// Close makes the indexer a holder of the publishers. The progress in the offers is durable when Close returns.
 func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, error) {
 	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 	return o, nil
 }
 
-// TakeOver makes the node the owner of publishers another has closed.
+// TakeOver makes the indexer the owner of publishers that another indexer has closed.
 func (r local) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome, error) {
 	if err := r.batchMode(len(t.Offers)); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (r local) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome, e
 	return r.outcomes(publishers, errs), nil
 }
 
-// takeOver makes the indexer the owner of publishers, and follows their chains from the marks on.
+// takeOver makes the indexer the owner of publishers, and resumes their chains from the given marks.
 func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []error {
 	errs := ix.store.TakeOver(batch)
 	for n, t := range batch {
@@ -95,8 +95,7 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 			continue
 		}
 		ix.book.assigned(t.Publisher)
-		// A sync that began before the takeover has the positions of then, which are
-		// below the mark now. It would pass new ads over.
+		// A sync that started before the takeover uses positions that are now below the mark, so it would skip new ads.
 		ix.ingester.Forget(t.Publisher)
 		ix.log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
 		ix.book.sync(infos[n])
@@ -104,7 +103,7 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 	return errs
 }
 
-// takeover is an offer as the store takes it, and where the publisher is.
+// takeover validates an offer, and converts it to a store.Takeover and the publisher's addresses.
 func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info peer.AddrInfo, err error) {
 	t = store.Takeover{Publisher: o.Publisher, From: from, Time: time.Now(), Height: o.Height}
 	info.ID = o.Publisher
@@ -142,8 +141,8 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 	return t, info, nil
 }
 
-// offered turns what another indexer says of a publisher's providers into registry entries, the mark to go on
-// from (zero: the whole chain is new here) and where to fetch from.
+// offered converts another indexer's provider records for a publisher to store entries. It also returns the publisher's
+// addresses and the mark from which to resume, which is zero if the whole chain must be ingested.
 func (ix *Indexer) offered(publisher peer.ID, infos []find.ProviderInfo) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
 	for _, info := range infos {
 		if info.Publisher == nil || info.Publisher.ID != publisher {
@@ -162,8 +161,8 @@ func (ix *Indexer) offered(publisher peer.ID, infos []find.ProviderInfo) (provid
 				p.Extended = new(extendedSet(false, x.Providers, x.Metadatas))
 			}
 			for _, c := range x.Contextual {
-				// Indexers that send context IDs only as JSON strings replace each invalid byte with the three bytes of U+FFFD.
-				// No content has such an ID, and refusing it would block the handoff for ever.
+				// Indexers that send context IDs only as JSON strings replace each invalid byte with the three bytes of
+				// U+FFFD. No content has such an ID, and refusing it would block the handoff for ever.
 				if len(c.ContextID) > store.MaxContextIDBytes {
 					ix.log.Warn("extended providers of a context are left out: the other indexer did not send its binary ID intact",
 						"provider", p.ID)

@@ -12,16 +12,15 @@ import (
 )
 
 const (
-	// durableLagLong is how long commits may wait for their sync.
+	// durableLagLong is how long a commit may wait for its sync before the store is reported as slow.
 	durableLagLong = 5 * time.Second
-	// lately is how long ago what happened is still worth a condition.
+	// lately is how long a condition persists after the last event that caused it.
 	lately = 10 * time.Minute
-	// unfetchedTries is how often an announced publisher fails until that is worth a
-	// condition.
+	// unfetchedTries is the number of failures after which an announced publisher is reported as never fetched.
 	unfetchedTries = 4
 )
 
-// newBoard joins what this node looks at.
+// newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
 	checks := []health.Check{
 		{Code: health.DiskFilling, Look: ix.diskFilling},
@@ -74,7 +73,7 @@ func (ix *Indexer) diskFilling(time.Time) string {
 
 func (ix *Indexer) frozen(time.Time) string {
 	s := ix.disk.frozen()
-	if !s.Frozen || s.Held > 0 { // held for a restart, it takes content again by itself
+	if !s.Frozen || s.Held > 0 { // a hold for a restart ends automatically
 		return ""
 	}
 	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), cmp.Or(s.Why, s.Reason))
@@ -96,7 +95,7 @@ func (ix *Indexer) storeSlow(time.Time) string {
 	return fmt.Sprintf("the oldest commit has waited for %s", c.DurableLag.Round(time.Second))
 }
 
-// unfetched names the announced publishers that were tried in vain for some seconds.
+// unfetched describes the announced publishers that have repeatedly failed and were never fetched.
 func (ix *Indexer) unfetched(time.Time) string {
 	u := ix.ingester.Unfetched()
 	if u.Failures < unfetchedTries {
@@ -109,8 +108,7 @@ func (ix *Indexer) unfetched(time.Time) string {
 	return detail
 }
 
-// unreachable says in words that less than half of the publishers tried lately
-// were reached.
+// unreachable returns the condition's detail if fewer than half of the recently contacted publishers responded.
 func (b *publisherBook) unreachable(now time.Time) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -20,16 +20,16 @@ import (
 
 const (
 	importTimeout = 60 * time.Second
-	// maxImported bounds the providers taken over by one request.
+	// maxImported is the maximum number of providers that one request imports.
 	maxImported = 10_000
-	// maxImportedAddrs bounds the addresses taken over of a publisher.
+	// maxImportedAddrs is the maximum number of addresses that are imported for a publisher.
 	maxImportedAddrs = 4
-	// maxImportedBytes bounds the list, which is read into memory: some 3 KB for each of
-	// maxImported.
+	// maxImportedBytes limits the provider list, which is read into memory. It allows about 3 KB for each of
+	// maxImported providers.
 	maxImportedBytes = 32 << 20
 )
 
-// shortBodies fails to read more than maxImportedBytes of an answer.
+// shortBodies is a transport that limits response bodies to maxImportedBytes.
 type shortBodies struct{ http.RoundTripper }
 
 func (s shortBodies) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -40,10 +40,8 @@ func (s shortBodies) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// ImportProviders takes over the address book of another indexer: providers
-// this one does not know, with their publishers, which are then synced. What
-// that indexer says of ads and extended providers is not believed; it comes
-// with the chains.
+// ImportProviders registers the unknown providers of another indexer with their publishers, and syncs those publishers.
+// It does not trust that indexer's advertisements and extended providers, which come from the chains instead.
 func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 	ix := r.ix
 	if ix.cfg.AssignedOnly {
@@ -89,8 +87,7 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 	return nil
 }
 
-// importProvider registers a provider that is not known and may be, and has
-// its publisher synced.
+// importProvider registers a provider if it is new and the policy allows it, and starts a sync of its publisher.
 func (ix *Indexer) importProvider(info find.ProviderInfo) (taken bool, err error) {
 	id, publisher := info.AddrInfo.ID, info.Publisher
 	if id == "" || publisher == nil || len(publisher.Addrs) == 0 || !ix.policy.Load().mayPublish(publisher.ID, id) {
@@ -100,7 +97,7 @@ func (ix *Indexer) importProvider(info find.ProviderInfo) (taken bool, err error
 		return false, err
 	}
 	entry := store.Provider{ID: id, Addrs: text.All(info.AddrInfo.Addrs), Publisher: publisher.ID}
-	if len(ix.store.PublisherAddrs(publisher.ID)) == 0 { // what the publisher itself has shown is worth more
+	if len(ix.store.PublisherAddrs(publisher.ID)) == 0 { // never replace addresses that the publisher has proven
 		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), maxImportedAddrs)])
 	}
 	err = ix.store.RegisterProvider(entry)

@@ -11,13 +11,13 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// localKeys is the store as a filter.Source.
+// localKeys adapts the store to filter.Source.
 type localKeys struct {
 	*store.Store
 	restored *restored
 }
 
-// OpenKeys has frontends wait as long as a key that is not here says nothing.
+// OpenKeys fails while a restored indexer is catching up, because a missing fingerprint proves nothing until then.
 func (k localKeys) OpenKeys(ctx context.Context, follower string) (filter.Opened, error) {
 	if err := k.restored.miss(); err != nil {
 		return filter.Opened{}, fmt.Errorf("%w: %w", filter.ErrGone, err)
@@ -39,7 +39,8 @@ func (k localKeys) FollowKeys(ctx context.Context, epoch, follower string, from 
 	return keys, lease, err
 }
 
-// keysToken is what frontends with the secret show; "": they get nothing for it.
+// keysToken returns the token with which frontends prove that they have the index secret. It returns "" if the indexer
+// does not serve fingerprints.
 func (ix *Indexer) keysToken() string {
 	if len(ix.cfg.IndexSecret) == 0 || ix.cfg.NoFilter {
 		return ""

@@ -16,47 +16,46 @@ import (
 )
 
 const (
-	// lagEvery is the time between two looks at how far all publishers are.
+	// lagEvery is the interval at which the lag of all publishers is measured.
 	lagEvery = 5 * time.Second
-	// laggingAfter is how long a publisher's mark may stand with ads waiting.
+	// laggingAfter is how long a mark may stall with pending ads before the publisher is reported as lagging.
 	laggingAfter = 30 * time.Minute
-	// laggardsShown bounds the publishers that metrics name.
+	// laggardsShown is the maximum number of publishers with their own lag metric.
 	laggardsShown = 20
 )
 
-// behind is a publisher of which something is known and not applied.
+// behind describes a publisher with known ads that are not yet applied.
 type behind struct {
 	publisher peer.ID
-	since     time.Time     // the mark has not moved since
-	lag       time.Duration // from then to the report
+	since     time.Time     // when the mark stalled
+	lag       time.Duration // time from since to the report
 	mark      cid.Cid
-	pending   int     // ads
-	gap       cid.Cid // where its chain breaks off, if it does
-	why       string  // there
+	pending   int     // number of pending ads
+	gap       cid.Cid // the ad at a gap in the chain, if any
+	why       string  // the error at that gap
 }
 
-// lagReport is how far behind publishers are, at some time. It is not changed.
+// lagReport is an immutable snapshot of the lag of all publishers.
 type lagReport struct {
 	of         map[peer.ID]behind
 	publishers int
 	behind     []behind // the longest lag first
-	pending    int      // ads of all
-	gaps       int      // publishers with one
+	pending    int      // total number of pending ads
+	gaps       int      // number of publishers with a gap
 }
 
-// lagWatch looks at all publishers again and again. Lag is counted from when a
-// publisher was first seen with something waiting at the mark it has; at the first
-// look, from when that mark was set.
+// lagWatch periodically measures the lag of all publishers. A publisher's lag starts when it is first observed with
+// pending work at its current mark. In the first measurement, it starts at the time of the mark.
 type lagWatch struct {
 	list     func() []peer.ID
 	progress func(peer.ID) store.Progress
-	awaited  func(peer.ID) bool // an announced ad waits, of which the store knows nothing yet
+	awaited  func(peer.ID) bool // whether an announced ad has not reached the store yet
 	metrics  *lagMetrics
 	now      func() time.Time
-	last     atomic.Pointer[lagReport] // nil: nothing was looked at yet
+	last     atomic.Pointer[lagReport] // nil before the first measurement
 }
 
-// measure makes a new report. One goroutine calls it.
+// measure replaces the report. It must not be called concurrently.
 func (s *lagWatch) measure(ctx context.Context) {
 	now, before := s.now(), s.result()
 	v := lagReport{of: make(map[peer.ID]behind)}
@@ -98,13 +97,13 @@ func (s *lagWatch) measure(ctx context.Context) {
 	s.last.Store(&v)
 }
 
-// result is the last report.
+// result returns the latest report.
 func (s *lagWatch) result() lagReport { return *cmp.Or(s.last.Load(), new(lagReport)) }
 
-// of is how long the mark of a publisher has stood while ads wait, at the last look.
+// of returns a publisher's lag in the latest report.
 func (s *lagWatch) of(publisher peer.ID) time.Duration { return s.result().of[publisher].lag }
 
-// lagging names the publishers that lag for too long, in words.
+// lagging describes the publishers whose lag has reached laggingAfter. It returns "" if there are none.
 func (v lagReport) lagging() string {
 	n := 0
 	for n < len(v.behind) && v.behind[n].lag >= laggingAfter {
@@ -117,7 +116,7 @@ func (v lagReport) lagging() string {
 	return fmt.Sprintf("%s; longest %s, for %s, with %s waiting", text.Count(n, "publisher"), b.publisher, b.lag.Round(time.Minute), text.Count(b.pending, "advertisement"))
 }
 
-// broken names the chains that break off, in words.
+// broken describes the publishers whose chains have a gap. It returns "" if there are none.
 func (v lagReport) broken() string {
 	for _, b := range v.behind {
 		if b.gap.Defined() {

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// meteringPath is the reference's. Like the list of providers it is public, without a token:
-	// proxies pass it on to public statistics.
+	// meteringPath is the same as in storetheindex. Like the provider list, it requires no token, because proxies
+	// forward it to public statistics sites.
 	meteringPath = "/metering/providers"
-	// meteringRest is how long counts stay, as a multiple of the time that it took to make them: so they
-	// cost a twentieth of a processor at most, however large the index is, and nothing while no client asks.
+	// meteringRest is how long the counts are cached, as a multiple of the time needed to compute them. Counting thus
+	// uses at most 5 % of one CPU regardless of the index size, and nothing while there are no requests.
 	meteringRest = 20
 )
 
-// metering has the fields of the reference. A removal is at once one of all multihashes of a context, so
-// none are Deleted.
+// metering is the response, in storetheindex's format. Deleted is always zero, because a removal takes effect for all
+// multihashes of a context at once.
 type metering struct {
 	MeasuredAt time.Time
 	Totals     struct{ Active, Deleted, Invalid meteredTotal }
@@ -36,13 +36,13 @@ type meteredProvider struct {
 	Multihashes, Slots, DeletedContexts uint64
 }
 
-// meter counts the multihashes of each provider when a request asks for them.
+// meter counts the multihashes of each provider on demand.
 type meter struct {
 	jobs *storeJobs
-	last atomic.Pointer[metering] // nil: there was none yet
+	last atomic.Pointer[metering] // nil before the first count
 
-	counting sync.Mutex // held by the request that counts; others get the last counts
-	fresh    time.Time  // until when the last counts stay
+	counting sync.Mutex // held while counting; concurrent requests get the previous counts
+	fresh    time.Time  // when the cached counts expire
 }
 
 func (m *meter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -65,7 +65,7 @@ func (m *meter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// count counts, unless the last counts are fresh. The caller holds counting.
+// count recomputes the counts if they have expired. The caller holds m.counting.
 func (m *meter) count() error {
 	start := time.Now()
 	if start.Before(m.fresh) {

@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// pollMetrics are those of the book of publishers.
+// pollMetrics are the metrics of publisherBook.
 type pollMetrics struct {
 	publishers *prometheus.GaugeVec `metric:"signpost_indexer_publishers" labels:"state" help:"Publishers that this indexer knows, by state: active, inactive (silent, so its providers are hidden), removed or returning. If inactive grows, publishers are out of reach, or this indexer is."`
 	polls      prometheus.Counter   `metric:"signpost_indexer_polls_total" help:"Polls of silent publishers."`
@@ -22,7 +22,7 @@ func (m *pollMetrics) show(phases map[store.Phase]int) {
 	}
 }
 
-// lagMetrics are those of the watch over publishers' marks.
+// lagMetrics are the metrics of lagWatch.
 type lagMetrics struct {
 	longest *prometheus.GaugeVec     `metric:"signpost_indexer_publisher_lag_seconds" labels:"publisher" help:"Seconds for which a publisher's mark has not moved while advertisements wait, by publisher: the 20 longest. signpost status --publisher says why."`
 	all     *prometheus.HistogramVec `metric:"signpost_indexer_publishers_lag_seconds" buckets:"1 10 60 300 1800 3600 21600 86400 604800" help:"Lags of all publishers as they are now, in seconds; 0 if nothing waits."`
@@ -48,7 +48,7 @@ func (m *lagMetrics) show(v lagReport) {
 	m.gaps.Set(float64(v.gaps))
 }
 
-// diskMetrics are those of the watch over the disk.
+// diskMetrics are the metrics of diskWatch.
 type diskMetrics struct {
 	usage  prometheus.Gauge     `metric:"signpost_indexer_disk_usage_percent" help:"Percent of disk in use: of the fullest file system the indexer writes to, or of --disk-quota if that is more."`
 	limit  prometheus.Gauge     `metric:"signpost_indexer_freeze_percent" help:"Percent of disk in use at which the indexer freezes: --freeze-at, or less if --disk-reserve is reached first. Negative: it never freezes automatically."`
@@ -95,8 +95,7 @@ func flag(b bool) float64 {
 	return 0
 }
 
-// newAnnounceMetrics count announces that came to this node, by way (direct is
-// HTTP) and by what became of them.
+// newAnnounceMetrics returns the counter of received announces, by transport ("direct" is HTTP) and result.
 func newAnnounceMetrics(r prometheus.Registerer) *prometheus.CounterVec {
 	m := metrics.New[struct {
 		all *prometheus.CounterVec `metric:"signpost_indexer_announces_total" labels:"way result" help:"Announces received by this indexer, by way (direct, which is HTTP, or gossip) and result: taken, repeated, refused or unavailable."`

@@ -9,11 +9,11 @@ import (
 	"github.com/signpost-index/signpost/ingest/mirror"
 )
 
-// mirrorTimeout bounds finding out whether a mirror is there.
+// mirrorTimeout is the timeout for opening the mirrors.
 const mirrorTimeout = 30 * time.Second
 
-// openMirrors opens what Config.MirrorTo and MirrorFrom name, once if they name the same,
-// and prepares to serve the first of them.
+// openMirrors opens Config.MirrorTo and Config.MirrorFrom, sharing one instance if they are equal. If there is a mirror
+// listener, it creates a handler that serves MirrorTo or, without that, MirrorFrom.
 func (ix *Indexer) openMirrors() error {
 	ctx, cancel := context.WithTimeout(context.Background(), mirrorTimeout)
 	defer cancel()
@@ -42,5 +42,5 @@ func (ix *Indexer) openMirrors() error {
 	return err
 }
 
-// MirrorPath is where the listener Config.Mirror has the mirror's files.
+// MirrorPath is the path at which the listener Config.Mirror serves the mirror's files.
 const MirrorPath = mirror.Path

@@ -51,12 +51,12 @@ func diskOf(v fileSystem) admin.Disk {
 	}
 }
 
-// Hold is on disk when it returns nil.
+// Hold implements admin.Node. The hold is durable when it returns nil.
 func (n local) Hold(_ context.Context, d time.Duration, reason string) error {
 	return n.ix.disk.holdFor(d, reason)
 }
 
-// Unfreeze has what was skipped meanwhile fetched.
+// Unfreeze unfreezes the indexer, and starts fetching the content that it skipped while frozen.
 func (n local) Unfreeze(context.Context) error {
 	if err := n.ix.disk.unfreeze(); err != nil {
 		return err

@@ -50,14 +50,14 @@ func (o local) RemoveProvider(_ context.Context, provider peer.ID) error {
 	return nil
 }
 
-// Reindex starts a resync of every publisher of which content is taken.
+// Reindex starts a resync of every publisher whose content the indexer can ingest.
 func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	if o.ix.store.Frozen() {
 		return done, fmt.Errorf("%w: nothing that was lost would come back", admin.ErrFrozen)
 	}
 	for _, p := range o.ix.store.Publishers() {
 		if why := o.ix.cannotReindex(p); why != nil {
-			// If nothing of the chain was taken on, or all was given up since, there is nothing to lose.
+			// If nothing of the chain was ingested, or all of it was released, then nothing can be lost.
 			if at := o.ix.store.Progress(p); at.Mark.Ad.Defined() || at.AppliedCount > 0 || at.Pending > 0 {
 				o.ix.log.Warn("publisher is not indexed again", "publisher", p, "err", why)
 				done.PassedOver++
@@ -77,8 +77,8 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	return done, nil
 }
 
-// reindexing counts the publishers whose ads are yet to be applied again, and how many of
-// them this indexer cannot reindex.
+// reindexing returns the number of publishers whose ads still have to be reapplied, and how many of those this indexer
+// cannot reindex.
 func (ix *Indexer) reindexing() (left, passedOver int, err error) {
 	publishers, err := ix.store.ReapplyingOf()
 	for p, lost := range publishers {
@@ -89,8 +89,8 @@ func (ix *Indexer) reindexing() (left, passedOver int, err error) {
 	return len(publishers), passedOver, err
 }
 
-// cannotReindex tells why this indexer cannot apply a publisher's ads again, even once it takes
-// content; nil: it can.
+// cannotReindex returns the reason why this indexer cannot reapply a publisher's ads even when it is not frozen, or nil
+// if it can.
 func (ix *Indexer) cannotReindex(p peer.ID) error {
 	if a, ok := ix.store.Assignment(p); ok && a.Role == store.RoleHolder {
 		return errClosedHere
@@ -117,7 +117,7 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 	return nil
 }
 
-// mayBeWhole returns ErrBusy if what was lost may not have come back.
+// mayBeWhole returns ErrBusy if lost content may not have been restored yet.
 func (ix *Indexer) mayBeWhole() error {
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {
@@ -132,7 +132,7 @@ func (ix *Indexer) mayBeWhole() error {
 	return nil
 }
 
-// storeJobs runs work on the whole store, one at a time.
+// storeJobs runs background jobs on the whole store, one at a time.
 type storeJobs struct {
 	store  *store.Store
 	log    *slog.Logger
@@ -141,7 +141,7 @@ type storeJobs struct {
 	wg     sync.WaitGroup
 
 	mu  sync.Mutex
-	job *admin.StoreJob // running, or the last one; replaced, never edited
+	job *admin.StoreJob // the running or last job; replaced, never modified
 }
 
 func newStoreJobs(st *store.Store, log *slog.Logger) *storeJobs {
@@ -150,7 +150,7 @@ func newStoreJobs(st *store.Store, log *slog.Logger) *storeJobs {
 	return j
 }
 
-// close ends a running job.
+// close cancels any running job and waits for it.
 func (j *storeJobs) close() error {
 	j.cancel()
 	j.wg.Wait()

@@ -9,8 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// policy decides which publisher may publish for which provider. A policy is
-// immutable; a change makes a new one.
+// policy decides which publishers may publish for which providers. It is immutable; a change creates a new policy.
 type policy struct {
 	rules         admin.Policy
 	allowExcept   map[peer.ID]bool
@@ -72,7 +71,7 @@ func peerSet(ids []peer.ID) map[peer.ID]bool {
 	return set
 }
 
-// allowed says whether a peer is taken at all.
+// allowed reports whether a peer is accepted as a publisher or provider.
 func (p *policy) allowed(id peer.ID) bool {
 	if p.allowExcept[id] {
 		return !p.rules.Allow
@@ -98,7 +97,7 @@ func (p *policy) mayPublish(id, provider peer.ID) bool {
 	return p.rules.Publish
 }
 
-// withAllowed is the rules with one peer allowed or blocked.
+// withAllowed returns a copy of rules in which id is allowed or blocked.
 func withAllowed(rules admin.Policy, id peer.ID, allow bool) admin.Policy {
 	except := slices.DeleteFunc(slices.Clone(rules.AllowExcept), func(e peer.ID) bool { return e == id })
 	if allow != rules.Allow {

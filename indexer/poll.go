@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Defaults of PollConfig, which are those of the reference implementation.
+// Defaults for PollConfig. The exported ones match storetheindex.
 const (
 	DefaultPollInterval    = 24 * time.Hour
 	DefaultPollRetry       = 5 * time.Hour
@@ -19,22 +19,20 @@ const (
 	defaultGraceRetry = 24 * time.Hour
 )
 
-// PollConfig says when the indexer polls, hides and removes a silent publisher.
-// Contact with a publisher is a fetched signed head. 0 is the default, negative is
-// never.
+// PollConfig determines when the indexer polls, hides and removes an unresponsive publisher. Contact means a successful
+// fetch of the publisher's signed head. For each duration, zero selects the default and a negative value means never.
 //
 //	last contact ── Interval ──► polled every Retry
 //	                               ├── DeactivateAfter ──► inactive: hidden
 //	                               └── RemoveAfter ──────► removed: its content is gone
 type PollConfig struct {
 	Interval time.Duration
-	// Retry negative: every Interval.
+	// Retry is the time between polls. If it is negative, Interval is used.
 	Retry           time.Duration
 	DeactivateAfter time.Duration
 	RemoveAfter     time.Duration
 
-	// For grace after a removal the addresses are kept and asked every
-	// graceRetry.
+	// After a removal, the publisher's addresses are kept for the duration grace, and polled every graceRetry.
 	grace, graceRetry time.Duration
 }
 
@@ -48,7 +46,7 @@ func (c PollConfig) withDefaults() PollConfig {
 	return c
 }
 
-// of is what holds for one publisher.
+// of returns the configuration with one publisher's overrides applied.
 func (c PollConfig) of(st store.PublisherState) PollConfig {
 	c.Interval, c.Retry = cmp.Or(st.PollInterval, c.Interval), cmp.Or(st.PollRetry, c.Retry)
 	if c.Retry < 0 {
@@ -57,27 +55,26 @@ func (c PollConfig) of(st store.PublisherState) PollConfig {
 	return c
 }
 
-// recent is how long the outcome of a try tells about this indexer's own network. By then each
-// publisher that was reached is polled again, a few looks late, and had the time of a retry to
-// answer.
+// recent returns how long the outcome of an attempt remains evidence about this indexer's own connectivity. Within that
+// time, every reachable publisher is polled again and gets one retry, allowing for a few late scheduler rounds.
 func (c PollConfig) recent() time.Duration {
 	return c.Interval + c.Retry + 3*lookMin
 }
 
-// pollAction is what is to be done about a publisher.
+// pollAction is the next action for a publisher.
 type pollAction uint8
 
 const (
-	pollWait       pollAction = iota // nothing
+	pollWait       pollAction = iota // do nothing
 	pollAsk                          // fetch its head
 	pollDeactivate                   // hide its providers
-	pollRemove                       // remove what it published
+	pollRemove                       // remove its content
 	pollReindex                      // index its chain from the first ad
-	pollBury                         // forget where a removed publisher was
+	pollBury                         // forget the addresses of a removed publisher
 )
 
-// nextPoll decides what is to be done about a publisher now, and if that is
-// nothing, when to look again; the zero time is never.
+// nextPoll returns the action that is due for a publisher. With pollWait, it also returns when to check again, where
+// the zero time means never.
 func nextPoll(st store.PublisherState, c PollConfig, now time.Time) (pollAction, time.Time) {
 	if c.Interval <= 0 {
 		if st.Phase == store.PhaseReturning {
@@ -111,7 +108,7 @@ func askAt(due, now time.Time) (pollAction, time.Time) {
 	return pollAsk, now
 }
 
-// unanswered tells whether the last try to reach a publisher failed.
+// unanswered reports whether the last attempt to reach a publisher failed.
 func unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
 
 // resumed returns a stored state with its times on the monotonic clock. Times in the future become now,
@@ -127,10 +124,11 @@ func resumed(st store.PublisherState, now time.Time) store.PublisherState {
 	return st
 }
 
-// unreached is the state of a publisher after a try that failed now. Its silence grows by the
-// time since the last try or contact. Time before from does not count, as this indexer may have
-// been out of reach or not running; if from is zero, no time counts. Nor does more than twice the
-// pause between two tries: the indexer did not ask then.
+// unreached returns a publisher's state after an attempt that failed at now. It adds the time since the last attempt or
+// contact to st.Silent, with two limits:
+//
+//   - Time before from is excluded, because this indexer may have been offline. If from is zero, nothing is added.
+//   - At most twice the polling interval is added, because a longer pause means that the indexer was not polling.
 func unreached(st store.PublisherState, c PollConfig, from, now time.Time) store.PublisherState {
 	if !from.IsZero() {
 		for _, t := range []time.Time{st.Contact, st.Tried} {
@@ -144,6 +142,6 @@ func unreached(st store.PublisherState, c PollConfig, from, now time.Time) store
 	return st
 }
 
-// silenceCounts decides whether silence counts: if less than half were reached, or none was tried, it
-// may be this indexer that cannot be reached.
+// silenceCounts reports whether failed attempts should count against publishers. If fewer than half of the publishers
+// were reached, or none was tried, the fault may be in this indexer's own network.
 func silenceCounts(tried, reached int) bool { return tried > 0 && 2*reached >= tried }

@@ -11,13 +11,13 @@ import (
 	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
-// poolMapFile is the map an assigner leaves, in the data directory. It is a
-// hint: a file that cannot be read is as good as none.
+// poolMapFile, in the data directory, stores the assigner's pool map. The map is only a hint, so an unreadable file is
+// treated as missing.
 const poolMapFile = "poolmap.json"
 
 func (ix *Indexer) poolMapPath() string { return filepath.Join(ix.cfg.DataDir, poolMapFile) }
 
-// readPoolMap returns the map; its version is 0 if there is none.
+// readPoolMap returns the stored map, or one with version 0 if there is none.
 func (ix *Indexer) readPoolMap() admin.PoolMap {
 	var m admin.PoolMap
 	if err := durable.ReadJSON(ix.poolMapPath(), &m); err != nil {
@@ -45,7 +45,7 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	}
 	r.ix.mapping.Lock()
 	defer r.ix.mapping.Unlock()
-	// The file is read only to confirm that a map which seems older is not needed to repair it.
+	// If m is not newer than the map in memory, check the file too, because m can replace a damaged one.
 	if r.ix.copier.members.Load().version >= m.Version && r.ix.readPoolMap().Version >= m.Version {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// progressScan is how many pending ads are looked through for delayed ones.
+// progressScan is the maximum number of pending ads that Progress scans for delayed ones.
 const progressScan = 10_000
 
 func (o local) Progress(_ context.Context, publisher peer.ID) (admin.Progress, error) {
@@ -92,7 +92,7 @@ func (o local) Skip(_ context.Context, publisher peer.ID, ad cid.Cid, reason str
 	return adError(o.ix.ingester.Skip(publisher, ad, reason))
 }
 
-// adError gives an error of the ingester its kind.
+// adError wraps an ingester error in the corresponding admin sentinel.
 func adError(err error) error {
 	switch {
 	case errors.Is(err, ingest.ErrNotRejected), errors.Is(err, ingest.ErrNotPending):

@@ -10,33 +10,31 @@ import (
 )
 
 const (
-	// publisherRateFade is the time constant of a publisher's rate: what matters is
-	// what it will bring in days, and many publish a few times an hour.
+	// publisherRateFade is the time constant of a publisher's average rate. It is long because the rate predicts the
+	// load over days, and many publishers publish only a few times per hour.
 	publisherRateFade = 12 * time.Hour
-	// publisherRateEvery is how often multihashes are counted for it.
+	// publisherRateEvery is the sampling interval of the rates.
 	publisherRateEvery = time.Minute
 )
 
-// publisherRates are multihashes a second by publisher, means that fade, of the
-// time a publisher is followed as it publishes: neither a first fetch of its
-// chain nor a backfill says how much will come. They begin anew with the
-// process. Safe for concurrent use.
+// publisherRates tracks a moving average of each publisher's multihashes per second. It samples only the steady state,
+// in which the indexer follows new ads, because initial syncs and backfills do not predict future load. The averages
+// are not persisted. It is safe for concurrent use.
 type publisherRates struct {
 	mu    sync.Mutex
 	known map[peer.ID]publisherRate
-	at    time.Time // of the last count
+	at    time.Time // time of the last update
 }
 
-// publisherRate is the mean of multihashes a second while they are counted. Its weight tells how
-// much of the last hours it is about.
+// publisherRate is one publisher's average rate. The weight of the mean is the share of recent time that was sampled.
 type publisherRate struct {
 	mean
 	count  uint64
-	steady int // counts in a row that were
+	steady int // number of consecutive updates in the steady state
 }
 
-// update takes new counts. What was put between two counts is of use if both, and
-// the one before, found the publisher steady.
+// update records new counts. The increase since the previous update is sampled only if the publisher was steady in this
+// update and the two before it.
 func (r *publisherRates) update(now time.Time, counts map[peer.ID]store.PutCount) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,8 +59,7 @@ func (r *publisherRates) update(now time.Time, counts map[peer.ID]store.PutCount
 	r.known, r.at = next, now
 }
 
-// rate is the mean of a publisher, and how much of the last hours it is about,
-// 0 to 1.
+// rate returns a publisher's average rate, and the share of recent time, from 0 to 1, on which it is based.
 func (r *publisherRates) rate(id peer.ID) (perSecond, weight float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,10 +23,10 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// receiveAnnounce takes an announce that came by HTTP or gossip. If the advertisement waits already, the
-// indexer tries it again at once.
+// receiveAnnounce handles an announce from HTTP or gossip. If the advertisement is already pending, the indexer retries
+// it immediately.
 //
-// When it returns nil, an announce that came by HTTP is on disk.
+// An HTTP announce is durable when receiveAnnounce returns nil.
 func (ix *Indexer) receiveAnnounce(ctx context.Context, a message.Announce) error {
 	result, err := ix.takeAnnounce(ctx, a)
 	way := "gossip"
@@ -43,8 +43,7 @@ func (ix *Indexer) receiveAnnounce(ctx context.Context, a message.Announce) erro
 	return err
 }
 
-// takeAnnounce is receiveAnnounce without metrics. result is what became of the
-// announce if there is no error.
+// takeAnnounce implements receiveAnnounce. If there is no error, result is the value of the metric's result label.
 func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result string, err error) {
 	if err := ix.allow(a.Publisher.ID); err != nil {
 		return "", err
@@ -77,8 +76,8 @@ func (ix *Indexer) usesAddrs(announced peer.AddrInfo) bool {
 	return !slices.ContainsFunc(announced.Addrs, isNew) && multiaddr.Contains(announced.Addrs, stored[0])
 }
 
-// settled says whether the announced ad has its verdict already, as part of
-// this publisher's chain, and no other ad waits: then there is nothing to do.
+// settled reports whether an announce requires no work: head already has an outcome in this publisher's chain, and no
+// other ad is pending.
 func (ix *Indexer) settled(publisher peer.ID, head cid.Cid) bool {
 	st, ok, err := ix.store.AdState(head)
 	if err != nil || !ok || st.Publisher != publisher || st.Verdict == store.Pending {
@@ -108,8 +107,8 @@ func (ix *Indexer) ingestHandler() http.Handler {
 	return mux
 }
 
-// syncStatus serves /sync/status and what is below, at the ingest port, and as older releases of the
-// reference at the admin port.
+// syncStatus returns a mux for /sync/status and the paths below it. They are served on the ingest port and, as in older
+// releases of storetheindex, on the admin port.
 func (ix *Indexer) syncStatus() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/sync/status", ix.syncStatuses)
@@ -117,7 +116,7 @@ func (ix *Indexer) syncStatus() *http.ServeMux {
 	return mux
 }
 
-// maxProbes bounds the probes at once: each may dial sixteen addresses for 30 s.
+// maxProbes limits concurrent probes, because each may dial 16 addresses for 30 s.
 const maxProbes = 8
 
 // probe fetches from an announced publisher as a sync would, and describes what is wrong.

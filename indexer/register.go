@@ -18,16 +18,15 @@ import (
 const (
 	maxRegisterBytes = 1 << 20
 	maxRegisterAddrs = 64
-	// registerWindow is how old a request may be, from its sequence number:
-	// nanoseconds since 1970.
+	// registerWindow is the maximum difference between the current time and a request's sequence number, which is a
+	// Unix time in nanoseconds.
 	registerWindow = 48 * time.Hour
-	// registerExpiry is when a provider that registered and never published
-	// makes room for others.
+	// registerExpiry is the age at which a registered provider that has never published may be evicted to make room for
+	// others.
 	registerExpiry = 30 * 24 * time.Hour
 )
 
-// register takes POST /register: a signed peer record with the addresses of a
-// provider.
+// register handles POST /register, whose body is a signed peer record with a provider's addresses.
 func (ix *Indexer) register(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodPost) {
 		return
@@ -61,7 +60,7 @@ func (ix *Indexer) register(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// readRegister reads the envelope of a peer record that its peer has signed.
+// readRegister decodes the envelope of a peer record, and verifies that the peer itself signed it.
 func readRegister(body []byte) (*peer.PeerRecord, error) {
 	envelope, rec, err := record.ConsumeEnvelope(body, peer.PeerRecordEnvelopeDomain)
 	if err != nil {
@@ -77,7 +76,7 @@ func readRegister(body []byte) (*peer.PeerRecord, error) {
 	return pr, nil
 }
 
-// checkRegister judges all of a request but whether it was made before. The texts are the reference's.
+// checkRegister validates a request, except for replays, which the store detects. The error texts match storetheindex.
 func (ix *Indexer) checkRegister(rec *peer.PeerRecord, now time.Time) error {
 	switch {
 	case rec.Seq < uint64(now.Add(-registerWindow).UnixNano()):

@@ -16,23 +16,23 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// markStride is the room above everything known of a publisher at which an ad
-// that is not known is marked; as ingest leaves between two scans.
+// markStride is how far above a publisher's highest position MarkAdProcessed places an unknown ad. It equals the
+// distance that ingest leaves between two walks.
 const markStride = store.Position(1) << 32
 
-// The bounds of what may be set for one publisher.
+// Limits of the polling overrides for a publisher.
 const (
 	minPolling = admin.Duration(time.Second)
 	maxPolling = admin.Duration(10 * 365 * 24 * time.Hour)
 )
 
-// loadPolicy begins with the policy on disk.
+// loadPolicy loads the stored policy, or the default if there is none.
 func (ix *Indexer) loadPolicy() error {
 	b, err := ix.store.Policy()
 	if err != nil {
 		return err
 	}
-	rules := admin.Policy{Allow: true} // every publisher may publish, for itself (doc/engineers/decisions)
+	rules := admin.Policy{Allow: true} // every peer may publish, but only for itself (doc/engineers/decisions)
 	if b != nil {
 		rules = admin.Policy{}
 		if err := json.Unmarshal(b, &rules); err != nil {
@@ -52,8 +52,8 @@ func (ix *Indexer) loadPolicy() error {
 	return nil
 }
 
-// changePolicy stores what change makes of the rules, puts it into effect, and
-// ends the syncs of publishers that are blocked by it.
+// changePolicy applies change to the rules, stores and activates the result, and cancels the syncs of publishers that
+// it blocks.
 func (ix *Indexer) changePolicy(change func(admin.Policy) admin.Policy) error {
 	ix.policing.Lock()
 	defer ix.policing.Unlock()
@@ -75,7 +75,7 @@ func (ix *Indexer) changePolicy(change func(admin.Policy) admin.Policy) error {
 	}
 	ix.policy.Store(p)
 	ix.inventory.adoptSoon()
-	// The exceptions may name a stranger that is in its first sync.
+	// Also check the exceptions, which may include an unknown publisher that is in its first sync.
 	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(ix.book.snapshot())), maps.Keys(p.allowExcept)) {
 		if before.allowed(id) && !p.allowed(id) {
 			ix.book.forget(id)
@@ -123,7 +123,7 @@ func (r local) Publisher(_ context.Context, id peer.ID) (admin.Publisher, error)
 	return r.ix.publisherInfo(id, st, time.Now()), nil
 }
 
-// publisherInfo renders what is known of a publisher.
+// publisherInfo returns the admin API's description of a publisher.
 func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.Time) admin.Publisher {
 	progress := ix.store.DurableProgress(id)
 	text, at := ix.store.PublisherError(id)
@@ -170,8 +170,8 @@ func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error 
 	return err
 }
 
-// MarkAdProcessed: an ad at or below the mark is done already. One that is not
-// known is taken for newer than all that are.
+// MarkAdProcessed advances the progress mark to ad. It does nothing if ad is at or below the mark. An unknown ad is
+// assumed to be newer than all known ones.
 func (r local) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) error {
 	st := r.ix.store
 	_, publisher, ok, err := st.ProviderEntry(provider)
@@ -206,7 +206,7 @@ func (r local) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) 
 	return nil
 }
 
-// Telemetry goes by the last syncs of each publisher that brought multihashes.
+// Telemetry sums up each publisher's recent syncs that ingested multihashes.
 func (r local) Telemetry(context.Context) (map[peer.ID]admin.Telemetry, error) {
 	out := make(map[peer.ID]admin.Telemetry)
 	for id, st := range r.ix.ingester.Statuses() {

@@ -20,8 +20,8 @@ import (
 // replicas returns the number of replicas that the pool keeps, or 0 if no assigner has said so.
 func (ix *Indexer) replicas() int { return ix.copier.members.Load().replicas }
 
-// reliableReplicas returns the value of admin.Coverage.Replicas. A restored indexer that has not caught up does not know
-// what it had before the restore, so frontends must not rely on its coverage.
+// reliableReplicas returns the value of admin.Coverage.Replicas. A restored indexer that has not caught up does not
+// know what it had before the restore, so frontends must not rely on its coverage.
 func (ix *Indexer) reliableReplicas() int {
 	if n := ix.replicas(); n > 1 && ix.restored.miss() == nil {
 		return n
@@ -74,9 +74,9 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 	return info
 }
 
-// checkpointHistory remembers the checkpoints that the indexer put into its coverage reports during the last minute. The
-// current checkpoint of a busy publisher is never old enough to be confirmed by its age, but an earlier one is.
-// The zero value is empty. It is safe for concurrent use.
+// checkpointHistory remembers the checkpoints that the indexer put into its coverage reports during the last minute.
+// The current checkpoint of a busy publisher is never old enough to be confirmed by its age, but an earlier one is. The
+// zero value is empty. It is safe for concurrent use.
 type checkpointHistory struct {
 	mu          sync.Mutex
 	byPublisher map[peer.ID][]reportedCheckpoint // oldest first, with increasing heights
@@ -110,7 +110,8 @@ func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 	h.byPublisher = next
 }
 
-// earlier returns, for each of the two ages that confirm a checkpoint, the highest checkpoint of that age below a height.
+// earlier returns, for each of the two ages that confirm a checkpoint, the highest checkpoint of that age below a
+// height.
 func (h *checkpointHistory) earlier(publisher peer.ID, below uint64, now time.Time) []find.Checkpoint {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,23 +14,24 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// An indexer of a pool restarts without a failed lookup if other indexers have all it has:
+// An indexer in a pool can restart without failed lookups, provided that other indexers have all its content:
 //
 //	SIGTERM ─► the indexer holds itself (frozen.go) ─► frontends learn of the hold ─► it ends
 //	start ─► it answers lookups, and takes no content ─► the hold ends ─► it unfreezes and catches up
 //
-// Frontends do without a held indexer, and know when the hold ends. So a frontend that cannot
-// reach the indexer is right too: the indexer has nothing new before.
+// Frontends answer lookups without a held indexer, and know when its hold ends. Their results are correct even if they
+// cannot reach the indexer, because it ingests nothing new until then.
 
 const (
-	// toldWithin is how long frontends take to learn of a hold: they ask every three seconds, and
-	// wait for two.
+	// toldWithin is the time that frontends need to learn of a hold. They poll every three seconds, with a timeout of
+	// two.
 	toldWithin = 6 * time.Second
-	// catchUpWithin is how long /health waits for publishers after a hold.
+	// catchUpWithin is the maximum time after a hold for which /health fails because the indexer is still catching up.
 	catchUpWithin = 30 * time.Second
 )
 
-// leave holds the indexer when it is to end, and calls Config.Left when frontends know that.
+// leave waits for shutdown to begin, and then holds the indexer. It calls Config.Left once frontends have had time to
+// learn of the hold.
 func (ix *Indexer) leave(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -43,7 +44,7 @@ func (ix *Indexer) leave(ctx context.Context) {
 	}
 	err, told := ix.disk.holdFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(toldWithin)
 	const lacking = "lookups that find nothing are 503 until this indexer is back"
-	if only := ix.onlyHere(ctx, ix.readPoolMap()); len(only) > 0 { // others may have got it since the map was made
+	if only := ix.onlyHere(ctx, ix.readPoolMap()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", if no other one has all it has", "publishers", len(only), "such as", only[:min(len(only), 3)])
 	}
 	if err != nil {
@@ -54,10 +55,10 @@ func (ix *Indexer) leave(ctx context.Context) {
 	ix.cfg.Left()
 }
 
-// onlyHere lists the publishers that have content at this indexer alone, by the pool map.
+// onlyHere lists the publishers with content that, according to the pool map, no other indexer has.
 func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
 	if m.Summary != nil {
-		return nil // the map does not say
+		return nil // a summary does not list publishers
 	}
 	others := make(map[peer.ID][]holdings.Part)
 	for _, m := range m.Members {
@@ -79,7 +80,7 @@ func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []
 	return publishers
 }
 
-// thaw has an indexer that was held take content again.
+// thaw unfreezes the indexer if it was frozen by a hold that has expired.
 func (ix *Indexer) thaw() {
 	if s := ix.disk.frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
 		return
@@ -89,7 +90,8 @@ func (ix *Indexer) thaw() {
 	}
 }
 
-// ready tells whether the indexer is as before a restart, so that the next one may be restarted.
+// ready reports whether the indexer has recovered from a restart, so that the next indexer may be restarted. If not,
+// text gives the reason.
 func (ix *Indexer) ready() (ready bool, text string) {
 	s := ix.disk.frozen()
 	if s.By == admin.FrozenByMaintenance {

@@ -21,26 +21,25 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// restoredFile is empty. signpost restore leaves it in the data directory (package
-// store/snapshot has the same name), and the indexer removes it when it has caught up.
+// restoredFile is an empty marker file in the data directory. signpost restore creates it, and the indexer removes it
+// when it has caught up. The name must match that in package store/snapshot.
 const restoredFile = "restored"
 
-// restored are the publishers whose chains may have gone on since the snapshot that the data
-// directory was restored from. The indexer had indexed what it does not know now, so a lookup
-// that finds nothing is undecided until the indexer has caught up with all of them. A restart
-// begins anew, as the indexer then fetches all heads again.
+// restored tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may have
+// reported content as indexed that the snapshot lacks, so a lookup that finds nothing is inconclusive until the indexer
+// has caught up with all publishers. A restart resets the tracking, because the indexer then fetches all heads again.
 type restored struct {
 	ix      *Indexer
 	path    string
-	all     []peer.ID                 // in the store when it was opened
-	heads   map[peer.ID]cid.Cid       // the first that was fetched of each; of look only
-	waiting atomic.Pointer[[]peer.ID] // for these, in ascending order; not to be changed; nil: for none
+	all     []peer.ID                 // the publishers in the store when it was opened
+	heads   map[peer.ID]cid.Cid       // the first head fetched from each; accessed only by look
+	waiting atomic.Pointer[[]peer.ID] // sorted, immutable list of those not caught up; nil if none
 
 	since      time.Time // when the directory was restored
 	replicated sync.Map  // its keys are the publishers of which another member has a current replica
 }
 
-// openRestored looks whether the data directory was restored.
+// openRestored starts tracking the catch-up if the data directory was restored.
 func openRestored(ix *Indexer) *restored {
 	r := &restored{ix: ix, path: filepath.Join(ix.cfg.DataDir, restoredFile), heads: make(map[peer.ID]cid.Cid)}
 	file, err := os.Stat(r.path)
@@ -50,13 +49,13 @@ func openRestored(ix *Indexer) *restored {
 	if err == nil {
 		r.since = wait.Past(file.ModTime(), time.Now())
 	}
-	for _, a := range ix.store.Assignments() { // also those never fetched
+	for _, a := range ix.store.Assignments() { // includes publishers that were never fetched
 		r.all = append(r.all, a.Publisher)
 	}
 	for id, st := range ix.book.snapshot() {
 		r.all = append(r.all, id)
 		if err == nil && st.Phase == store.PhaseActive && st.Contact.Before(file.ModTime()) {
-			ix.book.assigned(id) // no poll since the snapshot, so that time is no silence
+			ix.book.assigned(id) // the time since the snapshot must not count as unresponsiveness
 		}
 	}
 	slices.Sort(r.all)
@@ -66,7 +65,7 @@ func openRestored(ix *Indexer) *restored {
 	return r
 }
 
-// look finds out which publishers the indexer still waits for.
+// look updates the list of publishers with which the indexer has not caught up.
 func (r *restored) look() {
 	before := r.waiting.Load()
 	if before == nil {
@@ -81,8 +80,7 @@ func (r *restored) look() {
 	r.waiting.CompareAndSwap(before, &left) // unless an operator has ended the wait
 }
 
-// settled tells whether a publisher's chain has nothing that the indexer lacks, or is no concern
-// of the indexer any more.
+// settled reports whether the indexer has caught up with a publisher, or no longer needs to.
 func (r *restored) settled(id peer.ID, phase store.Phase) bool {
 	if _, ok := r.replicated.Load(id); ok {
 		return true
@@ -102,15 +100,15 @@ func (r *restored) settled(id peer.ID, phase store.Phase) bool {
 		r.heads[id] = head
 	}
 	if _, again, err := st.Revisit(id); err != nil || again || phase == store.PhaseReturning {
-		return false // ads below the mark are not here
+		return false // ads below the mark are still missing
 	}
-	// A chain that grows all the time is never done up to its last head.
+	// A chain that grows continuously is never done up to its latest head, so reaching the first head is enough.
 	first, known, err := st.AdState(r.heads[id])
 	return mark.Ad == head || err == nil && known && first.Publisher == id && first.Pos <= mark.Pos
 }
 
-// headOf returns the head that was fetched last since the indexer started. none: the publisher
-// answered that it has no head.
+// headOf returns the most recent head that was fetched since the indexer started. none is true if the publisher
+// responded that it has no head.
 func headOf(s ingest.SyncStatus) (head cid.Cid, none bool) {
 	runs := s.ScanHistory
 	if s.Scan != nil {
@@ -124,7 +122,7 @@ func headOf(s ingest.SyncStatus) (head cid.Cid, none bool) {
 	return cid.Undef, len(s.ScanHistory) > 0 && s.ScanHistory[0].Error == "" && s.NextTry.IsZero()
 }
 
-// end has lookups that find nothing say so.
+// end finishes the catch-up. Afterwards, a miss is reported as a plain "not found" again.
 func (r *restored) end(why string) {
 	if r.waiting.Swap(nil) == nil {
 		return
@@ -135,7 +133,7 @@ func (r *restored) end(why string) {
 	}
 }
 
-// miss is the error, if any, of a lookup that found nothing.
+// miss returns the error for a lookup that found nothing. It is nil unless the indexer is catching up.
 func (r *restored) miss() error {
 	if r.waiting.Load() == nil {
 		return nil
@@ -143,16 +141,16 @@ func (r *restored) miss() error {
 	return undecided("publishers since the restored snapshot")
 }
 
-// undecided is the error of a lookup that found nothing where something may be missing. It is no
-// failure: frontends go on asking the indexer for what it has.
+// undecided returns the error for a lookup that found nothing while content may be missing. Frontends treat it as a
+// partial result instead of a failure, and continue to query the indexer.
 func undecided(missing string) error {
 	return &find.PartialError{Missing: []string{"(" + missing + ")"}}
 }
 
-// namedWaiting bounds the publishers that the health condition names.
+// namedWaiting is the maximum number of publishers listed in the health condition.
 const namedWaiting = 5
 
-// text names the publishers that the indexer waits for.
+// text returns the detail of the health condition, or "" if the indexer has caught up.
 func (r *restored) text() string {
 	waiting := r.waiting.Load()
 	if waiting == nil {

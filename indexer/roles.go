@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// The store knows which role the indexer has for which publisher. Here is what the network and the
-// policy have to say.
+// This file implements most of admin.RoleKeeper. The store persists the roles; the code here applies the policy and
+// coordinates role changes with ingestion.
 
 func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) {
 	if err := r.assignerMode(); err != nil {
@@ -41,7 +41,7 @@ func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) 
 	return out, nil
 }
 
-// publisherRole is a role as the API has it.
+// publisherRole converts a stored role to its API representation.
 func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 	role := admin.PublisherRole{
 		Publisher: st.Publisher, Role: roleOf(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
@@ -56,7 +56,7 @@ func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 	return role
 }
 
-// addUnfetched adds why nothing was ever fetched from a publisher, if that is so.
+// addUnfetched adds the cause to role if nothing was ever fetched from the publisher.
 func (r local) addUnfetched(role *admin.PublisherRole) {
 	if len(r.ix.store.PublisherAddrs(role.Publisher)) > 0 {
 		return
@@ -69,7 +69,8 @@ func (r local) addUnfetched(role *admin.PublisherRole) {
 	}
 }
 
-// states reads all roles; the version is of this run of the node.
+// states returns the version of the roles and all roles, sorted by publisher. The version includes the start time of
+// the process, so it changes with each restart.
 func (r local) states(version string) (string, []store.RoleState, error) {
 	prefix := strconv.FormatInt(r.ix.since.UnixNano(), 36) + "-"
 	now, states, err := r.ix.store.RoleStates(strings.TrimPrefix(version, prefix))
@@ -92,7 +93,7 @@ func rangesOf(ranges []store.Range) []admin.Range {
 	return out
 }
 
-// batchMode is what all calls about several publishers check first.
+// batchMode checks the preconditions of a batch call with n publishers.
 func (r local) batchMode(n int) error {
 	if n > admin.MaxBatch {
 		return fmt.Errorf("%w: batch of %d publishers, at most %d", admin.ErrBadRequest, n, admin.MaxBatch)
@@ -176,9 +177,9 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 	return errs, nil
 }
 
-// release ends the publisher's sync before it looks at the providers, so that the
-// sync adds none in between. Another sync may begin until the store has given the
-// publisher up, so release repeats until nothing is left.
+// release removes one publisher. It cancels the publisher's sync before it examines the providers, so that the sync
+// cannot add one in between. Another sync may start before the store has released the publisher, so release repeats
+// until nothing remains.
 func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
 	r.ix.book.forget(id)
 	gone := func(p peer.ID) bool { return p == id }
@@ -201,7 +202,8 @@ func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) er
 	}
 }
 
-// outcomes puts errors into words. Those of this node's disk are logged.
+// outcomes converts errors to outcomes, in the order of publishers. Internal errors are logged, and their details are
+// not returned.
 func (r local) outcomes(publishers []peer.ID, errs map[peer.ID]error) []admin.Outcome {
 	out := make([]admin.Outcome, len(publishers))
 	for n, id := range publishers {

@@ -15,26 +15,25 @@ import (
 )
 
 const (
-	// checkpointDir is where checkpoints are, in the data directory, so that they
-	// are links.
+	// checkpointDir is the directory for checkpoints. It is inside the data directory, so that they can use hard links.
 	checkpointDir = "checkpoint"
-	// checkpointLease is how long a checkpoint stays that is not renewed. Tables
-	// that were merged away take space as long as it stands.
+	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
+	// obsolete tables on disk.
 	checkpointLease = 5 * time.Minute
 )
 
-// checkpoints lends out copies of the store, one at a time.
+// checkpoints leases checkpoints of the store, one at a time.
 type checkpoints struct {
 	ix    *Indexer
 	dir   string
 	lease time.Duration
 
 	mu    sync.Mutex  // held while a checkpoint is made or removed
-	lent  string      // the ID of the one there is; "" for none
-	timer *time.Timer // ends the loan
+	lent  string      // ID of the current checkpoint, or ""
+	timer *time.Timer // fires when the lease expires
 }
 
-// openCheckpoints removes what an earlier life has left, if it can.
+// openCheckpoints returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
 func openCheckpoints(ix *Indexer) *checkpoints {
 	c := &checkpoints{ix: ix, dir: filepath.Join(ix.cfg.DataDir, checkpointDir), lease: checkpointLease}
 	if err := os.RemoveAll(c.dir); err != nil {
@@ -43,7 +42,7 @@ func openCheckpoints(ix *Indexer) *checkpoints {
 	return c
 }
 
-// Snapshots lends out checkpoints.
+// Snapshots returns the API that leases checkpoints of the store.
 func (ix *Indexer) Snapshots() admin.Snapshotter { return ix.checkpoints }
 
 func (c *checkpoints) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
@@ -117,7 +116,7 @@ func (c *checkpoints) EndSnapshot(_ context.Context, id string) error {
 	return c.end()
 }
 
-// end ends the loan, if there is one. The caller holds mu.
+// end deletes the current checkpoint, if any. The caller holds mu.
 func (c *checkpoints) end() error {
 	if c.timer != nil {
 		c.timer.Stop()
