@@ -59,7 +59,7 @@ func runAnnounce(c *cli.Context) error {
 	}
 	defer done()
 	head, err := announcedHead(c, client, info)
-	if err != nil && c.Bool(flagProbe) { // a verdict says better why the publisher has no head
+	if err != nil && c.Bool(flagProbe) { // a probe explains the failure in more detail
 		err = cmp.Or(printVerdict(c, "this machine, nothing was announced", new(client.Probe(c.Context, info))), err)
 	}
 	if err != nil {
@@ -89,7 +89,7 @@ func runAnnounce(c *cli.Context) error {
 	return errors.Join(errs...)
 }
 
-// publisherFlags are --publisher and --addr, which name a publisher and where it serves its chain.
+// publisherFlags parses --publisher and --addr.
 func publisherFlags(c *cli.Context) (info peer.AddrInfo, err error) {
 	if info.ID, err = peer.Decode(c.String(flagPublisher)); err != nil {
 		return info, misused("--%s %q: give the publisher's peer ID, such as 12D3KooW...", flagPublisher, c.String(flagPublisher))
@@ -100,11 +100,11 @@ func publisherFlags(c *cli.Context) (info peer.AddrInfo, err error) {
 	return info, err
 }
 
-// announcedHead is --head, or what the publisher's signed head names.
+// announcedHead returns --head or, if that is not set, fetches the publisher's signed head.
 func announcedHead(c *cli.Context, client *ipnisync.Client, info peer.AddrInfo) (cid.Cid, error) {
 	if text := c.String(flagHead); text != "" {
 		if head, err := cid.Decode(text); err == nil {
-			return head, nil // whatever its codec: the receiver judges
+			return head, nil // any codec is accepted; the receiver validates it
 		}
 		head, err := parseAd(text)
 		if err != nil {
@@ -123,7 +123,7 @@ func announcedHead(c *cli.Context, client *ipnisync.Client, info peer.AddrInfo) 
 	return head.Head, nil
 }
 
-// publisherClient fetches from publishers wherever they are; done closes it.
+// publisherClient returns a client that can fetch from any address, including private ones. done closes it.
 func publisherClient() (client *ipnisync.Client, done func(), err error) {
 	streams, err := ipnisync.OpenStreams(true)
 	if err != nil {
@@ -136,7 +136,7 @@ func publisherClient() (client *ipnisync.Client, done func(), err error) {
 	}, nil
 }
 
-// notAnnounced says what to do about an announce that the receiver at URL to did not take.
+// notAnnounced adds a remedy to the error of an announce that was sent to the URL to.
 func notAnnounced(to string, err error) error {
 	var status *message.StatusError
 	switch {
@@ -150,8 +150,8 @@ func notAnnounced(to string, err error) error {
 
 var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 
-// announceAndProbe announces and prints what each receiver says of the
-// publisher. For a receiver that does not probe, this machine does.
+// announceAndProbe sends an announce to each URL and prints the receiver's probe result. If a receiver does not support
+// probes, it probes the publisher locally.
 func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announce, urls []string) (bad error) {
 	sender := message.NewSender(clients.Outside())
 	for _, from := range urls {
@@ -167,7 +167,7 @@ func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announc
 	return bad
 }
 
-// sendProbe announces and returns what the receiver says of the publisher; nil if it does not probe.
+// sendProbe sends an announce and returns the receiver's probe result, or nil if the receiver does not support probes.
 func sendProbe(ctx context.Context, sender *message.Sender, to string, a message.Announce) (v *ipnisync.Verdict, err error) {
 	body, err := sender.SendProbe(ctx, to, a)
 	if err != nil {
@@ -181,13 +181,13 @@ func sendProbe(ctx context.Context, sender *message.Sender, to string, a message
 	return v, nil
 }
 
-// seen is what a receiver, or this machine, says of a publisher.
+// seen is a probe result together with its origin: a receiver or this machine.
 type seen struct {
 	From string
 	*ipnisync.Verdict
 }
 
-// printVerdict returns errProbe if the verdict is bad.
+// printVerdict prints a probe result, and returns errProbe if the probe failed.
 func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
 	err := show(c, seen{from, v}, func(screen.Layout) string {
 		text := fmt.Sprintf("seen from %s: %s\n", from, api.PlainText(v.Summary, 0))
@@ -206,8 +206,7 @@ func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
 	return err
 }
 
-// whyNot announces head again and returns what the pool says is wrong with this
-// publisher; nil if nothing is.
+// whyNot announces head again with a probe request, and returns the first problem that a receiver reports.
 func (p *publishing) whyNot(ctx context.Context, to []string, head cid.Cid) error {
 	a := message.Announce{Head: head, Publisher: peer.AddrInfo{ID: p.pub.ID(), Addrs: p.addrs}}
 	sender := message.NewSender(p.hc)
@@ -226,7 +225,7 @@ func (p *publishing) whyNot(ctx context.Context, to []string, head cid.Cid) erro
 	return nil
 }
 
-// unreachable is why the pool cannot fetch from this publisher.
+// unreachable is an error that explains why the pool cannot fetch from this publisher.
 type unreachable string
 
 func (u unreachable) Error() string {

@@ -28,8 +28,8 @@ const (
 	defaultAdminURL      = "http://127.0.0.1:3002"
 	defaultAssignerAdmin = "http://localhost:3004"
 
-	// forIndexer and forPool begin the help of a command that asks an indexer or an assigner;
-	// its example follows.
+	// forIndexer and forPool start the description of a command that calls an indexer or an assigner. The command
+	// appends its example.
 	forIndexer = "For operators of an indexer. Example:\n  signpost "
 	forPool    = "For operators of a pool. Example:\n  signpost pool "
 )
@@ -38,7 +38,8 @@ func tokenFlag() cli.Flag {
 	return stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API")
 }
 
-// asking is the action of a command that asks the server at --admin, which has a role.
+// asking returns an action that connects to the server at --admin and calls ask. role names the kind of server in error
+// messages.
 func asking[C any](role string, connect func(url string, hc *http.Client, token string) (C, error), ask func(*cli.Context, C) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		client, err := connected(c, connect)
@@ -56,29 +57,29 @@ func askIndexer(ask func(*cli.Context, *admin.Client) error) cli.ActionFunc {
 func askAssigner(ask func(*cli.Context, *assigner.Client) error) cli.ActionFunc {
 	return asking("assigner", assigner.NewClient, func(c *cli.Context, client *assigner.Client) error {
 		c.App.Metadata[metaNames] = sync.OnceValue(func() map[string]string {
-			names, _ := poolNames(c.Context, client) // without them IDs are shown
+			names, _ := poolNames(c.Context, client) // on error, IDs are shown instead
 			return names
 		})
 		return ask(c, client)
 	})
 }
 
-// poolNames are what tables call peers of a pool, by their IDs: host and port of indexers, and what operators
-// call publishers.
+// poolNames returns the display names of a pool's peers, keyed by ID: host and port for indexers, and the names that
+// operators have given to publishers.
 func poolNames(ctx context.Context, client *assigner.Client) (names map[string]string, err error) {
 	names = make(map[string]string)
 	pool, err := client.Pool(ctx)
 	for _, m := range pool.Members {
 		names[m.ID.String()] = text.Host(m.Admin)
 	}
-	requests, _ := client.Intents(ctx) // without them publishers have no names
+	requests, _ := client.Intents(ctx) // on error, publishers remain unnamed
 	for _, n := range requests.Intents.Names {
 		names[n.Publisher.String()] = api.PlainText(n.Name, 0)
 	}
 	return names, err
 }
 
-// tellIndexer is askIndexer for a command that changes something: it prints what was changed.
+// tellIndexer is like askIndexer, for a command that changes something. It prints the description that do returns.
 func tellIndexer(do func(*cli.Context, *admin.Client) (said string, err error)) cli.ActionFunc {
 	return askIndexer(func(c *cli.Context, client *admin.Client) error {
 		said, err := do(c, client)
@@ -101,7 +102,7 @@ func connected[C any](c *cli.Context, connect func(url string, hc *http.Client, 
 	return client, nil
 }
 
-// readToken reads a token file; "" for no file.
+// readToken reads a token file. It returns "" if file is empty.
 func readToken(file string) (string, error) {
 	if file == "" {
 		return "", nil
@@ -113,8 +114,7 @@ func readToken(file string) (string, error) {
 	return token, nil
 }
 
-// asked adds to an error of the server at --admin what to do about it, if nothing answers there or
-// another server does.
+// asked adds a hint to err if no server responds at --admin, or if it is the wrong kind of server.
 func asked(c *cli.Context, role string, err error) error {
 	var status *api.StatusError
 	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound && slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
@@ -124,7 +124,7 @@ func asked(c *cli.Context, role string, err error) error {
 	return err
 }
 
-// show prints an answer on stdout: its text for people, or with --json the answer itself.
+// show prints a result to stdout, formatted by text or, with --json, as JSON.
 func show(c *cli.Context, answer any, text func(screen.Layout) string) error {
 	if c.Bool(flagJSON) {
 		return json.NewEncoder(c.App.Writer).Encode(answer)
@@ -134,7 +134,7 @@ func show(c *cli.Context, answer any, text func(screen.Layout) string) error {
 	return err
 }
 
-// tell prints what a command has done: for people on stderr, or with --json as show does.
+// tell reports what a command has done. It prints text to stderr or, with --json, JSON to stdout.
 func tell(c *cli.Context, d assigner.Done) error {
 	if c.Bool(flagJSON) {
 		return show(c, d, nil)
@@ -150,13 +150,13 @@ func tell(c *cli.Context, d assigner.Done) error {
 	return nil
 }
 
-// nodeCommand is a command that asks an indexer. example follows forIndexer.
+// nodeCommand returns a command that calls an indexer. example is appended to forIndexer.
 func nodeCommand(name, usage, args, example string, ask cli.ActionFunc, flags ...cli.Flag) *cli.Command {
 	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAdminURL, "admin `URL` of the indexer"), tokenFlag()}, flags...)
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forIndexer + example, Flags: flags, Action: ask}
 }
 
-// showing asks for something and shows it.
+// showing returns a function that calls get and prints the result with show.
 func showing[C, A any](get func(C, context.Context) (A, error), text func(screen.Layout, A) string) func(*cli.Context, C) error {
 	return func(c *cli.Context, client C) error {
 		answer, err := get(client, c.Context)
@@ -167,16 +167,16 @@ func showing[C, A any](get func(C, context.Context) (A, error), text func(screen
 	}
 }
 
-// silentFor is how long a command waits for an answer before it names the server.
+// silentFor is how long a command waits for a response before it prints which server it is waiting for.
 const silentFor = 3 * time.Second
 
-// askingClient returns an HTTP client for a command that an operator runs for a pool.
+// askingClient returns an HTTP client for commands that call the daemons of a pool.
 func askingClient(c *cli.Context) *http.Client { return patient(c, api.NewHTTPClient()) }
 
-// outsideClient is askingClient for commands that may ask any server.
+// outsideClient is like askingClient, for commands that may call any server.
 func outsideClient(c *cli.Context) *http.Client { return patient(c, clients.Outside()) }
 
-// patient has hc name a server that is slow to answer on standard error, once.
+// patient modifies hc to print a notice to stderr the first time that a server is slow to respond.
 func patient(c *cli.Context, hc *http.Client) *http.Client {
 	hc.Transport = &askingTransport{RoundTripper: hc.Transport, to: c.App.ErrWriter}
 	return hc
@@ -198,11 +198,11 @@ func (t *askingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.RoundTripper.RoundTrip(r)
 }
 
-// shortID is a peer ID as tables on a terminal have it, such as 12D3…aB3xY9.
+// shortID matches an abbreviated peer ID as shown in tables, such as 12D3…aB3xY9.
 var shortID = regexp.MustCompile(`^([0-9A-Za-z]+)(?:…|\.\.\.)([0-9A-Za-z]+)$`)
 
-// wholeID is arg with a whole peer ID in place of a short one. known are the peers that may be meant; it is
-// called only if the ID is short.
+// wholeID expands an abbreviated peer ID, and returns any other argument unchanged. known returns the candidates, and
+// is called only for an abbreviated ID.
 func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
 	ends := shortID.FindStringSubmatch(arg)
 	if ends == nil {
@@ -227,7 +227,7 @@ func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
 	return "", misused("%q: %d peers have this short ID; give the whole one: %s", arg, len(found), strings.Join(found, " or "))
 }
 
-// wholeIDs is wholeID for several.
+// wholeIDs applies wholeID to each argument. It calls known at most once.
 func wholeIDs(args []string, known func() ([]peer.ID, error)) (whole []string, err error) {
 	known = sync.OnceValues(known)
 	for _, arg := range args {
@@ -240,7 +240,7 @@ func wholeIDs(args []string, known func() ([]peer.ID, error)) (whole []string, e
 	return whole, nil
 }
 
-// peerOf reads a peer ID, whole or as short as tables show it.
+// peerOf parses a full or abbreviated peer ID.
 func peerOf(given string, known func() ([]peer.ID, error)) (peer.ID, error) {
 	given, err := wholeID(given, known)
 	if err != nil {
@@ -253,7 +253,7 @@ func peerOf(given string, known func() ([]peer.ID, error)) (peer.ID, error) {
 	return id, nil
 }
 
-// poolPeers are the indexers and publishers of a pool, and those its operator named.
+// poolPeers returns a function that lists a pool's indexers and publishers, and the peers in its intents.
 func poolPeers(ctx context.Context, client *assigner.Client) func() ([]peer.ID, error) {
 	return func() ([]peer.ID, error) {
 		pool, err := client.Pool(ctx)
@@ -269,8 +269,7 @@ func poolPeers(ctx context.Context, client *assigner.Client) func() ([]peer.ID, 
 	}
 }
 
-// poolPeer is the peer that a text stands for: its ID, which may be a short one, or what tables call it. An
-// indexer's admin URL will do, too.
+// poolPeer resolves a full or abbreviated peer ID, a display name, or an indexer's admin URL to a peer ID.
 func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, error) {
 	given, err := wholeID(given, poolPeers(c.Context, client))
 	if err != nil {
@@ -300,7 +299,7 @@ func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, e
 	return "", misused("%q: %d peers have this name; give the ID: %s", given, len(found), strings.Join(found, " or "))
 }
 
-// nodePeers are the publishers an indexer knows, and those its policy names.
+// nodePeers returns a function that lists an indexer's publishers and the peers in its policy.
 func nodePeers(ctx context.Context, client *admin.Client) func() ([]peer.ID, error) {
 	return func() ([]peer.ID, error) {
 		publishers, err := client.Publishers(ctx)
@@ -312,7 +311,7 @@ func nodePeers(ctx context.Context, client *admin.Client) func() ([]peer.ID, err
 	}
 }
 
-// peersIn returns all peer IDs in answers, unless there was an error.
+// peersIn returns all peer IDs that appear in the JSON encoding of answers. It passes err through.
 func peersIn(err error, answers ...any) (ids []peer.ID, _ error) {
 	b, jsonErr := json.Marshal(answers)
 	text.ReplaceIDs(string(b), func(found string) string {

@@ -73,8 +73,7 @@ func assignerCommand() *cli.Command {
 	}
 }
 
-// assignerValues reads the flags, and makes nothing. A pool file that is wrong is the operator's
-// error.
+// assignerValues parses and validates the assigner's flags without side effects. An invalid pool file is a usage error.
 func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	cfg = assigner.Config{
 		Replication: c.Int(flagReplication), PollInterval: c.Duration(flagPollInterval), Grace: c.Duration(flagGrace), Moves: c.Int(flagMoves), ReadToken: admin.ReadTokenFile,
@@ -97,7 +96,7 @@ func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	case cfg.Grace <= 0:
 		return cfg, misused("--%s %v: give a duration above 0, such as 5m", flagGrace, cfg.Grace)
 	case cfg.Moves == 0:
-		cfg.Moves = -1 // which is none to the assigner
+		cfg.Moves = -1 // assigner.Config uses -1 for no moves
 	}
 	gossip, gossipErr := gossipConfig(c, nil, quiet)
 	cfg.Announces, err = announceConfig(c, gossip != nil || gossipErr != nil)
@@ -130,7 +129,7 @@ func runAssigner(s *service) error {
 	cfg.Logger, cfg.Registerer = s.log, reg
 	a, ready, err := s.openAssigner(cfg)
 	switch {
-	case errors.Is(err, admin.ErrNotFound): // the pool file has no line, and operators have added no member
+	case errors.Is(err, admin.ErrNotFound): // neither the pool file nor the intents have a member
 		return misused("--%s: %v", flagPool, err)
 	case err != nil:
 		return err
@@ -141,7 +140,7 @@ func runAssigner(s *service) error {
 	return s.serve(ready, settings.Live{})
 }
 
-// openAssigner opens an assigner with its gossip node. Both run and are closed with the daemon.
+// openAssigner opens an assigner and its gossip node. The service runs and closes both.
 func (s *service) openAssigner(cfg assigner.Config) (a *assigner.Assigner, r readyLine, err error) {
 	id, err := peer.IDFromPrivateKey(cfg.Key)
 	if err = cmp.Or(s.err, err); err != nil {
@@ -176,14 +175,14 @@ func checkResolver(addr string) error {
 	return nil
 }
 
-// checkPool reads the pool file, which may be wrong.
+// checkPool validates the pool file.
 func checkPool(c *cli.Context) error {
 	file := c.String(flagPool)
 	if file == "" {
 		return misused("--%s is required: a file with one line per indexer: find=URL ingest=URL admin=URL", flagPool)
 	}
 	_, err := admin.ReadPoolLines(file)
-	if err == nil || errors.Is(err, admin.ErrNotFound) { // Open knows if operators have added members
+	if err == nil || errors.Is(err, admin.ErrNotFound) { // an empty file is valid if the intents add members
 		return nil
 	}
 	return misused("--%s: %v", flagPool, err)

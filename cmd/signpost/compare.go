@@ -29,7 +29,7 @@ const (
 	maxManifest = 64 << 20
 	// defaultPublisherSample is the number of multihashes to take from a publisher without --sample.
 	defaultPublisherSample = 1000
-	// sampledAds bounds the advertisements that a sample is taken from.
+	// sampledAds is the maximum number of advertisements to sample.
 	sampledAds = 100
 )
 
@@ -97,7 +97,7 @@ func runCompare(c *cli.Context) error {
 	return nil
 }
 
-// sample returns the multihashes to ask for, each once.
+// sample returns the distinct multihashes to look up.
 func sample(c *cli.Context) ([]multihash.Multihash, error) {
 	var keys []multihash.Multihash
 	var err error
@@ -122,7 +122,7 @@ func sample(c *cli.Context) ([]multihash.Multihash, error) {
 	return keys, nil
 }
 
-// thin leaves at most n keys, taken evenly.
+// thin returns at most n evenly spaced keys.
 func thin(keys []multihash.Multihash, n int) []multihash.Multihash {
 	if len(keys) <= n {
 		return keys
@@ -164,8 +164,7 @@ func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
 	return keys, nil
 }
 
-// samplePublisher takes a part of the first entry chunk of each of the newest
-// advertisements.
+// samplePublisher samples the first entry chunk of each of the publisher's newest advertisements.
 func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 	info, err := publisherFlags(c)
 	if err != nil {
@@ -197,7 +196,8 @@ func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 	return keys[:min(len(keys), most)], nil
 }
 
-// firstChunk is empty if the advertisement has no entries, or a HAMT.
+// firstChunk fetches an advertisement and the multihashes of its first entry chunk. It returns no multihashes if the
+// advertisement has no entries, or if they are a HAMT.
 func firstChunk(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid) (*schema.Advertisement, []multihash.Multihash, error) {
 	block, err := pub.Block(ctx, at, ipnisync.HintAdvertisement)
 	if err != nil {

@@ -26,8 +26,8 @@ const (
 	formatJSON = "json"
 )
 
-// configurable is the command of a role, which takes its settings from flags,
-// environment and a file. Its errors say where a wrong value is from.
+// configurable returns the command for a role, which reads its settings from flags, the environment and a file. Its
+// errors name the source of an invalid value.
 func configurable(name string) *cli.Command {
 	r, _ := roles().Named(name)
 	cmd := r.Make()
@@ -35,17 +35,17 @@ func configurable(name string) *cli.Command {
 	action := cmd.Action
 	cmd.Action = func(c *cli.Context) error {
 		hangups := make(chan os.Signal, 1)
-		if !r.Terminal { // before it reads the settings: what changes afterwards is read again
+		if !r.Terminal { // subscribe before loading the settings, so that no reload is missed
 			signal.Notify(hangups, syscall.SIGHUP)
 		}
-		defer signal.Stop(hangups) // after all is closed: SIGHUP must not end the process before
+		defer signal.Stop(hangups) // deferred so that SIGHUP cannot kill the process during shutdown
 		c.App.Metadata[metaHangups] = hangups
 		s, err := loadSettings(c, r)
 		if err != nil {
 			return err
 		}
 		c.App.Metadata[metaSettings] = s
-		signal.Ignore(syscall.SIGPIPE) // a daemon outlives the reader of its log; other commands end with it
+		signal.Ignore(syscall.SIGPIPE) // unlike other commands, a daemon must survive a closed log pipe
 		return s.Explain(action(s.Ctx))
 	}
 	return cmd
@@ -60,7 +60,7 @@ func loadSettings(c *cli.Context, r settings.Role, extra ...cli.Flag) (*settings
 	return r.Resolve(c, argsAfter(c), file, extra...)
 }
 
-// namedFile reads the file of --config; nil if there is none.
+// namedFile reads the file that --config names. It returns nil if the flag is not set.
 func namedFile(c *cli.Context) (*settings.File, error) {
 	if path := c.String(settings.FlagConfig); path != "" {
 		return roles().ReadFile(path)
@@ -68,8 +68,8 @@ func namedFile(c *cli.Context) (*settings.File, error) {
 	return nil, nil
 }
 
-// argsAfter are the arguments after the name of the command of c: to the command
-// above, name and all are arguments.
+// argsAfter returns the raw arguments after the name of c's command. It takes them from the parent context, whose
+// arguments start with that name.
 func argsAfter(c *cli.Context) []string { return c.Lineage()[1].Args().Tail() }
 
 func configCommand() *cli.Command {
@@ -90,8 +90,8 @@ func configCommand() *cli.Command {
 	}
 }
 
-// configRoles is a command about all roles in the file, or about the one whose
-// name follows; then it takes the flags of that role as well.
+// configRoles returns a config subcommand. It applies to all roles in the settings file or, if a role is named, to that
+// role only. In the latter case it also accepts the role's flags.
 func configRoles(name, usage string, do func(*cli.Context, []*settings.Settings) error, extra ...cli.Flag) *cli.Command {
 	cmd := &cli.Command{
 		Name: name, Usage: usage, ArgsUsage: "[ROLE [FLAGS OF THE ROLE...]]",
@@ -128,7 +128,7 @@ func configRoles(name, usage string, do func(*cli.Context, []*settings.Settings)
 	return cmd
 }
 
-// sectionSettings are those of the roles the file has a section for.
+// sectionSettings resolves the settings of each role that has a section in the settings file.
 func sectionSettings(c *cli.Context) ([]*settings.Settings, error) {
 	file, err := namedFile(c)
 	if err != nil {
@@ -170,14 +170,14 @@ func runConfigCheck(c *cli.Context, all []*settings.Settings) error {
 	})
 }
 
-// checkedRole is a role whose settings are good.
+// checkedRole summarizes a role whose settings are valid.
 type checkedRole struct {
 	Role            string
 	Given, Settings int // how many differ from the defaults, and how many there are
 }
 
-// strayVariables says which variables look like settings and are none. They are
-// not refused: they may be another program's.
+// strayVariables returns a note for each environment variable that has the settings prefix but matches no setting. They
+// are not errors, because they may belong to another program.
 func strayVariables(app *cli.App) (notes []string) {
 	var known []string
 	var walk func([]*cli.Command)
@@ -211,8 +211,7 @@ func runConfigShow(c *cli.Context, all []*settings.Settings) error {
 	}
 }
 
-// writeYAML writes a file that gives the same values, with where they are from
-// as comments.
+// writeYAML writes a settings file with the effective values, and the source of each in a comment.
 func writeYAML(w io.Writer, all []*settings.Settings) error {
 	var out strings.Builder
 	for _, s := range all {
@@ -221,9 +220,9 @@ func writeYAML(w io.Writer, all []*settings.Settings) error {
 			name, texts, value := f.Names()[0], s.Shown(f), []byte(nil)
 			switch f.(type) {
 			case *settings.List:
-				value, _ = json.Marshal(append([]string{}, texts...)) // which is YAML, too
+				value, _ = json.Marshal(append([]string{}, texts...)) // JSON is valid YAML
 			case *cli.StringFlag:
-				value, _ = yaml.Marshal(texts[0]) // in quotes where it would be something else
+				value, _ = yaml.Marshal(texts[0]) // quotes the string if necessary
 			default:
 				value = []byte(texts[0])
 			}
@@ -234,7 +233,7 @@ func writeYAML(w io.Writer, all []*settings.Settings) error {
 	return err
 }
 
-// shownSetting is a setting in JSON; lists have Values.
+// shownSetting is the JSON form of a setting. A list setting uses Values instead of Value.
 type shownSetting struct {
 	Role   string
 	Name   string
@@ -261,7 +260,7 @@ func writeJSON(w io.Writer, all []*settings.Settings) error {
 	return json.NewEncoder(w).Encode(out)
 }
 
-// roles are the commands whose settings may stand in a file.
+// roles returns the commands that can be configured by a settings file.
 func roles() settings.Roles {
 	return settings.Roles{
 		{Name: "indexer", Make: indexerCommand, Check: checked(indexerValues)},
@@ -272,8 +271,8 @@ func roles() settings.Roles {
 	}
 }
 
-// checked is the check of a role's settings: it finds what the role's start would refuse, but for
-// what can only be known by making or opening something. values reads the role's own flags.
+// checked returns the validation function of a role. It detects the errors that would prevent startup, except those
+// that appear only when something is created or opened. values parses the role's own flags.
 func checked[T any](values func(*cli.Context) (T, error)) func(*cli.Context) error {
 	return func(c *cli.Context) error {
 		_, err := values(c)
@@ -286,10 +285,10 @@ func checked[T any](values func(*cli.Context) (T, error)) func(*cli.Context) err
 	}
 }
 
-// quiet logs nothing: a check opens nothing that would.
+// quiet is a logger that discards everything, for use during validation.
 var quiet = slog.New(slog.DiscardHandler)
 
-// checkFlag is about flags that several roles have.
+// checkFlag validates a flag that several roles share.
 func checkFlag(c *cli.Context, name string) (err error) {
 	switch value := c.String(name); name {
 	case flagLogLevel:
@@ -303,7 +302,7 @@ func checkFlag(c *cli.Context, name string) (err error) {
 	case flagAdminToken:
 		_, err = adminCallers(c, quiet)
 	case flagIndexSecret:
-		if _, missing := os.Stat(value); value != "" && !os.IsNotExist(missing) { // else it is made
+		if _, missing := os.Stat(value); value != "" && !os.IsNotExist(missing) { // a missing file is created at startup
 			_, err = loadSecret(value)
 		}
 	case flagDenylist:
@@ -312,7 +311,7 @@ func checkFlag(c *cli.Context, name string) (err error) {
 			fmt.Fprintf(c.App.ErrWriter, "note: --%s %s: rules that an index cannot apply: %s; all others are in force\n", name, value, list.Left())
 		}
 	default:
-		free := value == "" && c.Command.Name == "dev" // which then chooses a port
+		free := value == "" && c.Command.Name == "dev" // dev then picks a free port
 		if strings.HasPrefix(name, flagListen) && !free && (value != none || needed(name)) {
 			err = checkListen(c, name)
 		}

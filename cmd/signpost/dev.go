@@ -38,11 +38,11 @@ const (
 	maxDevIndexers    = 64
 	devStoreMemory    = 256 << 20
 	devIngestMemory   = 128 << 20
-	poolWait          = 30 * time.Second // for the assigner to read all indexers
+	poolWait          = 30 * time.Second // time for the assigner to poll all indexers
 	preferredFindPort = "3000"
 	preferredAnnounce = "3001"
-	preferredAdmin    = "3004" // where the pool commands ask
-	preferredDemo     = "3105" // beside 3104, which signpost publish takes
+	preferredAdmin    = "3004" // the default of the pool commands
+	preferredDemo     = "3105" // next to 3104, the default of signpost publish
 )
 
 func devCommand() *cli.Command {
@@ -76,20 +76,20 @@ func devCommand() *cli.Command {
 	}
 }
 
-// devPool is a pool in one process whose parts talk over loopback like a real one.
+// devPool runs a whole pool in one process. Its components communicate over loopback, as they would over a network.
 type devPool struct {
 	*service
 	dir      string
-	indexers indexer.Config // what all of them have in common
+	indexers indexer.Config // configuration shared by all indexers
 	cacheFor time.Duration
 	caching  *api.CachePolicy
 	members  []admin.PoolMember
 	ready    readyLine
 	frontend *frontend.Frontend
-	freezers []func(float64) // of the indexers
+	freezers []func(float64) // each indexer's SetFreezePercent
 }
 
-// devValues reads the flags and makes nothing. Its error names all that is wrong.
+// devValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func devValues(c *cli.Context) (p devPool, err error) {
 	errs := [5]error{dataGiven(c)}
 	if c.Bool(flagExit) && c.String(flagDemo) == "" {
@@ -113,7 +113,7 @@ func runDev(s *service) error {
 	}
 	p.service, p.indexers.Logger, p.indexers.Processors = s, s.log, moreThreads()
 	if c.String(flagDemo) != "" && !c.IsSet(flagLogLevel) {
-		s.level.Set(slog.LevelWarn) // the demo tells its own story
+		s.level.Set(slog.LevelWarn) // the demo prints its own progress
 	}
 	if p.dir, err = dataDir(c); err != nil {
 		return err
@@ -126,7 +126,8 @@ func runDev(s *service) error {
 	}
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
-	// The frontend asks the assigner for the indexers, and the assigner asks these. So they run first.
+	// The frontend gets its indexers from the assigner, which polls them, so the assigner and the indexers must start
+	// first.
 	first := p.tasks
 	p.tasks, p.end = nil, cancel
 	return together(append(first, func(ctx context.Context) error {
@@ -136,7 +137,7 @@ func runDev(s *service) error {
 		if err := p.openDemo(c.String(flagDemo)); err != nil {
 			return err
 		}
-		if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) { // else people read both
+		if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) { // on a terminal, the summary from tell is enough
 			p.ready.print(c)
 		}
 		p.tell()
@@ -198,8 +199,8 @@ func (p *devPool) openAssigner() error {
 	return err
 }
 
-// openFrontend opens the frontend as soon as the assigner knows the whole pool: before, the frontend could
-// answer no lookup with "not found".
+// openFrontend opens the frontend once the assigner has polled the whole pool. Before that, the frontend could not
+// answer any lookup with "not found".
 func (p *devPool) openFrontend(ctx context.Context) error {
 	ln := p.listenPreferred(flagListen, preferredFindPort)
 	client, err := assigner.NewClient(p.ready.Assigner.Admin, nil, "")
@@ -208,7 +209,7 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 	}
 	wait, cancel := context.WithTimeout(ctx, poolWait)
 	defer cancel()
-	_ = every(wait, 20*time.Millisecond, func() (bool, error) { // else the frontend says what is wrong
+	_ = every(wait, 20*time.Millisecond, func() (bool, error) { // on timeout, the frontend reports the problem
 		pool, err := client.Pool(wait)
 		return err == nil && !pool.Incomplete, nil
 	})
@@ -224,8 +225,7 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 	return nil
 }
 
-// listenPreferred opens the flag's address or, when it was not given, the
-// preferred port on loopback, or any free one if that is taken.
+// listenPreferred listens at the flag's address. If the flag is not set, it calls listenAt with port.
 func (p *devPool) listenPreferred(flag, port string) net.Listener {
 	if p.c.String(flag) == "" {
 		return p.listenAt(port)
@@ -233,7 +233,8 @@ func (p *devPool) listenPreferred(flag, port string) net.Listener {
 	return p.listen(flag)
 }
 
-// listenAt opens a port on loopback, or any free one if that is taken. Its error is in p.err, as that of listen.
+// listenAt listens on a loopback port, or on any free port if that one is in use. Like listen, it records an error in
+// p.err.
 func (p *devPool) listenAt(port string) net.Listener {
 	ln, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
 	if err != nil {
@@ -245,7 +246,7 @@ func (p *devPool) listenAt(port string) net.Listener {
 	return ln
 }
 
-// tell prints every URL for people.
+// tell prints the pool's URLs to stderr.
 func (p *devPool) tell() {
 	out := p.c.App.ErrWriter
 	find := unlessDefault(flagFind, p.ready.Frontend.HTTP, defaultFindURL)
@@ -263,7 +264,7 @@ func (p *devPool) tell() {
 	fmt.Fprintln(out)
 }
 
-// unlessDefault is a flag with its URL, as one adds it to a command that needs it.
+// unlessDefault returns " --flag url" for use in an example command, or "" if url is the default.
 func unlessDefault(flag, url, byDefault string) string {
 	if url == byDefault {
 		return ""
@@ -271,18 +272,18 @@ func unlessDefault(flag, url, byDefault string) string {
 	return " --" + flag + " " + url
 }
 
-// demoWait bounds how long the demo waits for the pool to index.
+// demoWait is how long the demo waits for its content to be indexed.
 const demoWait = 2 * time.Minute
 
-// openDemo adds the tasks that go the whole way of one advertisement, if a user named a path:
-// publish, announce, index, find through the frontend, fetch, verify. The demo's publisher
-// serves the content as long as the pool runs.
+// openDemo adds the demo's tasks, unless path is empty. The demo takes one advertisement through every stage: publish,
+// announce, index, find through the frontend, fetch and verify. Its publisher serves the content for as long as the
+// pool runs.
 func (p *devPool) openDemo(path string) error {
 	if path == "" {
 		return nil
 	}
 	dir := filepath.Join(p.dir, "publisher")
-	ln := p.listenAt(preferredDemo) // where indexers look for it that know the last demo
+	ln := p.listenAt(preferredDemo) // a stable port, because indexers remember it from the last demo
 	key, keyErr := loadIdentity(filepath.Join(dir, "identity.key"))
 	addr, err := parseAddr(baseURL(ln))
 	if err = cmp.Or(p.err, keyErr, err); err != nil {
@@ -298,8 +299,8 @@ func (p *devPool) openDemo(path string) error {
 	return nil
 }
 
-// forgetDemo has an indexer remove what an earlier demo published, as no publisher serves it
-// any more. Another demo serves and announces it again.
+// forgetDemo removes the content of an earlier demo from an indexer, because no publisher serves it any more. With
+// --demo it does nothing, because the new demo serves and announces that content again.
 func (p *devPool) forgetDemo(ix *indexer.Indexer) error {
 	file := filepath.Join(p.dir, "publisher", "identity.key")
 	if _, err := os.Stat(file); err != nil || p.c.String(flagDemo) != "" {

@@ -29,8 +29,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
-// Flags shared by several commands. Each flag has an environment variable by
-// one rule: SIGNPOST_ and the name in capitals with _ for -.
+// Flags shared by several commands. Each flag has an environment variable, whose name is SIGNPOST_ followed by the
+// flag's name in upper case, with hyphens replaced by underscores.
 const (
 	flagData           = "data"
 	flagLogLevel       = "log-level"
@@ -62,9 +62,9 @@ const (
 
 // Keys in an app's Metadata.
 const (
-	metaNames    = "names"    // a func() that returns poolNames
-	metaSettings = "settings" // the *settings.Settings that the app runs with
-	metaHangups  = "hangups"  // the channel that gets SIGHUP
+	metaNames    = "names"    // a function that returns the result of poolNames
+	metaSettings = "settings" // the app's *settings.Settings
+	metaHangups  = "hangups"  // the channel that receives SIGHUP
 )
 
 func misused(format string, args ...any) error { return settings.Misused(format, args...) }
@@ -89,7 +89,7 @@ func wideFlag() cli.Flag {
 	return boolFlag(flagWide, "show whole peer IDs and all columns on a terminal too")
 }
 
-// layoutFor is how a command lays out what it writes to w.
+// layoutFor returns the layout for a command's output to w.
 func layoutFor(c *cli.Context, w io.Writer) screen.Layout {
 	s := screen.For(w, c.Bool(flagWide))
 	if names, known := c.App.Metadata[metaNames].(func() map[string]string); known && s.Width > 0 {
@@ -110,7 +110,7 @@ func gossipFlags(listen string) []cli.Flag {
 	}
 }
 
-// newLogger logs text for people to stderr at --log-level, which may be set later.
+// newLogger returns a text logger that writes to stderr, and its adjustable level, which starts at --log-level.
 func newLogger(c *cli.Context) (*slog.Logger, *slog.LevelVar, error) {
 	level := new(slog.LevelVar)
 	if err := level.UnmarshalText([]byte(c.String(flagLogLevel))); err != nil {
@@ -119,10 +119,10 @@ func newLogger(c *cli.Context) (*slog.Logger, *slog.LevelVar, error) {
 	return slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: level})), level, nil
 }
 
-// needed tells of the listeners that a daemon cannot do without.
+// needed reports whether a listener flag is mandatory, and so cannot be "none".
 func needed(flag string) bool { return flag == flagListen || flag == flagListenAnnounce }
 
-// checkListen refuses what is not host:port.
+// checkListen returns an error unless the flag's value has the form host:port.
 func checkListen(c *cli.Context, flag string) error {
 	addr := c.String(flag)
 	_, port, err := net.SplitHostPort(addr)
@@ -142,12 +142,12 @@ func checkListen(c *cli.Context, flag string) error {
 	return misused("--%s %q: %s", flag, addr, remedy)
 }
 
-// baseURL is how a listener is reached from this machine.
+// baseURL returns the URL at which this machine reaches a listener.
 func baseURL(ln net.Listener) string { return urlAt(ln, net.IPv4(127, 0, 0, 1)) }
 
-// urlAt is how a listener is reached. One that listens at every address has the given one.
+// urlAt returns the URL of a listener, using ip if it listens on all addresses.
 func urlAt(ln net.Listener, ip net.IP) string {
-	if ln == nil { // switched off
+	if ln == nil { // the listener is disabled
 		return ""
 	}
 	a, scheme := ln.Addr().(*net.TCPAddr), "http://"
@@ -167,8 +167,7 @@ func dataGiven(c *cli.Context) error {
 	return nil
 }
 
-// gossipConfig reads the gossip flags; nil when there is neither a listener
-// nor a peer to dial.
+// gossipConfig parses the gossip flags. It returns nil if there is neither a listener nor a peer to dial.
 func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip.Config, error) {
 	cfg := &gossip.Config{Key: key, Topic: c.String(flagTopic), Logger: log}
 	for _, p := range settings.ListOf(c, flagGossipPeer) {
@@ -180,7 +179,7 @@ func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip
 	}
 	addr := c.String(flagListenP2P)
 	if addr != none {
-		// libp2p would share the port with another daemon, and each would get a part of the connections.
+		// libp2p would share the port with another daemon, and each would receive only some of the connections.
 		if key != nil && !isFree(addr) {
 			if c.IsSet(flagListenP2P) {
 				return nil, fmt.Errorf("--%s %s: another program has this port; choose another one, or port 0 for any free one", flagListenP2P, addr)
@@ -207,7 +206,7 @@ func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip
 	return cfg, nil
 }
 
-// isFree tells whether no program of this machine has a TCP address.
+// isFree reports whether a TCP address is not in use on this machine.
 func isFree(hostport string) bool {
 	ln, err := net.Listen("tcp", hostport)
 	if err == nil {
@@ -216,11 +215,11 @@ func isFree(hostport string) bool {
 	return !errors.Is(err, syscall.EADDRINUSE)
 }
 
-// manyThousands is a number whose commas can only separate thousands.
+// manyThousands matches a number with at least two commas, which can only be thousands separators.
 var manyThousands = regexp.MustCompile(`^\d{1,3}(,\d{3}){2,}[^,]*$`)
 
-// byteSize reads sizes such as 536870912, 512MiB or 4GiB. One comma is refused: it is
-// a decimal one to some people, and to others part of 1,500.
+// byteSize parses a size such as 536870912, 512MiB or 4GiB. It rejects a number with a single comma, which could be
+// either a decimal comma or a thousands separator.
 func byteSize(c *cli.Context, flag string) (int64, error) {
 	text := strings.TrimSpace(c.String(flag))
 	if strings.Contains(text, ",") && !manyThousands.MatchString(text) {
@@ -233,7 +232,7 @@ func byteSize(c *cli.Context, flag string) (int64, error) {
 	return int64(n), nil
 }
 
-// dataDir makes the directory of --data, readable by its owner only.
+// dataDir creates the directory that --data names, accessible only to its owner, and returns its path.
 func dataDir(c *cli.Context) (string, error) {
 	if err := dataGiven(c); err != nil {
 		return "", err
@@ -253,14 +252,13 @@ const (
 	flagTrustedProxies = "trusted-proxies"
 	flagDrainFor       = "drain-for"
 
-	// defaultDrain is longer than load balancers commonly take to notice.
+	// defaultDrain is longer than load balancers usually need to notice a failing health check.
 	defaultDrain  = 5 * time.Second
 	maxClientRate = 1e6
 	maxDrain      = time.Hour
 )
 
-// clientFlags are about lookup clients: how much each may ask for, and how
-// long they have to leave.
+// clientFlags returns the flags for the rate limit of lookup clients and for the drain period.
 func clientFlags(drain time.Duration) []cli.Flag {
 	return []cli.Flag{
 		&cli.Float64Flag{Name: flagClientRate, EnvVars: settings.Env(flagClientRate),
@@ -274,8 +272,8 @@ func drainFlag(drain time.Duration, what string) cli.Flag {
 	return durationFlag(flagDrainFor, drain, "`TIME` for which "+what+" after SIGTERM, while /health is 503; a second SIGTERM ends the daemon at once")
 }
 
-// clientConfig reads clientFlags. draining is closed when clients are to leave,
-// and nil if they have no time for that.
+// clientConfig parses the flags of clientFlags. draining is closed when the drain period begins, and is nil if there is
+// no drain period.
 func clientConfig(c *cli.Context) (limit api.LimitConfig, draining <-chan struct{}, err error) {
 	limit.Rate = c.Float64(flagClientRate)
 	if limit.Rate < 0 || limit.Rate > maxClientRate || math.IsNaN(limit.Rate) {
@@ -312,8 +310,8 @@ func denylistFlag() cli.Flag {
 	return stringFlag(flagDenylist, "", "denylist `FILE`: lookups of the content and providers in it answer 410 (doc/manual/policy.md); read again when it changes")
 }
 
-// openDenylist reads the list of --denylist; nil if there is none. taken, if not
-// nil, is called after each later list.
+// openDenylist opens the list that --denylist names, or returns nil if the flag is not set. taken, if not nil, is
+// called after each successful reload.
 func openDenylist(c *cli.Context, log *slog.Logger, taken func()) (*deny.List, error) {
 	file := c.String(flagDenylist)
 	if file == "" {

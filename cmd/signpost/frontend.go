@@ -18,7 +18,7 @@ const (
 	flagFilterDir    = "filter-dir"
 	flagFrontends    = "frontends"
 	flagCacheFor     = "cache-for"
-	// defaultFilterMemory is filter.DefaultMemory.
+	// defaultFilterMemory must match filter.DefaultMemory.
 	defaultFilterMemory = "1GiB"
 )
 
@@ -68,7 +68,7 @@ func cacheFor(c *cli.Context) (time.Duration, error) {
 	return d, nil
 }
 
-// frontendValues reads the flags and makes nothing. Its error names all that is wrong.
+// frontendValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func frontendValues(c *cli.Context) (frontend.Config, error) {
 	cfg := frontend.Config{
 		PoolFile: c.String(flagPool), Assigners: settings.ListOf(c, flagAssigner), Resolver: c.String(flagResolver),
@@ -90,7 +90,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		return cfg, err
 	}
 	if c.String(flagIndexSecret) != "" {
-		cfg.IndexSecret = make([]byte, secretBytes) // for Validate; runFrontend reads or makes it
+		cfg.IndexSecret = make([]byte, secretBytes) // placeholder for Validate; runFrontend loads the real one
 	}
 	if err := cfg.Validate(); err != nil {
 		return cfg, misused("%v", err)

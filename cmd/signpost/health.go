@@ -27,7 +27,7 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Exit codes of signpost health URL, as monitoring programs take them.
+// Exit codes of signpost health, which follow the convention of monitoring plugins.
 const (
 	exitWarning  = 1
 	exitCritical = 2
@@ -101,7 +101,7 @@ func runHealth(c *cli.Context) error {
 
 var exitCodes = map[health.Severity]int{health.Critical: exitCritical, health.Warning: exitWarning}
 
-// showHealth prints what daemons say, and ends the process with the status for that.
+// showHealth prints the daemons' reports, and returns an error that carries the corresponding exit code.
 func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 	code := 0
 	for _, d := range daemons {
@@ -123,12 +123,12 @@ func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 	}), error(cli.Exit("", code)))
 }
 
-// problemsOf are the problems of daemons together.
+// problemsOf merges the conditions of all daemons and groups them by cause.
 func problemsOf(daemons []daemon) []health.Problem {
 	var all []health.Condition
 	for _, d := range daemons {
 		earlier := all
-		for _, h := range d.Conditions { // an indexer and its assigner may both report one
+		for _, h := range d.Conditions { // an indexer and its assigner may report the same condition
 			h.From = cmp.Or(h.From, text.Host(d.URL))
 			if !slices.ContainsFunc(earlier, func(e health.Condition) bool { return e.Code == h.Code && e.From == h.From }) {
 				all = append(all, h)
@@ -138,7 +138,7 @@ func problemsOf(daemons []daemon) []health.Problem {
 	return health.Problems(all)
 }
 
-// summary is the headline of the pool page, such as "1 critical, 2 warnings".
+// summary returns the same headline as the pool page, such as "1 critical, 2 warnings".
 func summary(daemons []daemon) string {
 	count, doubt, unknown := make(map[health.Severity]int), "", 0
 	for _, p := range problemsOf(daemons) {
@@ -176,25 +176,25 @@ func problemLines(s screen.Layout, found []health.Problem) string {
 }
 
 const (
-	// localWithin bounds what one daemon of this machine takes to answer.
+	// localWithin is the timeout for querying a local daemon.
 	localWithin = 5 * time.Second
-	// maxProbe bounds an answer that only has to show that the daemon runs.
+	// maxProbe limits the size of a response that only shows that a daemon is running.
 	maxProbe = 1 << 20
 )
 
-// daemon is a signpost process of this machine.
+// daemon is a signpost process on this machine.
 type daemon struct {
 	Role string
 	PID  int
-	URL  string `json:",omitempty"` // where it tells its health
+	URL  string `json:",omitempty"` // base URL of its health report
 	health.Report
-	Note  string `json:",omitempty"` // why the report lacks something
+	Note  string `json:",omitempty"` // why the report is incomplete
 	Error string `json:",omitempty"`
 
 	listeners []string // host:port
 }
 
-// askLocal asks all daemons of this machine.
+// askLocal concurrently fetches the health of all daemons on this machine.
 func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, error) {
 	daemons, err := localDaemons(ctx)
 	if err != nil {
@@ -211,8 +211,8 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 	return daemons, nil
 }
 
-// ask asks all listeners of the daemon at once: only one serves the health, and another may
-// accept a connection and never answer.
+// ask fetches the daemon's health. It queries all listeners concurrently, because only one serves the health report and
+// another may accept a connection and never respond.
 func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 	d.Error = "none of its listeners serves its health"
 	if len(d.listeners) == 0 {
@@ -224,14 +224,14 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 		url string
 		health.Report
 		err   error
-		plain bool // it serves the health of a frontend for load balancers
+		plain bool // a frontend's /health for load balancers responded
 	}
 	answers := make(chan answer, len(d.listeners))
 	for _, at := range d.listeners {
 		go func() {
 			u := "http://" + at
 			r, err := health.Ask(ctx, hc, u, token)
-			if err == nil && d.Role == "dev" { // only its assigner has the reports of all its daemons
+			if err == nil && d.Role == "dev" { // in dev, only the assigner reports on all components
 				err = reaches(ctx, hc, u, assigner.PoolPath)
 			}
 			answers <- answer{u, r, err, err != nil && d.Role == "frontend" && reaches(ctx, hc, u, "/health") == nil}
@@ -247,7 +247,7 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 			return
 		case a.plain:
 			d.URL, d.Note, d.Error = a.url, "ok: it answers lookups; it tells more if it has --"+flagMetrics, ""
-		case refused && strings.Contains(status.Body, admin.ErrUnauthorized.Error()): // not the relay's token
+		case refused && strings.Contains(status.Body, admin.ErrUnauthorized.Error()): // a 401 from the admin API, not from the relay
 			d.URL, d.Error = a.url, "refuses our token: give its --"+flagAdminToken
 			return
 		case refused && status.Status == http.StatusBadRequest: // plain HTTP to a TLS listener
@@ -258,7 +258,7 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 	}
 }
 
-// reaches asks the daemon at u for a path, and returns why it has no answer.
+// reaches requests path from the daemon at u, and returns an error if that fails.
 func reaches(ctx context.Context, hc *http.Client, u, path string) error {
 	s, err := fetch.At(u, hc, "")
 	if err == nil {
@@ -267,8 +267,7 @@ func reaches(ctx context.Context, hc *http.Client, u, path string) error {
 	return err
 }
 
-// localDaemons finds the signpost processes that have a health: all that serve something
-// but publishers.
+// localDaemons finds the signpost processes that serve a health report, which are all daemons except publishers.
 func localDaemons(ctx context.Context) ([]daemon, error) {
 	procs, err := process.ProcessesWithContext(ctx)
 	if err != nil {
@@ -289,7 +288,7 @@ func localDaemons(ctx context.Context) ([]daemon, error) {
 			continue
 		}
 		d := daemon{Role: args[n], PID: int(p.Pid)}
-		sockets, _ := p.ConnectionsWithContext(ctx) // none of another user's process
+		sockets, _ := p.ConnectionsWithContext(ctx) // empty for another user's process
 		for _, s := range sockets {
 			if s.Status == "LISTEN" {
 				d.listeners = append(d.listeners, dialable(s.Laddr))
@@ -301,8 +300,7 @@ func localDaemons(ctx context.Context) ([]daemon, error) {
 	return daemons, nil
 }
 
-// dialable is the address of a listener; one that listens at every address does so on
-// loopback.
+// dialable returns an address at which to dial a listener. It replaces a wildcard address with loopback.
 func dialable(a psnet.Addr) string {
 	ip := a.IP
 	if parsed := net.ParseIP(ip); parsed == nil || parsed.IsUnspecified() {

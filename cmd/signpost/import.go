@@ -50,16 +50,16 @@ func importCommand() *cli.Command {
 	}
 }
 
-// imported is what import prints.
+// imported is the result that import prints.
 type imported struct {
 	Providers, Publishers int
-	Records               uint64   // of a provider and context ID
-	Multihashes           uint64   // counted in each of their records
-	Sampled, Equal        int      // multihashes looked up in both, and with equal answers
-	Seconds               float64  // of the last run
-	AnyPublisher          bool     // publishers publish for others, so the indexer needs --any-publisher
-	Flags                 []string // further arguments with which the indexer behaves as storetheindex did
-	Notes                 []string // what was not carried over, or what the data does not tell
+	Records               uint64   // (provider, context ID) pairs
+	Multihashes           uint64   // counted once per record
+	Sampled, Equal        int      // multihashes looked up in both indexes, and those with equal results
+	Seconds               float64  // duration of the last run
+	AnyPublisher          bool     // the indexer needs --any-publisher
+	Flags                 []string // further arguments that make the indexer behave like storetheindex
+	Notes                 []string // what was not carried over, or cannot be determined from the data
 }
 
 func runImport(c *cli.Context) error {
@@ -71,7 +71,7 @@ func runImport(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, note := range from.Notes { // before an import that may take hours
+	for _, note := range from.Notes { // print them now, because the import may take hours
 		fmt.Fprintln(c.App.ErrWriter, note)
 	}
 	data, err := dataDir(c)
@@ -99,7 +99,7 @@ func runImport(c *cli.Context) error {
 				return err
 			}
 			return printImported(c, data, im.Done)
-		case <-c.Context.Done(): // the process ends as if it was killed
+		case <-c.Context.Done(): // exit without cleanup; the import tolerates a crash
 			return errors.New("the import was stopped: run the same command again, and it goes on")
 		case <-time.After(time.Second):
 			if text := im.progress(); !screen.Progress(c.App.ErrWriter, text) && seconds%60 == 0 {
@@ -109,7 +109,7 @@ func runImport(c *cli.Context) error {
 	}
 }
 
-// importValues reads the flags, and makes nothing.
+// importValues parses and validates the flags without side effects.
 func importValues(c *cli.Context) (cfg store.Config, part importPart, err error) {
 	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.n, &part.of); err != nil || part.n < 1 || part.n > part.of {
 		return cfg, part, misused("--%s %q: give a number and how many parts there are, such as 2/3", flagPart, c.String(flagPart))
@@ -123,19 +123,21 @@ func importValues(c *cli.Context) (cfg store.Config, part importPart, err error)
 	return cfg, part, err
 }
 
-// begunImport tells one import from another. Done is its result, once the new store has everything.
+// begunImport is the persistent state of an import. Stamp and Part identify the import. Done is set once all data has
+// been loaded into the new store.
 type begunImport struct {
 	Stamp, Part string
 	Done        *imported
 }
 
-// The files of an import in --data. The store moves to its place at the end, so no indexer starts with
-// a part of the index.
+// The paths of an import in --data. The store is built in work and renamed to place at the end, so that an indexer
+// never starts with an incomplete index.
 func (im *indexImport) file() string  { return filepath.Join(im.data, "import.json") }
 func (im *indexImport) work() string  { return filepath.Join(im.data, "importing") }
 func (im *indexImport) place() string { return filepath.Join(im.data, "store") }
 
-// begin finds how far an earlier run has come. whole: it has imported everything.
+// begin loads the state of an earlier run, or records the start of a new import. whole reports whether the import is
+// already complete.
 func (im *indexImport) begin() (whole bool, err error) {
 	stamp, err := im.from.Stamp()
 	if err != nil {

@@ -30,29 +30,30 @@ import (
 )
 
 const (
-	importBatch   = 1 << 16 // records or postings that the store gets at once
-	importSample  = 1000    // multihashes that are looked up in both indexes
-	importShrinks = 3       // times the index is smaller here, at least
-	importPlace   = 21      // bytes that the load's cursor has of each reader's place: a little is read twice after a stop
-	mostFound     = 16_384  // records of a multihash that the store returns
-	// importedAt is the position of the advertisements from which chains go on. Older ones have room below.
+	importBatch   = 1 << 16 // records or postings per batch
+	importSample  = 1000    // multihashes to look up in both indexes
+	importShrinks = 3       // minimum ratio of the old index's size to the new one's
+	importPlace   = 21      // bytes of each reader's key in the cursor; a resumed import rereads a few keys
+	mostFound     = 16_384  // maximum records that the store returns for a multihash
+	// importedAt is the position of the advertisement at which an imported chain resumes. It leaves room for older
+	// advertisements.
 	importedAt = store.Position(1) << 32
 )
 
-// importPart is one of several parts of all publishers.
+// importPart selects part n of the publishers, which are partitioned by a hash of their ID.
 type importPart struct{ n, of int }
 
 func (p importPart) String() string { return fmt.Sprintf("%d/%d", p.n, p.of) }
 
-// has tells whether a publisher is in the part.
+// has reports whether a publisher belongs to the part.
 func (p importPart) has(publisher peer.ID) bool {
 	h := fnv.New64a()
 	h.Write([]byte(publisher))
 	return h.Sum64()%uint64(p.of) == uint64(p.n-1)
 }
 
-// indexImport brings what a storetheindex has into a new store. The process may end at any moment, as each
-// step can be repeated.
+// indexImport loads the data of a storetheindex into a new store. Every step is idempotent, so the import can resume
+// after a crash at any point.
 type indexImport struct {
 	begunImport
 	from  *storetheindex.Dir
@@ -62,19 +63,20 @@ type indexImport struct {
 
 	to        *store.Store
 	loader    bulk.Loader
-	publisher map[peer.ID]peer.ID // of each provider in the part
-	// ids are those of the records in the new store, by a hash: there can be hundreds of millions.
+	publisher map[peer.ID]peer.ID // by provider, for the providers in this part
+	// ids maps each old record ID to its ID in the new store. The keys are hashed to save memory, because there can be
+	// hundreds of millions.
 	ids  map[uint64]uint64
 	seed maphash.Seed
 
-	mu      sync.Mutex          // guards Put and what follows
-	at      []storetheindex.Key // where each reader goes on
-	put     int                 // postings of this run
-	reading time.Time           // since when multihashes are read
-	before  uint64              // bytes that were left then
+	mu      sync.Mutex          // guards loader.Put and the fields below
+	at      []storetheindex.Key // where each reader resumes
+	put     int                 // postings loaded in this run
+	reading time.Time           // when this run started to read multihashes
+	before  uint64              // bytes that remained to be read at that time
 }
 
-// run makes the new store, or goes on with it, and moves it to its place.
+// run creates the new store or resumes filling it, and then renames it to its final path.
 func (im *indexImport) run(cfg store.Config) (err error) {
 	cfg.Dir = im.work()
 	if im.to, err = store.Open(cfg); errors.Is(err, store.ErrInUse) {
@@ -111,7 +113,7 @@ func (im *indexImport) fill() (err error) {
 			return err
 		}
 	}
-	im.ids = nil // End needs memory
+	im.ids = nil // free memory for End
 	if err := im.loader.End(); err != nil {
 		return err
 	}
@@ -120,7 +122,7 @@ func (im *indexImport) fill() (err error) {
 	return errors.Join(err, durable.ReplaceJSON(im.file(), im.begunImport))
 }
 
-// checkSpace refuses an import for which the disk is too small.
+// checkSpace returns an error if the disk is too small for the import.
 func (im *indexImport) checkSpace(*imported) error {
 	usage, err := disk.Usage(im.data)
 	if err != nil {
@@ -146,7 +148,7 @@ func (im *indexImport) register(r *imported) error {
 			continue
 		}
 		err := im.to.RegisterProvider(p)
-		if errors.Is(err, store.ErrInvalid) { // the next advertisement brings what is left out
+		if errors.Is(err, store.ErrInvalid) { // the next advertisement restores the omitted fields
 			err = im.to.RegisterProvider(store.Provider{ID: p.ID, Publisher: p.Publisher, PublisherAddrs: p.PublisherAddrs})
 		}
 		if err == nil {
@@ -158,7 +160,7 @@ func (im *indexImport) register(r *imported) error {
 	whole, silent := 0, 0
 	for id, p := range known.Publishers {
 		r.AnyPublisher = r.AnyPublisher || !p.Last
-		if p.Last && !im.part.has(id) { // each part follows the others, which can remove what any provider has
+		if p.Last && !im.part.has(id) { // other publishers go into every part: they may remove any provider's content
 			continue
 		}
 		r.Publishers++
@@ -174,7 +176,7 @@ func (im *indexImport) register(r *imported) error {
 		if !p.At.Defined() {
 			whole++
 		}
-		// An unknown time of contact has the indexer ask for the newest head when it starts.
+		// A state without a contact time makes the indexer poll the publisher at startup.
 		if _, err := im.to.UpdatePublisherState(id, func(*store.PublisherState) {}); err != nil && !errors.Is(err, store.ErrInvalid) {
 			return err
 		}
@@ -195,7 +197,7 @@ func (r *imported) note(holds bool, text string) {
 	}
 }
 
-// records makes the records, and learns their IDs.
+// records creates the records in the new store, and fills im.ids.
 func (im *indexImport) records(*imported) error {
 	im.ids, im.seed = make(map[uint64]uint64), maphash.MakeSeed()
 	var batch []bulk.LoadRecord
@@ -214,7 +216,7 @@ func (im *indexImport) records(*imported) error {
 	err := im.from.Records(func(r storetheindex.Record) error {
 		publisher := im.publisher[r.Provider]
 		if publisher == "" || len(r.ContextID) > store.MaxContextIDBytes || len(r.Metadata) > store.MaxMetadataBytes {
-			return nil // lookups at storetheindex leave out providers that are not registered
+			return nil // storetheindex also omits unregistered providers from lookups
 		}
 		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider, ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
 		if keys = append(keys, maphash.Bytes(im.seed, r.ID[:])); len(keys) < importBatch {
@@ -228,7 +230,7 @@ func (im *indexImport) records(*imported) error {
 	return add()
 }
 
-// multihashes reads several parts of the old index at once.
+// multihashes loads the old index, reading several key ranges concurrently.
 func (im *indexImport) multihashes(r *imported) error {
 	places := storetheindex.Places()
 	at := slices.Clone(places[:len(places)-1])
@@ -251,7 +253,7 @@ func (im *indexImport) multihashes(r *imported) error {
 	return cmp.Or(err, im.loader.Flush())
 }
 
-// read loads one part of the old index.
+// read loads one key range of the old index.
 func (im *indexImport) read(ctx context.Context, part int, from, end storetheindex.Key) error {
 	batch := make([]postings.Posting, 0, importBatch)
 	put := func(next storetheindex.Key) error {
@@ -290,7 +292,7 @@ func (im *indexImport) read(ctx context.Context, part int, from, end storetheind
 	return put(end)
 }
 
-// compare looks up a sample in both indexes. Multihashes that neither finds do not count.
+// compare looks up a sample in both indexes. It ignores multihashes that neither index finds.
 func (im *indexImport) compare(r *imported) error {
 	sample, err := im.from.Sample(importSample)
 	if err != nil {
@@ -326,7 +328,7 @@ func (im *indexImport) compare(r *imported) error {
 	return nil
 }
 
-// progress tells how much of the multihashes is read, in bytes of the old index.
+// progress returns a progress message. The percentage refers to the bytes of the old index.
 func (im *indexImport) progress() string {
 	im.mu.Lock()
 	at, put, elapsed, before := slices.Clone(im.at), im.put, time.Since(im.reading), im.before

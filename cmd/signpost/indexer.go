@@ -44,14 +44,14 @@ const (
 	flagListenMirror  = "listen-mirror"
 	flagAwayFor       = "away-for"
 
-	// leavesWithin is how long an indexer of a pool may take to tell frontends that it leaves. docker
-	// stop kills it after 10 s.
+	// leavesWithin is the time that an indexer in a pool gets to tell frontends that it is stopping. It is less than
+	// the 10 s after which docker stop kills the process.
 	leavesWithin = 7 * time.Second
 
 	defaultStoreMemory  = "1GiB"
 	defaultIngestMemory = "512MiB"
-	// runtimeMemoryBytes is what a process holds besides store and ingest:
-	// HTTP and libp2p buffers; and outside of Go, codeBytes: the program itself.
+	// runtimeMemoryBytes is the memory that the process needs in addition to the store and ingest, such as HTTP and
+	// libp2p buffers. It includes codeBytes for the binary itself, which the Go runtime does not manage.
 	runtimeMemoryBytes = 128 << 20
 	codeBytes          = 64 << 20
 )
@@ -107,7 +107,7 @@ func indexerCommand() *cli.Command {
 	}
 }
 
-// indexerValues reads the flags and makes nothing. Its error names all that is wrong.
+// indexerValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	cfg = indexer.Config{
 		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate), AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
@@ -147,7 +147,7 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	return cfg, err
 }
 
-// mirrorURLs reads where the mirrors are, and refuses what they cannot do.
+// mirrorURLs returns the values of --mirror and --mirror-from, and rejects unsupported combinations.
 func mirrorURLs(c *cli.Context) (to, from string, err error) {
 	to, from = c.String(flagMirror), c.String(flagMirrorFrom)
 	overHTTP := func(url string) bool {
@@ -178,7 +178,7 @@ func freezePercent(c *cli.Context) (float64, error) {
 	return p, nil
 }
 
-// reserveAuto leaves the reserve to the store.
+// reserveAuto is the value of --disk-reserve that lets the store choose the reserve.
 const reserveAuto = "auto"
 
 const (
@@ -236,7 +236,7 @@ func runIndexer(s *service) error {
 	})
 }
 
-// indexerFiles makes the data directory, and makes or reads the keys.
+// indexerFiles creates the data directory, loads or creates the keys, and configures gossip.
 func (s *service) indexerFiles(cfg *indexer.Config) (err error) {
 	if cfg.DataDir, err = dataDir(s.c); err != nil {
 		return err
@@ -251,13 +251,13 @@ func (s *service) indexerFiles(cfg *indexer.Config) (err error) {
 	return err
 }
 
-// goMemory is the part of a process's memory that Go manages. The collector
-// then works harder instead of letting the sum pass what was given.
+// goMemory returns the memory limit for the Go runtime: the configured memory without the off-heap parts. Near that
+// limit, the garbage collector runs more often, which keeps the process within its budget.
 func goMemory(cfg indexer.Config) int64 {
 	return cfg.StoreMemory + cfg.IngestMemory - cfg.OffHeapBytes() + runtimeMemoryBytes - codeBytes + 2*cfg.Denylist.MemoryBytes()
 }
 
-// openIndexer opens an indexer, which runs and is closed with the daemon.
+// openIndexer opens an indexer. The service runs and closes it.
 func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyLine, err error) {
 	if s.err != nil {
 		return nil, r, s.err
@@ -286,7 +286,7 @@ const (
 	flagRemoveAfter     = "remove-after"
 )
 
-// pollConfig reads the flags; what is 0 there is never.
+// pollConfig parses the polling flags. A flag value of 0 means never, which PollConfig represents as -1.
 func pollConfig(c *cli.Context) (p indexer.PollConfig, err error) {
 	for name, to := range map[string]*time.Duration{
 		flagPollInterval: &p.Interval, flagPollRetry: &p.Retry, flagDeactivateAfter: &p.DeactivateAfter, flagRemoveAfter: &p.RemoveAfter,
@@ -307,8 +307,8 @@ const (
 	flagRelayToken  = "relay-token-file"
 )
 
-// relayToken reads the token of the relay; nil for none. It refuses a relay that strangers
-// could write to, and one whose content a frontend could pass over.
+// relayToken returns a function that yields the relay's current token, or nil if there is no token. It rejects a relay
+// that unauthenticated clients on other machines could write to, and a relay on a pool member.
 func relayToken(c *cli.Context, log *slog.Logger) (func() string, error) {
 	addr, file := c.String(flagListenRelay), c.String(flagRelayToken)
 	if addr == none {

@@ -1,13 +1,12 @@
-// Command signpost runs and uses a content index for the decentralised web.
+// Command signpost runs and queries a content index for the decentralised web.
 //
-// The daemons are indexer, assigner and frontend; dev runs a whole pool in one
-// process. publish, announce, find and status are the hands-on tools over the
-// same packages. This package holds what touches the outside of a process:
-// flags and their environment variables, signals, exit codes, the ready line
-// and the identity key file; one file a subcommand.
+// The daemons are indexer, assigner and frontend, and dev runs a whole pool in one process. publish, announce, find and
+// status are command-line tools built on the same packages. This package implements the interface of the process: flags
+// and their environment variables, signals, exit codes, the ready line and the identity key file. Files are named after
+// the subcommands that they implement.
 //
-// Exit codes: 0 done, 1 failed, 2 misused; of check: 2 not checked; those of signpost health
-// URL say what is wrong there.
+// The exit code is 0 for success, 1 for failure and 2 for a usage error. The commands check, compare and health define
+// their own exit codes in their help texts.
 package main
 
 import (
@@ -49,14 +48,14 @@ func main() {
 	os.Exit(run(os.Args, os.Stdout, os.Stderr))
 }
 
-// run is main, with arguments and outputs that a test may pass. It returns the exit code.
+// run implements main with injectable arguments and outputs. It returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	stdout, stderr = screen.Open(stdout), screen.Open(stderr)
 	app := newApp(stdout, stderr)
 	if args[len(args)-1] == "--generate-bash-completion" {
-		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" }) // after which cli would run the command
+		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" }) // with "--", cli would run the command
 	} else {
 		if err := checkPublishArgs(app, args); err != nil {
 			return exitCode(err, stderr)
@@ -66,7 +65,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	return exitCode(app.RunContext(ctx, args), stderr)
 }
 
-// exitCode is that of a command that ends with err, which it prints.
+// exitCode prints err, if any, and returns the corresponding exit code.
 func exitCode(err error, stderr io.Writer) int {
 	if err == nil {
 		return 0
@@ -80,8 +79,8 @@ func exitCode(err error, stderr io.Writer) int {
 	return exitFailed
 }
 
-// errorText is err for people. What a server says in a sentence of its own stands without
-// the request and the status.
+// errorText formats err for users. If a server sent a self-contained message, it omits the request and the status. It
+// adds hints for common TLS and permission errors.
 func errorText(err error) string {
 	said := err.Error()
 	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
@@ -94,7 +93,7 @@ func errorText(err error) string {
 	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
 		said += "; if you trust that authority, name its certificate with --" + flagTLSRoots
 	}
-	if strings.Contains(said, syscall.EACCES.Error()) { // a service runs as another user than the reader
+	if strings.Contains(said, syscall.EACCES.Error()) { // a service often runs as a different user
 		if u, err := user.Current(); err == nil {
 			said += "; signpost runs as user " + u.Username
 		}
@@ -111,7 +110,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		Writer:               stdout,
 		ErrWriter:            stderr,
 		EnableBashCompletion: true,
-		ExitErrHandler:       func(*cli.Context, error) {}, // run decides
+		ExitErrHandler:       func(*cli.Context, error) {}, // run handles errors
 		OnUsageError:         settings.UsageError,
 		Description: "Start here:\n" +
 			"  signpost dev --demo .\n\n" +
@@ -132,7 +131,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 	}
 }
 
-// noArgs refuses stray arguments to commands that take none.
+// noArgs returns a usage error if there are any arguments.
 func noArgs(c *cli.Context) error {
 	if !c.Args().Present() {
 		return nil
@@ -141,15 +140,15 @@ func noArgs(c *cli.Context) error {
 	for _, s := range c.Command.Subcommands {
 		below = append(below, s.Name)
 	}
-	if len(below) > 1 { // cli adds help to all
+	if len(below) > 1 { // cli adds a help subcommand to every command
 		above := strings.TrimPrefix(c.Command.HelpName+" ", "signpost ")
 		return misused("unknown command %q; did you mean %s%s? %s --help lists all", above+c.Args().First(), above, settings.Nearest(below, c.Args().First()), c.Command.HelpName)
 	}
 	return misused("%s takes no arguments, got %q; see signpost %s --help", c.Command.Name, c.Args().First(), c.Command.Name)
 }
 
-// completed gives commands what they have in common: --json, usage errors, a check of the number of arguments, expansion of ~ in
-// paths, and TLS for those that call a server. A command without an action lists its subcommands.
+// completed adds the behavior that all commands share: --json, usage errors, a check of the argument count, expansion
+// of ~ in paths, and TLS flags for commands that call a server. A command without an action lists its subcommands.
 func completed(commands ...*cli.Command) []*cli.Command {
 	for _, cmd := range commands {
 		completed(cmd.Subcommands...)
@@ -168,7 +167,7 @@ func completed(commands ...*cli.Command) []*cli.Command {
 			cmd.Flags = append(cmd.Flags, settings.JSONFlag())
 		}
 		cmd.BashComplete = func(c *cli.Context) {
-			if strings.HasPrefix(os.Args[len(os.Args)-2], "-") || len(cmd.Subcommands) > 1 { // of which cli adds help to all
+			if strings.HasPrefix(os.Args[len(os.Args)-2], "-") || len(cmd.Subcommands) > 1 { // cli adds a help subcommand to every command
 				cli.DefaultCompleteWithFlags(cmd)(c)
 			}
 		}
@@ -190,9 +189,8 @@ func completed(commands ...*cli.Command) []*cli.Command {
 	return commands
 }
 
-// checkArgs holds the number of arguments against the command's ArgsUsage, which has a word for
-// each; from the first bracket on they may be missing, and with "..." be repeated. A LINE has any
-// number.
+// checkArgs checks the number of arguments against the command's ArgsUsage, which has one word per argument. Words from
+// the first "[" on are optional. If ArgsUsage contains "..." or is "LINE", there is no maximum.
 func checkArgs(c *cli.Context) error {
 	usage := c.Command.ArgsUsage
 	if usage == "" {
@@ -209,9 +207,9 @@ func checkArgs(c *cli.Context) error {
 	return nil
 }
 
-// flagsFirst moves the flags behind the names of the commands, and in front of the arguments, so that
-// `publish DIR --wait` means what `publish --wait DIR` does: the flag parser stops at the first argument.
-// Everything after `--` is an argument.
+// flagsFirst reorders args into command names, flags and positional arguments, because the flag parser stops at the
+// first positional argument. This makes `publish DIR --wait` equivalent to `publish --wait DIR`. Everything after `--`
+// is positional.
 func flagsFirst(app *cli.App, args []string) []string {
 	if len(args) < 2 || app.Command(args[1]) == nil {
 		return args
@@ -268,15 +266,15 @@ func completionCommand() *cli.Command {
 	}
 }
 
-// version is stamped by the linker: -X main.version=v1.2.3. Without a stamp main sets it to builtFrom.
+// version is set by the linker, with -X main.version=v1.2.3. Otherwise main derives it with builtFrom.
 var version = unstamped
 
 const unstamped = "dev"
 
-// pseudoVersion begins what the go command calls a commit without a tag.
+// pseudoVersion matches the part of a Go pseudo-version that precedes the commit hash.
 var pseudoVersion = regexp.MustCompile(`^v.*[-.]\d{14}-`)
 
-// builtFrom is the stamp that make would give, the tag or commit, of what the go command calls the module.
+// builtFrom converts a Go module version to the form that the Makefile uses: a tag or a commit hash.
 func builtFrom(module string) string {
 	if module == "" || module == "(devel)" {
 		return unstamped

@@ -39,8 +39,7 @@ func policyCommand() *cli.Command {
 	}
 }
 
-// peerArgs reads the arguments as peer IDs, which may be short ones of peers that the
-// indexer knows.
+// peerArgs parses the arguments as peer IDs. IDs of peers that the indexer knows may be abbreviated.
 func peerArgs(c *cli.Context, client *admin.Client) (ids []peer.ID, err error) {
 	known := sync.OnceValues(nodePeers(c.Context, client))
 	for _, text := range c.Args().Slice() {

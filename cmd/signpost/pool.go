@@ -109,7 +109,7 @@ func reasonFlag() cli.Flag {
 	return stringFlag(flagReason, "", "`TEXT` that says why, for signpost pool events")
 }
 
-// wish is something asked for at the command line.
+// wish is the context of a command that asks the assigner for a change.
 type wish struct {
 	*cli.Context
 	ctx    context.Context
@@ -118,13 +118,13 @@ type wish struct {
 	args   []string
 }
 
-// askCommand is a command that asks the assigner. example follows forPool.
+// askCommand returns a command that calls the assigner. example is appended to forPool.
 func askCommand(name, usage, args, example string, ask func(*cli.Context, *assigner.Client) error, flags ...cli.Flag) *cli.Command {
 	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAssignerAdmin, "admin `URL` of the assigner"), tokenFlag(), wideFlag()}, flags...)
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forPool + example, Flags: flags, Action: askAssigner(ask)}
 }
 
-// wishCommand is a command that asks the assigner for something to be done.
+// wishCommand returns a command that asks the assigner for a change and prints the result.
 func wishCommand(name, usage, args, example string, do func(*wish) (assigner.Done, error), flags ...cli.Flag) *cli.Command {
 	return askCommand(name, usage, args, example, func(c *cli.Context, client *assigner.Client) error {
 		args, err := wholeIDs(c.Args().Slice(), poolPeers(c.Context, client))
@@ -139,7 +139,7 @@ func wishCommand(name, usage, args, example string, do func(*wish) (assigner.Don
 	}, append(flags, reasonFlag())...)
 }
 
-// whyOf has the name of the user that runs the command, and the reason given.
+// whyOf returns the current user's name and --reason, which the assigner records with a request.
 func whyOf(c *cli.Context) assigner.Wish {
 	why := assigner.Wish{Reason: c.String(flagReason)}
 	if u, err := user.Current(); err == nil {
@@ -148,12 +148,12 @@ func whyOf(c *cli.Context) assigner.Wish {
 	return why
 }
 
-// about has call asked about the indexer or request that the first argument names.
+// about returns an action that passes the first argument, an indexer or a request ID, to call.
 func about(call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error)) func(*wish) (assigner.Done, error) {
 	return func(w *wish) (assigner.Done, error) { return call(w.client, w.ctx, w.args[0], w.why) }
 }
 
-// aboutPublisher has do called with the publisher that the first argument names.
+// aboutPublisher returns an action that resolves the first argument to a publisher and passes it to do.
 func aboutPublisher(do func(*wish, peer.ID) (assigner.Done, error)) func(*wish) (assigner.Done, error) {
 	return func(w *wish) (assigner.Done, error) {
 		id, err := poolPeer(w.Context, w.client, w.args[0])
@@ -226,7 +226,7 @@ func planText(_ screen.Layout, p assigner.PlanPage) string {
 	return t.String()
 }
 
-// stepText is a step in a line, with why.
+// stepText formats a step and its reason as one line.
 func stepText(s assigner.PlannedStep) string {
 	from := ""
 	if s.From != "" {

@@ -43,7 +43,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 			return slices.ContainsFunc(l.Pool.Members, func(m assigner.Member) bool { return m.ID == d.Indexer && m.State == assigner.StateDrained })
 		})
 		verdict, problems := "not known: run signpost health", []health.Problem(nil)
-		token, _ := readToken(c.String(flagAdminToken)) // the client has read it
+		token, _ := readToken(c.String(flagAdminToken)) // already validated when the client was created
 		if r, err := health.Ask(c.Context, askingClient(c), c.String(flagAdmin), token); err == nil {
 			verdict = summary([]daemon{{Report: r}})
 			problems = slices.DeleteFunc(health.Problems(r.Conditions), func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
@@ -52,7 +52,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 	})
 }
 
-// memberTable lists the indexers below a line that counts publishers.
+// memberTable formats a summary of the pool, followed by the tables of its indexers, daemons and problem publishers.
 func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	var rows [][]any
 	copies := ""
@@ -67,7 +67,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 			problem = fmt.Sprintf("%.2g %% of its postings may be lost: signpost pool reindex", 100*m.LostShare)
 		}
 		rate, lag := text.Rate(m.MultihashesPerSecond), humanize.Comma(int64(m.PendingAds))
-		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // the indexer does not report them, or not now
+		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // the figures are unavailable or stale
 			rate, lag = "", ""
 		}
 		free, limit, left := diskCells(m)
@@ -112,8 +112,7 @@ func diskCells(m assigner.Member) (free, limit, left string) {
 	return free, limit, fullIn(m.FreezeSeconds)
 }
 
-// vitalLines say whether all is well, what lookups wait for, which publisher waits longest until its content
-// is found, and which indexer will be full first.
+// vitalLines summarizes the pool's health, lookup latency, replication, indexing delay and disk forecast.
 func vitalLines(v page.Vitals, verdict string) string {
 	var t screen.Text
 	t.Line("health     %s", verdict)
@@ -158,7 +157,7 @@ func vitalLines(v page.Vitals, verdict string) string {
 	return t.String()
 }
 
-// worstTable lists the publishers that need a look; nothing if none does.
+// worstTable lists the publishers that need attention. It returns "" if there are none.
 func worstTable(s screen.Layout, worst []page.Publisher) string {
 	var rows [][]any
 	for _, p := range worst {
@@ -177,7 +176,7 @@ func worstTable(s screen.Layout, worst []page.Publisher) string {
 	return "\n" + s.Table([]string{"publisher", "state", "owners", "ads behind", screen.Below + "last error"}, rows)
 }
 
-// indexerName is what a table calls an indexer: host and port on a terminal, and for programs its peer ID.
+// indexerName returns an indexer's name for tables: host and port on a terminal, and otherwise its peer ID.
 func indexerName(s screen.Layout, id peer.ID, admin string) string {
 	if s.Width > 0 && admin != "" {
 		return text.Host(admin)
@@ -185,7 +184,7 @@ func indexerName(s screen.Layout, id peer.ID, admin string) string {
 	return cmp.Or(id.String(), "(not read yet)")
 }
 
-// fullIn is the time until an indexer freezes if it goes on growing.
+// fullIn formats a forecast in seconds. It returns "" if there is none, or if it exceeds ten years.
 func fullIn(seconds *float64) string {
 	if seconds == nil || *seconds > 10*365*24*3600 {
 		return ""
@@ -193,7 +192,7 @@ func fullIn(seconds *float64) string {
 	return text.Seconds(*seconds)
 }
 
-// copyLines tells of content that indexers copy from one another.
+// copyLines formats one line for each running transfer between indexers.
 func copyLines(copies []admin.Copy) (lines string) {
 	for _, c := range copies {
 		left := ""
@@ -205,7 +204,7 @@ func copyLines(copies []admin.Copy) (lines string) {
 	return lines
 }
 
-// wishLines tells what was asked for, a line each; nothing if nothing was.
+// wishLines formats one line for each intent.
 func wishLines(p assigner.IntentsPage, now time.Time) string {
 	var t screen.Text
 	in := p.Intents
@@ -249,7 +248,7 @@ func wishLines(p assigner.IntentsPage, now time.Time) string {
 	return t.String()
 }
 
-// whyText says when, by which operator and why something was requested.
+// whyText formats the time, operator and reason of a request.
 func whyText(w assigner.Wish, now time.Time) string {
 	var parts []string
 	if !w.Since.IsZero() {
@@ -268,7 +267,7 @@ func whyText(w assigner.Wish, now time.Time) string {
 	return why
 }
 
-// askEvents shows events, or with states only those that say in which state an indexer is.
+// askEvents returns an action that prints events. If states is set, it prints only the state changes of indexers.
 func askEvents(states bool, text func(screen.Layout, []assigner.Event) string) func(*cli.Context, *assigner.Client) error {
 	return func(c *cli.Context, client *assigner.Client) (err error) {
 		q := assigner.EventQuery{States: states, Since: c.Uint64(flagSince), Limit: c.Int(flagLimit)}
@@ -290,10 +289,10 @@ func askEvents(states bool, text func(screen.Layout, []assigner.Event) string) f
 	}
 }
 
-// eventLines are events in the words of the pool page, the oldest first. On a terminal those that differ only
-// by time and publisher are one line, that of the last.
+// eventLines formats events as the pool page does, oldest first. On a terminal, events that differ only in time and
+// publisher are collapsed into the line of the last one.
 func eventLines(s screen.Layout, events []assigner.Event) string {
-	whole := page.Pool{Called: make(map[peer.ID]string)} // IDs, of which a terminal makes names
+	whole := page.Pool{Called: make(map[peer.ID]string)} // full IDs; the layout replaces them with names
 	var all []page.Event
 	for _, e := range slices.Backward(events) {
 		for _, id := range []peer.ID{e.Publisher, e.Indexer, e.From} {
@@ -302,7 +301,7 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 		all = append(all, page.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error})
 	}
 	lines := whole.Tell(all, len(all))
-	if s.Width == 0 { // programs count them, and want each one's time
+	if s.Width == 0 { // scripts need one line per event
 		lines = nil
 		for n := range all {
 			lines = append(lines, whole.Tell(all[n:n+1], 1)...)
@@ -332,13 +331,13 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 	return s.Table(nil, rows)
 }
 
-// historyTable has a row for each state, the oldest first.
+// historyTable formats one row for each state, oldest first.
 func historyTable(s screen.Layout, states []assigner.Event) string {
 	if len(states) == 0 {
 		return "the assigner has seen no state of it\n"
 	}
 	var rows [][]any
-	ended := make(map[string]time.Time) // when the state before one ended, by indexer or admin URL
+	ended := make(map[string]time.Time) // start of the following state, by admin URL
 	for _, e := range slices.Backward(states) {
 		end, over := ended[e.Admin]
 		if !over {
@@ -349,7 +348,7 @@ func historyTable(s screen.Layout, states []assigner.Event) string {
 			lasted = ""
 		}
 		ended[e.Admin] = e.Time
-		why := strings.TrimPrefix(strings.TrimPrefix(e.Text, string(e.State)), ": ") // the column before has the state
+		why := strings.TrimPrefix(strings.TrimPrefix(e.Text, string(e.State)), ": ") // the state has its own column
 		rows = append(rows, []any{
 			indexerName(s, e.Indexer, e.Admin), e.Admin, e.State,
 			e.Time.UTC().Format(time.RFC3339), lasted, e.By, s.Cause(strings.Trim(e.Reason+"; "+why, "; ")),

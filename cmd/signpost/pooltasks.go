@@ -49,7 +49,7 @@ func tasksCommand() *cli.Command {
 	return cmd
 }
 
-// taskLines are tasks with their steps below them.
+// taskLines formats tasks, each followed by its steps.
 func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 	var out screen.Text
 	now := time.Now()
@@ -68,24 +68,25 @@ func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 	return out.String()
 }
 
-// taskEvery is how often the assigner is asked how far a task is.
+// taskEvery is the interval at which a task's progress is polled.
 const taskEvery = 500 * time.Millisecond
 
-// follower follows a task of the assigner until its end.
+// follower reports the progress of an assigner's task until the task ends.
 type follower struct {
 	c      *cli.Context
 	client *assigner.Client
-	kind   assigner.TaskKind // and the command that began it
+	kind   assigner.TaskKind // also the name of the subcommand that starts it
 	id     string
 	out    io.Writer
 	said   map[peer.ID]assigner.StepState
-	away   bool // the assigner did not answer, and that was said
+	away   bool // the user has been told that the assigner is unreachable
 
-	words []string         // of the command that restarts an indexer; none: the operator does that, or the task has no restarts
+	words []string         // the restart command; empty if restarts are manual or not needed
 	ran   map[peer.ID]bool // indexers for which this process ran the command
 }
 
-// followTask begins a task for the indexers that the arguments name, or takes up the one under way, and follows it.
+// followTask starts a task for the indexers in the arguments or, with --resume, resumes the latest one. It then follows
+// the task.
 func followTask(c *cli.Context, client *assigner.Client, kind assigner.TaskKind, words []string, begin func(indexers []string) (assigner.Done, error)) error {
 	f := &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, said: make(map[peer.ID]assigner.StepState), words: words, ran: make(map[peer.ID]bool)}
 	if c.Bool(flagResume) {
@@ -112,12 +113,12 @@ func followTask(c *cli.Context, client *assigner.Client, kind assigner.TaskKind,
 	return f.follow(c.Context)
 }
 
-// say tells people how the task goes on.
+// say prints a progress message.
 func (f *follower) say(format string, args ...any) {
 	fmt.Fprintln(f.out, layoutFor(f.c, f.out).Lines(api.PlainText(fmt.Sprintf(format, args...), 0)))
 }
 
-// newest is the task that is followed. The first call chooses the one of the kind that was begun last.
+// newest fetches the followed task. The first call selects the most recently started task of f.kind.
 func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) {
 	page, err := f.client.Tasks(ctx)
 	if err != nil {
@@ -135,7 +136,7 @@ func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) 
 	return found, nil
 }
 
-// resume goes on where a task stands.
+// resume resumes the latest task if it is paused, or retries it if it has failed, and then follows it.
 func (f *follower) resume(c *cli.Context) error {
 	if c.Args().Present() {
 		return misused("--%s goes on with the indexers that were named at first", flagResume)
@@ -159,11 +160,11 @@ func (f *follower) resume(c *cli.Context) error {
 	return f.follow(ctx)
 }
 
-// follow waits for the end.
+// follow polls the task until it ends.
 func (f *follower) follow(ctx context.Context) error {
 	err := every(ctx, taskEvery, func() (bool, error) {
 		t, err := f.newest(ctx)
-		if errors.Is(err, admin.ErrUnavailable) && ctx.Err() == nil { // the assigner may be restarted, too
+		if errors.Is(err, admin.ErrUnavailable) && ctx.Err() == nil { // the assigner may be restarting
 			if !f.away {
 				f.say("the assigner does not answer, and is asked again: %v", err)
 			}
@@ -182,7 +183,8 @@ func (f *follower) follow(ctx context.Context) error {
 	return err
 }
 
-// look says what is new, and does what is to be done.
+// look prints the steps whose state has changed, and runs the restart command if an indexer is ready for it. over
+// reports whether the task has ended or failed.
 func (f *follower) look(ctx context.Context, t assigner.Task) (over bool, err error) {
 	for _, s := range t.Steps {
 		if f.said[s.Indexer] != s.State && s.State != assigner.StepPending {
@@ -246,7 +248,7 @@ const (
 	flagDownFor    = "down-for"
 	flagBackWithin = "back-within"
 
-	// commandTail is how much of what a command says last is kept as why it failed.
+	// commandTail is how many trailing bytes of a failed command's output are included in its error.
 	commandTail = 200
 )
 
@@ -283,7 +285,7 @@ func runUpgrade(c *cli.Context, client *assigner.Client) error {
 	})
 }
 
-// command runs the command for an indexer that is ready, and tells the assigner if it fails.
+// command runs the restart command for one indexer that is ready, and reports a failure to the assigner.
 func (f *follower) command(ctx context.Context, t assigner.Task) {
 	n := slices.IndexFunc(t.Steps, func(s assigner.TaskStep) bool { return s.State == assigner.StepReady && !f.ran[s.Indexer] })
 	if len(f.words) == 0 || t.State != assigner.TaskRunning || n < 0 {
@@ -291,13 +293,13 @@ func (f *follower) command(ctx context.Context, t assigner.Task) {
 	}
 	s := t.Steps[n]
 	f.ran[s.Indexer] = true
-	if failed := f.run(ctx, t, s); failed != nil { // also if it was interrupted
+	if failed := f.run(ctx, t, s); failed != nil { // includes interruption
 		err := f.client.Command(context.WithoutCancel(ctx), t.ID, s.Indexer.String(), assigner.CommandFailed, failed.Error())
-		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // else the command runs again when the assigner answers
+		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // rerun if the assigner missed the report
 	}
 }
 
-// run runs the command, for as long as the indexer has to come back.
+// run runs the restart command, with the task's BackWithin as its timeout.
 func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep) error {
 	ctx, cancel := context.WithTimeout(ctx, t.Settings.BackWithin)
 	defer cancel()
@@ -321,7 +323,7 @@ func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep
 	cmd.Env = env
 	cmd.WaitDelay = time.Second // a process that the command left running may hold the output open
 	var said bytes.Buffer
-	both := io.MultiWriter(f.out, &said) // one writer for both, so that one writes at a time
+	both := io.MultiWriter(f.out, &said) // a shared writer makes exec serialize the writes
 	cmd.Stdout, cmd.Stderr = both, both
 	err = cmd.Run()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {

@@ -23,11 +23,11 @@ const (
 	flagReason = "reason"
 	flagDepth  = "depth"
 	flagWatch  = "watch"
-	// followEvery is how often a followed publisher is looked at.
+	// followEvery is the polling interval of --watch.
 	followEvery = time.Second
 )
 
-// adCommand is what an operator tells a node about single advertisements.
+// adCommand returns the commands that act on individual advertisements at an indexer.
 func adCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "ad",
@@ -87,7 +87,7 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 		client.Sync(c.Context, ids[0], admin.SyncOptions{Depth: depth, Resync: true})
 }
 
-// runProgress tells a publisher's story at one indexer, and follows it with --watch.
+// runProgress prints a publisher's progress at one indexer. With --watch, it prints every change.
 func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error {
 	shown, begin := "", time.Now()
 	return follow(c, func() error {
@@ -98,7 +98,7 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 		if err != nil {
 			return asked(c, "indexer", err)
 		}
-		story := progressStory(p, begin) // that time passes is no change
+		story := progressStory(p, begin) // a fixed time, so that aging is not a change
 		if story == shown {
 			return nil
 		}
@@ -106,12 +106,12 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 		if c.Bool(flagJSON) {
 			return show(c, p, nil)
 		}
-		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now())) // with whole CIDs, for signpost ad
+		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now())) // CIDs stay complete, for signpost ad
 		return err
 	})
 }
 
-// progressStory tells how far a publisher's chain is applied, in lines.
+// progressStory formats the progress of a publisher's chain.
 func progressStory(p admin.Progress, now time.Time) string {
 	var t screen.Text
 	state := "everything that is known of its chain is done"

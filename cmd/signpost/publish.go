@@ -87,7 +87,7 @@ func publishCommand() *cli.Command {
 	}
 }
 
-// homeDir is where a command keeps its data by default.
+// homeDir returns a command's default data directory, or "" if the home directory is unknown.
 func homeDir(name string) string {
 	home, err := os.UserHomeDir()
 	if err != nil {
@@ -96,8 +96,8 @@ func homeDir(name string) string {
 	return filepath.Join(home, ".signpost", name)
 }
 
-// publishing is a process that serves a publisher. It carries out its own order, and those of runs
-// of the command that find the directory in use.
+// publishing is the state of a signpost publish process. The process that holds the lock on the data directory serves
+// the publisher. It executes its own order, and the orders that other runs of the command hand over to it.
 type publishing struct {
 	*service
 	pub     *publish.Publisher
@@ -106,8 +106,8 @@ type publishing struct {
 	hc      *http.Client
 	say     *teller
 	g       *gossip.Node
-	streams net.Listener // on g's host; nil if that does not listen
-	answers sync.Map     // by receiver: the head that the receiver took last, or its error since
+	streams net.Listener // libp2p listener on g's host; nil if the host does not listen
+	answers sync.Map     // by receiver: the last head that it accepted, or the text of a later error
 }
 
 func runPublish(s *service) error {
@@ -117,7 +117,7 @@ func runPublish(s *service) error {
 	if err != nil {
 		return err
 	}
-	handed := p.own // for another process, which has its own defaults
+	handed := p.own // unset flags take the serving process's values
 	if !c.IsSet(flagAnnounce) {
 		handed.Announce = nil
 	}
@@ -133,7 +133,7 @@ func runPublish(s *service) error {
 		switch {
 		case ended:
 			return true, cli.Exit("", code)
-		case reached: // the other process stops, now or after its own order
+		case reached: // the other process is exiting, now or after its own order
 			if begin = time.Now(); !told {
 				told = true
 				p.say.trouble(fmt.Errorf("another run of this command has %s: this one begins when that ends", cfg.Dir))
@@ -161,13 +161,13 @@ func runPublish(s *service) error {
 	return s.run(ctx, settings.Live{})
 }
 
-// startPatience is how long a process that has the directory may take until it serves.
+// startPatience is how long to wait for the process that holds the directory to start accepting orders.
 const startPatience = 20 * time.Second
 
 // configure reads and checks the flags and arguments.
 func (p *publishing) configure() (cfg publish.Config, err error) {
 	c := p.c
-	if slices.Contains(c.Args().Slice(), "") { // as from an unset shell variable
+	if slices.Contains(c.Args().Slice(), "") { // for example, an unset shell variable
 		return cfg, misused("a PATH is empty; give . to publish the current directory")
 	}
 	onCommandLine := func(flag string) bool { return p.settings.Source(flag) == "flag" }
@@ -188,7 +188,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	return cfg, err
 }
 
-// listen opens what the process serves at, and adds the tasks that serve.
+// listen opens the HTTP listener, the socket for orders and the gossip node, and adds the tasks that serve them.
 func (p *publishing) listen(cfg publish.Config) (err error) {
 	ln := p.service.listen(flagListen)
 	if p.err != nil {
@@ -211,10 +211,10 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	if err != nil {
 		return err
 	}
-	_ = os.Remove(addr.Name) // of a process that was killed
+	_ = os.Remove(addr.Name) // left by a killed process
 	orders, err := net.ListenUnix("unix", addr)
 	if err == nil {
-		err = os.Chmod(addr.Name, 0o600) // whatever the umask: only this user and root give orders
+		err = os.Chmod(addr.Name, 0o600) // only this user and root may send orders, regardless of the umask
 	}
 	if err != nil {
 		p.log.Warn("other runs of this command cannot hand over changes", "err", err)
@@ -229,8 +229,8 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	return p.useGossip()
 }
 
-// useGossip keeps the gossip host in its mesh, and ignores the announces of others. If the host listens,
-// indexers that know a libp2p address of this publisher can fetch the chain there as well.
+// useGossip runs the gossip node to keep it in the mesh, and ignores other peers' announces. If the host listens, it
+// also serves the chain over libp2p.
 func (p *publishing) useGossip() (err error) {
 	p.own.Announce = append(p.own.Announce, toGossip)
 	p.tasks = append(p.tasks, func(ctx context.Context) error {
@@ -245,7 +245,7 @@ func (p *publishing) useGossip() (err error) {
 
 var codecs = map[string]schema.Codec{"dag-json": schema.DagJSON, "dag-cbor": schema.DagCBOR}
 
-// publishValues reads the flags, and makes nothing. Its error names all that is wrong.
+// publishValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func publishValues(c *cli.Context) (o order, err error) {
 	o = order{
 		Add: c.Args().Slice(), Remove: settings.ListOf(c, flagRemove), Options: publish.Options{Hidden: c.Bool(flagHidden), Profile: c.String(flagCIDProfile)},
@@ -300,8 +300,8 @@ func metadataFlag(c *cli.Context, flag string) ([]byte, error) {
 	return md, nil
 }
 
-// localIPFacing is this machine's address on the way to the first URL. No
-// packet is sent: a connected UDP socket only looks up the route.
+// localIPFacing returns this machine's source address for the first usable URL, or loopback if there is none. It sends
+// no packet, because connecting a UDP socket only looks up the route.
 func localIPFacing(urls []string) net.IP {
 	for _, text := range urls {
 		u, err := api.ParseBaseURL(text)
@@ -318,7 +318,7 @@ func localIPFacing(urls []string) net.IP {
 	return net.IPv4(127, 0, 0, 1)
 }
 
-// work carries out the own order, and tells the user whether the process goes on serving.
+// work executes this process's own order, and tells the user whether the process continues to serve.
 func (p *publishing) work(ctx context.Context) error {
 	serving := map[string]any{"id": p.pub.ID().String(), "addrs": text.All(p.addrs)}
 	if p.streams != nil {
@@ -346,7 +346,7 @@ func (p *publishing) work(ctx context.Context) error {
 	return nil
 }
 
-// teller tells people on stderr and, with --json, machines on stdout.
+// teller reports events, as text on stderr or, with --json, as JSON on stdout.
 type teller struct {
 	out, err io.Writer
 	json     *json.Encoder
@@ -364,7 +364,7 @@ func (t *teller) trouble(err error) {
 	t.event("trouble", map[string]any{"error": err.Error()}, "%s", errorText(err))
 }
 
-// progress tells people how far something is, in one line until the next call. An empty text ends that.
+// progress shows a status line that the next call replaces. An empty text clears it.
 func (t *teller) progress(text string) {
 	if t.json == nil {
 		screen.Progress(t.err, text)

@@ -29,13 +29,13 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// toGossip stands for the gossip topic among receivers.
+// toGossip denotes the gossip topic in a list of receivers.
 const toGossip = "gossip"
 
 // gossipPatience is how long an announce waits for a gossip peer.
 const gossipPatience = 10 * time.Second
 
-// passes reports whether a later announce may succeed: the receiver is down or restarts.
+// passes reports whether an announce error is transient, for example because the receiver is down or overloaded.
 func passes(err error) bool {
 	if status, ok := errors.AsType[*message.StatusError](err); ok {
 		return status.Code >= http.StatusInternalServerError || status.Code == http.StatusTooManyRequests
@@ -44,8 +44,9 @@ func passes(err error) bool {
 	return errors.As(err, &request) && request.Op != "parse"
 }
 
-// announceFor announces the head to the receivers of an order, once more to those that know it. The
-// error is that of all: with --wait of the first try, else of a refusal for good. keepAnnouncing tries again.
+// announceFor announces the head to all receivers of an order, even those that have already accepted it. It returns an
+// error only if all of them fail, and either --wait is set or one of the failures is permanent. Otherwise it reports
+// the failures and leaves the retries to keepAnnouncing.
 func (p *publishing) announceFor(ctx context.Context, o order, say *teller) error {
 	for _, to := range o.Announce {
 		p.answers.Delete(to)
@@ -68,10 +69,10 @@ func (t *teller) announcedAgain(err error) {
 	t.event("trouble", map[string]any{"error": err.Error()}, "%s; it is announced again until it is taken", errorText(err))
 }
 
-// announceEvery is how often receivers that have not taken the newest head are told of it.
+// announceEvery is the interval at which failed announces are retried.
 const announceEvery = 5 * time.Second
 
-// keepAnnouncing announces the newest head to each receiver that has not taken it, until it has.
+// keepAnnouncing periodically announces the newest head to the receivers that have not accepted it yet.
 func (p *publishing) keepAnnouncing(ctx context.Context) error {
 	for range wait.Ticks(ctx, announceEvery) {
 		var all []string
@@ -81,9 +82,8 @@ func (p *publishing) keepAnnouncing(ctx context.Context) error {
 	return nil
 }
 
-// announce announces the newest head to receivers that have not taken it, and returns what the
-// others say; refused if one will not take it later either. It tells which receivers have taken it,
-// and of troubles if the caller does not.
+// announce sends the newest head to the receivers that have not accepted it yet, and returns their errors. refused is
+// true if any error is permanent. It reports each success to say and, if troubles is set, each new error as well.
 func (p *publishing) announce(ctx context.Context, to []string, say *teller, troubles bool) (errs []error, refused bool) {
 	head, err := p.pub.Head(ctx)
 	if err != nil { // nothing is published
@@ -140,8 +140,8 @@ func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 	return out, nil
 }
 
-// parseAddr reads a multiaddr or a URL. The multiaddr of a URL always names the port: Kubo
-// and gateways with boxo below v0.38 skip addresses without one.
+// parseAddr parses a multiaddr or a URL. The multiaddr for a URL always includes the port, because Kubo and gateways
+// with boxo before v0.38 skip addresses without one.
 func parseAddr(text string) (multiaddr.Multiaddr, error) {
 	if strings.HasPrefix(text, "/") {
 		return multiaddr.NewMultiaddr(text)
@@ -156,8 +156,8 @@ func parseAddr(text string) (multiaddr.Multiaddr, error) {
 	return ipnisync.FromURL(u)
 }
 
-// publisherAddrs are the addresses from which indexers fetch the chain: those of
-// --publisher-addr, or the listener's as the receiver of announces sees this machine.
+// publisherAddrs returns the addresses from which indexers fetch the chain. They are those of --publisher-addr or, by
+// default, the listener's address on the interface that faces the receivers.
 func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
 	addrs, err := addrFlag(p.c, flagPublisherAddr)
 	if err != nil || len(addrs) > 0 {
@@ -170,12 +170,14 @@ func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, err
 const (
 	// watchInterval is how often the pool is asked whether a head is indexed, if long polls are not available.
 	watchInterval = 200 * time.Millisecond
-	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the polls.
+	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the
+	// polls.
 	longPollFor = 2 * time.Second
-	// stillAfter is how long the pool may take until it is asked why, and stillEvery how often it is asked then.
+	// stillAfter is how long to wait for indexing before requesting a probe to find the cause of the delay. stillEvery
+	// is the interval between further probes.
 	stillAfter = 5 * time.Second
 	stillEvery = 30 * time.Second
-	// silentLimit is how long --find may give no answer, as while a frontend restarts.
+	// silentLimit is how long --find may be unresponsive, for example while a frontend restarts.
 	silentLimit = 20 * time.Second
 )
 
@@ -185,11 +187,11 @@ type indexWatch struct {
 	http   *http.Client
 	ads    *adstatus.Pool
 	say    *teller
-	text   string // what was learned last
+	text   string // the latest status message
 	heard  bool   // the index has answered at least once
 }
 
-// newIndexWatches returns one for each URL between the commas; none for "none".
+// newIndexWatches returns a watch for each URL in a comma-separated list, or nil for "none".
 func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWatch, err error) {
 	if urls == none || urls == "" {
 		return nil, nil
@@ -206,7 +208,7 @@ func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWat
 	return all, nil
 }
 
-// waitIndexed waits until each index has everything up to head, and tells of each.
+// waitIndexed waits until each index has everything up to head, and reports each result.
 func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexWatch, head cid.Cid) error {
 	if o.Limit > 0 {
 		var cancel context.CancelFunc
@@ -227,7 +229,7 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 		}
 		took := time.Since(start)
 		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()}, "indexed head %s in %v", head, took.Round(time.Millisecond))
-		// An indexer may know an address of earlier that works.
+		// The indexer may have used an older address, so check that the announced one works too.
 		if cause := p.whyNot(ctx, o.Announce, head); errors.As(cause, new(unreachable)) {
 			w.say.event("trouble", map[string]any{"error": cause.Error()}, "indexed, but not reachable for new indexers and clients: %v", cause)
 		}
@@ -235,7 +237,7 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 	return errors.Join(errs...)
 }
 
-// provider returns what the index knows of the provider, nil if nothing.
+// provider returns the index's record of the provider, or nil if it has none.
 func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	info, err := w.client.Provider(ctx, id)
 	if info == nil && !errors.Is(err, find.ErrNotFound) {
@@ -244,8 +246,8 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// compare tells if the index knows an advertisement that the publisher lacks. Call it before
-// any change, because the index then follows the new head.
+// compare warns if the index knows an advertisement that the publisher lacks. It must be called before any change,
+// because the index then follows the new head.
 func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	ctx, cancel := context.WithTimeout(ctx, stillAfter)
 	defer cancel()
@@ -262,8 +264,8 @@ func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 // until waits until head and all advertisements before it are indexed. If that takes long, it calls why, which reports
 // what is wrong with the publisher, if anything. It returns an error if the index stops responding or ctx is done.
 //
-// Between its checks, until waits in a long poll on head. It checks every watchInterval instead once a long poll has shown
-// that it cannot help, or while the index does not respond.
+// Between its checks, until waits in a long poll on head. It checks every watchInterval instead once a long poll has
+// shown that it cannot help, or while the index does not respond.
 func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, why func(context.Context) error) error {
 	defer w.say.progress("")
 	shown, ask, heard := "", time.Now().Add(stillAfter), time.Now()
@@ -300,8 +302,8 @@ func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, 
 }
 
 // longPoll waits up to longPollFor until the index reports head as findable or refused. It reports whether another long
-// poll is useful, which is only the case if the index held this one for the whole time and has heard from all its indexers.
-// An index without long polls responds immediately, or with an error.
+// poll is useful, which is only the case if the index held this one for the whole time and has heard from all its
+// indexers. An index without long polls responds immediately, or with an error.
 func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	d := longPollFor
 	if deadline, ok := ctx.Deadline(); ok {
@@ -338,7 +340,7 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	switch {
 	case info == nil:
 		return false, true, nil
-	case len(ads) == 0: // the index cannot tell of advertisements
+	case len(ads) == 0: // the index does not report on advertisements
 	case ads[0].Complete: // the index may know a newer head, as after a backup was restored
 		return true, true, nil
 	case ads[0].Frozen:
@@ -358,7 +360,8 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	return false, true, err
 }
 
-// errNoAdStatus is the error for an index that reports on providers but not on advertisements, as storetheindex does on its find port.
+// errNoAdStatus is the error for an index that reports on providers but not on advertisements, as storetheindex does on
+// its find port.
 var errNoAdStatus = errors.New("has not caught up with the newest advertisement, and did not report which older ones it has indexed")
 
 // ask returns the index's record of the provider, or nil if it has none, and the status of each advertisement. An index
@@ -368,7 +371,7 @@ func (w *indexWatch) ask(ctx context.Context, provider peer.ID, head cid.Cid, ad
 	if info == nil {
 		return nil, nil, err
 	}
-	// A frozen indexer goes on to newer advertisements, and leaves their content out.
+	// A frozen indexer advances to newer advertisements without storing their content.
 	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) {
 		return info, slices.Repeat([]adstatus.Ad{{Indexed: true, Complete: true}}, len(ads)), nil
 	}
@@ -385,7 +388,7 @@ func (w *indexWatch) ask(ctx context.Context, provider peer.ID, head cid.Cid, ad
 	return info, known, nil
 }
 
-// adsAtOnce is how many advertisements an index tells of in one answer.
+// adsAtOnce is the maximum number of advertisements in one status request.
 const adsAtOnce = 128
 
 func bytesText(n int64) string { return humanize.IBytes(uint64(n)) }

@@ -24,14 +24,13 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// order is what one run of signpost publish asks for. A run that finds the directory in use hands
-// its order over to the process that serves it. Of an order that was handed over, nil and "" mean
-// what that process was started with.
+// order is the work that one run of signpost publish requests. If the data directory is in use, the run hands its order
+// over to the serving process. In such an order, nil and "" select that process's own settings.
 type order struct {
-	Dir         string // relative paths begin here
+	Dir         string // base of relative paths
 	Add, Remove []string
 	publish.Options
-	Update   []byte   // metadata for all that is published
+	Update   []byte   // new metadata for all published content
 	Addrs    []string // where clients fetch the content
 	Announce []string // receivers
 	Find     string
@@ -40,15 +39,15 @@ type order struct {
 	Limit    time.Duration
 	JSON     bool
 
-	stays bool // the order's process goes on serving afterwards
+	stays bool // the requesting process continues to serve afterwards
 }
 
-// maxOrder bounds an order in bytes: some hundred thousand paths.
+// maxOrder is the maximum size of an encoded order, enough for several hundred thousand paths.
 const maxOrder = 64 << 20
 
-// socketIn is the address of the socket at which the process that serves a directory takes orders.
-// A socket's address must be short, so a long path leads over a descriptor of the directory. The caller
-// calls done when it no longer needs the address.
+// socketIn returns the address of the Unix socket at which the process that serves dir accepts orders. Socket addresses
+// must be short, so a long path is reached through a file descriptor for the directory. The caller must call done when
+// it no longer needs the address.
 func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	addr = &net.UnixAddr{Name: filepath.Join(dir, "socket"), Net: "unix"}
 	if len(addr.Name) < 100 {
@@ -61,9 +60,9 @@ func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	return addr, func() { _ = d.Close() }, err
 }
 
-// handOver has the process that serves the directory carry out an order, which reports on this
-// process's stdout and stderr. reached is false if no process takes orders. ended is false
-// if that process stopped before it had carried out this one.
+// handOver sends an order to the process that serves dir, and returns the order's exit code. It also passes this
+// process's stdout and stderr, to which the other process writes. reached is false if no process accepts orders. ended
+// is false if the other process closed the connection before it completed the order.
 func (p *publishing) handOver(dir string, o order) (code int, reached, ended bool) {
 	addr, done, err := socketIn(dir)
 	if err != nil {
@@ -95,7 +94,7 @@ func (p *publishing) handOver(dir string, o order) (code int, reached, ended boo
 	return int(status[0]), true, err == nil
 }
 
-// takeOrders carries out orders of other runs of the command until ctx ends.
+// takeOrders accepts and executes orders from other runs of the command until ctx is done.
 func (p *publishing) takeOrders(ctx context.Context, ln *net.UnixListener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	for {
@@ -105,13 +104,13 @@ func (p *publishing) takeOrders(ctx context.Context, ln *net.UnixListener) error
 			go p.take(ctx, conn)
 		case ctx.Err() != nil:
 			return nil
-		default: // no descriptor is free, for example
+		default: // for example, out of file descriptors
 			time.Sleep(watchInterval)
 		}
 	}
 }
 
-// take carries out one order, unless the other process ends before that, and answers its exit status.
+// take executes one order and replies with its exit code. It cancels the order if the sender exits.
 func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	defer conn.Close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -123,7 +122,7 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	if messages, err := unix.ParseSocketControlMessage(rights[:n]); err == nil && len(messages) == 1 {
 		files, _ = unix.ParseUnixRights(&messages[0])
 	}
-	if len(files) != 2 { // no run of this command
+	if len(files) != 2 { // the client is not signpost publish
 		return
 	}
 	stdout, stderr := os.NewFile(uintptr(files[0]), "stdout"), os.NewFile(uintptr(files[1]), "stderr")
@@ -137,10 +136,10 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	if err != nil {
 		err = fmt.Errorf("the publisher that runs is of another version, restart it: %w", err)
 	} else if p.own.Wait && !o.Wait && !o.List {
-		return // the other process would end too, and clients could fetch nothing
+		return // this process is about to exit, so the sender must serve the content itself
 	} else {
 		go func() {
-			_, _ = io.Copy(io.Discard, conn) // until the other process ends
+			_, _ = io.Copy(io.Discard, conn) // returns when the sender exits
 			cancel()
 		}()
 		if o.Announce == nil {
@@ -158,7 +157,7 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	_, _ = conn.Write([]byte{byte(exitCode(err, say.err))})
 }
 
-// carryOut does what an order asks for. What can be done is done, whatever the error.
+// carryOut executes an order. A path that fails does not prevent the others from being published.
 func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	watches, err := newIndexWatches(o.Find, p.hc, say)
 	if err != nil {
@@ -192,7 +191,7 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	if o.Wait || o.stays {
 		err = p.waitIndexed(ctx, o, watches, head.Head)
 	}
-	if o.stays { // whatever is wrong: clients fetch the rest
+	if o.stays { // keep serving despite errors, so that clients can fetch the rest
 		if err != nil && ctx.Err() == nil {
 			say.trouble(err)
 		}
@@ -205,8 +204,8 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	return errors.Join(failed, err)
 }
 
-// change applies the changes of an order: addresses, removals, metadata and additions, each as one batch. failed names
-// the contents that were left out; err ends the whole order.
+// change applies the changes of an order: addresses, removals, metadata and additions, each as one batch. failed
+// describes content that was skipped, and err is an error that aborts the whole order.
 func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, err error) {
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr
@@ -262,7 +261,7 @@ func (p *publishing) remove(ctx context.Context, o order, say *teller) error {
 	return nil
 }
 
-// add publishes the paths of an order. Its results are those of change.
+// add publishes the paths of an order. Its results have the same meaning as those of change.
 func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err error) {
 	paths := make([]string, len(o.Add))
 	given := make(map[string]string) // the user's spelling, by absolute path
@@ -282,7 +281,7 @@ func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err
 		}
 	}
 	var bad []string
-	var onlyErr error // of an order with one path
+	var onlyErr error // the error, if the order has only one path
 	err = p.pub.AddAll(ctx, paths, o.Options, progress, func(r publish.AddResult) {
 		say.progress("")
 		path := given[r.Path]
@@ -329,7 +328,7 @@ func (t *teller) added(path string, added publish.Added, elapsed time.Duration) 
 		verb, path, root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
 }
 
-// list tells of each content, and which indexes have it.
+// list prints all published content, and the indexes that have it.
 func (p *publishing) list(ctx context.Context, say *teller, watches []*indexWatch) error {
 	contents, head := p.pub.Contents(), cid.Undef
 	if signed, err := p.pub.Head(ctx); err == nil {

@@ -21,7 +21,7 @@ const (
 	flagAuditLog = "audit-log"
 )
 
-// tlsFlags have a certificate for some purpose.
+// tlsFlags returns the TLS flags. purpose describes the certificate in the help text.
 func tlsFlags(purpose string) []cli.Flag {
 	return []cli.Flag{
 		stringFlag(flagTLSCert, "", "PEM `FILE` with a "+purpose),
@@ -32,7 +32,7 @@ func tlsFlags(purpose string) []cli.Flag {
 
 const forDaemon = "certificate chain for TLS on all HTTP listeners; also the client certificate for other servers"
 
-// adminServerFlags are those of a daemon with an admin listener.
+// adminServerFlags returns the flags of a daemon that has an admin listener.
 func adminServerFlags() []cli.Flag {
 	return append(tlsFlags(forDaemon),
 		stringFlag(flagAdminToken, "", "`FILE` with the token for callers of the admin API, or with a line for each caller (doc/manual/security.md)"),
@@ -42,7 +42,7 @@ func adminServerFlags() []cli.Flag {
 	)
 }
 
-// openTLS reads the TLS files, and has clients made from now on use them.
+// openTLS loads the TLS files, and makes them the default for clients that are created afterwards.
 func openTLS(c *cli.Context, log *slog.Logger) (*api.TLS, error) {
 	t, err := readTLS(c, log)
 	if err == nil {
@@ -60,7 +60,7 @@ func readTLS(c *cli.Context, log *slog.Logger) (*api.TLS, error) {
 	return t, nil
 }
 
-// access reads which callers the admin listener accepts, and opens the audit log.
+// access loads the admin listener's access control and opens the audit log.
 func (s *service) access() (a admin.Access, err error) {
 	if a.Callers, err = adminCallers(s.c, s.log); err != nil {
 		return a, err
@@ -73,8 +73,8 @@ func (s *service) access() (a admin.Access, err error) {
 	return a, nil
 }
 
-// adminCallers reads which callers the admin listener accepts. A listener that other machines can
-// reach has to have some.
+// adminCallers loads the callers of the admin API. A listener that other machines can reach must have callers, unless
+// --insecure-admin is set.
 func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err error) {
 	if file := c.String(flagAdminToken); file != "" {
 		if callers, err = admin.OpenCallers(file, log); err != nil {
@@ -97,11 +97,10 @@ func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err
 
 const secretBytes = secretfile.IndexSecretBytes
 
-// loadIdentity returns the libp2p private key in file, making an Ed25519 one
-// if there is none: no init step is needed. The file holds the key in libp2p's
-// protobuf form.
+// loadIdentity returns the libp2p private key in file, which uses libp2p's protobuf encoding. If the file is missing,
+// it creates an Ed25519 key, so no separate initialization step is needed.
 func loadIdentity(file string) (crypto.PrivKey, error) {
-	fresh, _, _ := crypto.GenerateEd25519Key(rand.Reader) // that reader does not fail
+	fresh, _, _ := crypto.GenerateEd25519Key(rand.Reader) // rand.Reader never fails
 	raw, err := crypto.MarshalPrivateKey(fresh)
 	if err == nil {
 		raw, err = secretfile.ReadOrCreate(file, raw)
@@ -116,7 +115,7 @@ func loadIdentity(file string) (crypto.PrivKey, error) {
 	return key, nil
 }
 
-// loadSecret returns the pool's index secret, making one if the file is absent.
+// loadSecret returns the pool's index secret. It creates the file if it is missing.
 func loadSecret(file string) ([]byte, error) {
 	raw, err := secretfile.ReadOrCreate(file, secretfile.NewIndexSecret())
 	if err != nil {

@@ -33,8 +33,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// service is a daemon: its log, TLS and listeners, the tasks that run in it, and what is closed
-// after them.
+// service holds the resources of a daemon: its logger, TLS configuration and listeners, the tasks that it runs, and the
+// cleanup functions that run after the tasks have ended.
 type service struct {
 	c        *cli.Context
 	settings *settings.Settings
@@ -42,15 +42,15 @@ type service struct {
 	level    *slog.LevelVar
 	tls      *api.TLS
 	tasks    []task
-	reloads  []func()       // called at each SIGHUP, after the settings were read again
-	closers  []func() error // the last is called first
-	err      error          // of the first listener that could not be opened
-	leaves   time.Duration  // how long the tasks may go on after the context has ended, unless one calls end
-	end      func()         // ends the tasks' context; set before they run
+	reloads  []func()       // called on SIGHUP, after the settings are reloaded
+	closers  []func() error // called in reverse order
+	err      error          // the first error from opening a listener
+	leaves   time.Duration  // how long tasks may outlive the context, unless one calls end
+	end      func()         // cancels the tasks' context; set before they start
 	hangups  chan os.Signal
 }
 
-// asService is the action of a daemon's command. serve returns when the daemon has ended.
+// asService returns the action of a daemon's command. serve must block until the daemon has stopped.
 func asService(serve func(*service) error) cli.ActionFunc {
 	return func(c *cli.Context) (err error) {
 		s := &service{c: c, settings: c.App.Metadata[metaSettings].(*settings.Settings), hangups: c.App.Metadata[metaHangups].(chan os.Signal)}
@@ -72,8 +72,8 @@ func asService(serve func(*service) error) cli.ActionFunc {
 	}
 }
 
-// listen returns the listener of a flag. It is nil for "none", and after an error, which is in
-// s.err then.
+// listen opens the listener that a flag configures. It returns nil if the flag is "none", or if this or an earlier call
+// failed. The error is recorded in s.err.
 func (s *service) listen(flag string) net.Listener {
 	if s.err != nil || s.c.String(flag) == none && !needed(flag) {
 		return nil
@@ -90,22 +90,22 @@ func (s *service) listen(flag string) net.Listener {
 	if s.c.Command.Name == "publish" { // Kubo fetches content over HTTP/2 only
 		return s.tls.ListenHTTP2(ln)
 	}
-	return s.tls.Listen(ln, flag == flagListenAdmin) // which knows clients by their certificates
+	return s.tls.Listen(ln, flag == flagListenAdmin) // only the admin listener uses client certificates
 }
 
-// closeAfter closes a listener that no server has closed.
+// closeAfter closes ln at shutdown, in case no server has closed it.
 func (s *service) closeAfter(ln net.Listener) {
 	s.closers = append(s.closers, func() error { _ = ln.Close(); return nil })
 }
 
-// serveAt adds the task that serves a listener, unless the listener is switched off.
+// serveAt adds a task that serves h on ln, unless ln is nil.
 func (s *service) serveAt(ln net.Listener, h http.Handler) {
 	if ln != nil {
 		s.tasks = append(s.tasks, func(ctx context.Context) error { return api.Serve(ctx, ln, h, s.log) })
 	}
 }
 
-// gossip opens the node that the gossip flags ask for; nil if they ask for none.
+// gossip opens the gossip node. It returns nil if the flags disable gossip.
 func (s *service) gossip(key crypto.PrivKey, reg prometheus.Registerer) (*gossip.Node, error) {
 	cfg, err := gossipConfig(s.c, key, s.log)
 	if err != nil || cfg == nil {
@@ -119,8 +119,8 @@ func (s *service) gossip(key crypto.PrivKey, reg prometheus.Registerer) (*gossip
 	return g, err
 }
 
-// denylist opens the list of --denylist and follows its file; nil if there is none. taken, if not
-// nil, is called after each later list.
+// denylist opens the list that --denylist names and watches its file. It returns nil if the flag is not set. taken, if
+// not nil, is called after each successful reload.
 func (s *service) denylist(taken func()) (*deny.List, error) {
 	list, err := openDenylist(s.c, s.log, taken)
 	if list != nil {
@@ -130,7 +130,7 @@ func (s *service) denylist(taken func()) (*deny.List, error) {
 	return list, err
 }
 
-// traces opens the export of spans; nil if neither a flag nor the environment names a collector.
+// traces opens the trace exporter. It returns nil if neither a flag nor the environment names a collector.
 func (s *service) traces(instance string) (*tracing.Provider, error) {
 	p, err := tracing.Open(s.c.Context, tracing.Config{
 		Endpoint: s.c.String(flagTraceEndpoint), Service: "signpost " + s.c.Command.Name, Instance: instance, Version: version, Logger: s.log,
@@ -142,7 +142,7 @@ func (s *service) traces(instance string) (*tracing.Provider, error) {
 	return p, nil
 }
 
-// reload has read called at each SIGHUP. If it fails, what was read before stays in force.
+// reload registers read to be called on SIGHUP. If read fails, the previous state remains in effect.
 func (s *service) reload(what string, read func() error) {
 	s.reloads = append(s.reloads, func() {
 		if err := read(); err != nil {
@@ -153,8 +153,7 @@ func (s *service) reload(what string, read func() error) {
 	})
 }
 
-// serve prints the ready line, and runs the tasks until the context has ended and clients had
-// time to leave.
+// serve prints the ready line, and runs the tasks until the context is done and the drain period has passed.
 func (s *service) serve(ready readyLine, live settings.Live) error {
 	ctx, stop := lingering(s.c.Context, max(s.c.Duration(flagDrainFor), s.leaves))
 	defer stop()
@@ -163,12 +162,13 @@ func (s *service) serve(ready readyLine, live settings.Live) error {
 	return s.run(ctx, live)
 }
 
-// once adds a task that has an end, and may be interrupted. If it is the last, the daemon ends with it.
+// once adds a task that runs to completion, and for which cancellation is not an error. If last is set, the daemon
+// stops when the task succeeds.
 func (s *service) once(last bool, do task) {
 	s.tasks = append(s.tasks, func(ctx context.Context) error {
 		err := do(ctx)
 		if ctx.Err() != nil {
-			return nil // told to stop
+			return nil // interrupted
 		}
 		if err == nil && last {
 			s.end()
@@ -177,8 +177,8 @@ func (s *service) once(last bool, do task) {
 	})
 }
 
-// run runs the tasks until ctx ends or one of them fails. At each SIGHUP the settings are read
-// again, and live puts new values in force.
+// run runs the tasks until ctx is done or a task fails. On SIGHUP it reloads the settings, and applies changed values
+// through live.
 func (s *service) run(ctx context.Context, live settings.Live) error {
 	live[flagLogLevel] = changeLevel(s.level)
 	reloads := append([]func(){settings.NewReloader(s.settings, s.log, live).Reload}, s.reloads...)
@@ -200,10 +200,10 @@ func changeLevel(level *slog.LevelVar) func(*cli.Context) {
 	return func(c *cli.Context) { _ = level.UnmarshalText([]byte(c.String(flagLogLevel))) }
 }
 
-// task is a part that runs until its context ends.
+// task is a component of a daemon that runs until its context is done.
 type task func(context.Context) error
 
-// together runs tasks as one: the first error ends them all.
+// together combines tasks into one that runs them concurrently. The first error cancels the others.
 func together(tasks ...task) task {
 	return func(ctx context.Context) error {
 		g, ctx := errgroup.WithContext(ctx)
@@ -214,7 +214,7 @@ func together(tasks ...task) task {
 	}
 }
 
-// every calls look now and after each pause, until look is done or fails, or ctx ends.
+// every calls look immediately and then periodically, until look reports done or fails, or ctx is done.
 func every(ctx context.Context, pause time.Duration, look func() (done bool, err error)) error {
 	for range wait.Ticks(ctx, pause) {
 		if done, err := look(); done || err != nil {
@@ -224,8 +224,8 @@ func every(ctx context.Context, pause time.Duration, look func() (done bool, err
 	return ctx.Err()
 }
 
-// lingering is a context that ends d after ctx, or before at a signal that asks the process to end. The caller
-// calls stop.
+// lingering returns a context that is canceled d after ctx, or earlier if another SIGTERM or interrupt arrives. The
+// caller must call stop.
 func lingering(ctx context.Context, d time.Duration) (later context.Context, stop func()) {
 	if d <= 0 {
 		return ctx, func() {}
@@ -240,8 +240,8 @@ func lingering(ctx context.Context, d time.Duration) (later context.Context, sto
 	return later, stop
 }
 
-// readyLine is what a daemon prints, once and alone, on stdout when it serves: as JSON,
-// on which measuring tools and tests rely, or as text on a terminal.
+// readyLine is the only output of a daemon on stdout, printed once when it starts serving. It is text on a terminal,
+// and otherwise JSON, on which benchmarks and tests rely.
 type readyLine struct {
 	Ready   bool     `json:"ready"`
 	ID      string   `json:"id"`
@@ -249,9 +249,9 @@ type readyLine struct {
 	Ingest  string   `json:"ingest,omitempty"`
 	Admin   string   `json:"admin,omitempty"`
 	HTTP    string   `json:"http,omitempty"`
-	Page    string   `json:"page,omitempty"` // of the pool, for a browser
+	Page    string   `json:"page,omitempty"` // URL of the pool page
 	Metrics string   `json:"metrics,omitempty"`
-	Mirror  string   `json:"mirror,omitempty"` // with its path, as readers take it
+	Mirror  string   `json:"mirror,omitempty"` // includes the path, as --mirror-from expects
 	Relay   string   `json:"relay,omitempty"`  // for storetheindex's RelayX.ServerAddr
 	P2P     []string `json:"p2p,omitempty"`
 
@@ -260,7 +260,7 @@ type readyLine struct {
 	Frontend *readyLine  `json:"frontend,omitempty"`
 }
 
-// print prints r. A daemon serves also if that fails.
+// print writes r to stdout. It ignores errors, which must not stop the daemon.
 func (r readyLine) print(c *cli.Context) {
 	if screen.IsTerminal(c.App.Writer) && !c.Bool(flagJSON) {
 		_, _ = io.WriteString(c.App.Writer, r.text())
@@ -270,7 +270,7 @@ func (r readyLine) print(c *cli.Context) {
 	_ = json.NewEncoder(c.App.Writer).Encode(r)
 }
 
-// text is r for people.
+// text formats r for a terminal.
 func (r readyLine) text() string {
 	rows := [][]any{{"  find", r.Find}, {"  ingest", r.Ingest}, {"  admin", r.Admin}, {"  http", r.HTTP}, {"  page", r.Page}, {"  metrics", r.Metrics}, {"  mirror", r.Mirror}, {"  relay", r.Relay}}
 	for _, at := range r.P2P {
@@ -280,11 +280,9 @@ func (r readyLine) text() string {
 	return fmt.Sprintf("ready, as %s\n", r.ID) + screen.Layout{}.Table(nil, rows)
 }
 
-// moreThreads lets Go run twice as many threads at once as there are
-// processors, unless GOMAXPROCS says how many, and returns the number of
-// processors. Go looks at the network only when one of its threads has nothing
-// to do: while ingest or the reading of keys keeps all processors busy, a lookup
-// would wait up to 10 ms to be seen.
+// moreThreads doubles GOMAXPROCS, unless the environment sets it, and returns the original value. The Go scheduler
+// polls the network promptly only when a thread is idle. Without spare threads, a lookup could wait up to 10 ms to be
+// noticed while ingest or the loading of filters keeps all CPUs busy.
 var moreThreads = sync.OnceValue(func() (processors int) {
 	processors = runtime.GOMAXPROCS(0)
 	if os.Getenv("GOMAXPROCS") == "" {
@@ -293,11 +291,11 @@ var moreThreads = sync.OnceValue(func() (processors int) {
 	return processors
 })
 
-// gcPercent has the collector run a few times a second under lookups, instead of thirty, while the heap is
-// small. When it is large the memory limit decides.
+// gcPercent reduces garbage collections under lookup load from about thirty per second to a few, while the heap is
+// small. With a large heap, the memory limit determines their frequency.
 const gcPercent = 400
 
-// limitMemory has the collector work harder before Go's memory passes a limit. GOGC and GOMEMLIMIT win.
+// limitMemory sets the Go runtime's soft memory limit and gcPercent. The variables GOGC and GOMEMLIMIT take precedence.
 func limitMemory(bytes int64) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
@@ -308,14 +306,14 @@ func limitMemory(bytes int64) {
 }
 
 const (
-	// leastHeap is a heap at which the collector runs a few times a second under lookups.
+	// leastHeap is the lowest memory limit. At this size, the collector runs a few times per second under lookup load.
 	leastHeap = 128 << 20
-	// mostGarbage bounds what a large heap, which is mostly filters, has besides.
+	// mostGarbage is the maximum headroom above a large live heap, which consists mostly of filters.
 	mostGarbage = 512 << 20
 )
 
-// boundGarbage keeps the garbage below what is in use: an answer that does not end would otherwise cost
-// several times its size.
+// boundGarbage adjusts the memory limit every second to keep the garbage smaller than the live heap. Otherwise, an
+// endless response from an indexer would use several times its size in memory.
 func boundGarbage(ctx context.Context) error {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for range wait.Ticks(ctx, time.Second) {

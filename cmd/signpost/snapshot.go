@@ -50,8 +50,8 @@ type snapshotResult struct {
 	Bytes       int64
 	CopiedFiles int
 	CopiedBytes int64
-	Removed     int     // older snapshots
-	Seconds     float64 // that copying took
+	Removed     int     // older snapshots that were deleted
+	Seconds     float64 // duration of the copy
 }
 
 func resultOf(m snapshot.Manifest, files int, bytes int64, took time.Duration) snapshotResult {
@@ -80,17 +80,17 @@ func runSnapshot(c *cli.Context, client *admin.Client) error {
 	return printSnapshot(c, taken)
 }
 
-// takeSnapshot copies a checkpoint while it is kept, and gives it back.
+// takeSnapshot copies a checkpoint while renewing its lease, and then releases it.
 func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, cfg snapshot.TakeConfig) (taken snapshot.Taken, err error) {
 	ctx, stop := context.WithCancel(c.Context)
 	cfg.Held = func(ctx context.Context) error { return client.RenewSnapshot(ctx, point.ID) }
 	go func() {
 		pause := max(time.Duration(point.LeaseSeconds*float64(time.Second))/5, 10*time.Millisecond)
-		_ = every(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil }) // Take asks whether it is held still
+		_ = every(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil }) // Take checks the lease itself
 	}()
 	defer func() {
 		stop()
-		// The caller may have been told to stop.
+		// Release the checkpoint even if the command was interrupted.
 		end, cancel := context.WithTimeout(context.WithoutCancel(c.Context), endPatience)
 		defer cancel()
 		if endErr := client.EndSnapshot(end, point.ID); endErr != nil && !errors.Is(endErr, admin.ErrNotFound) {
@@ -115,10 +115,10 @@ func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, 
 	return taken, err
 }
 
-// endPatience is how long giving back a checkpoint may take.
+// endPatience is the timeout for releasing a checkpoint.
 const endPatience = 30 * time.Second
 
-// privateFiles are the keys that are to be in the snapshot.
+// privateFiles returns the key files to include with --with-keys, as a map from name to path.
 func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, error) {
 	if !c.Bool(flagWithKeys) {
 		return nil, nil
@@ -139,7 +139,7 @@ func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, er
 	return files, nil
 }
 
-// readSecret is loadSecret for a file that must be there.
+// readSecret is like loadSecret, but fails if the file is missing.
 func readSecret(file string) ([]byte, error) {
 	if _, err := os.Stat(file); err != nil {
 		return nil, fmt.Errorf("--%s: %w", flagIndexSecret, err)
@@ -195,7 +195,7 @@ func runRestore(c *cli.Context) error {
 		return misused("--%s is required: name a directory that is missing or empty", flagData)
 	}
 	var err error
-	var node peer.ID // of --identity
+	var node peer.ID // the peer ID of --identity
 	if file := c.String(flagIndexSecret); file != "" {
 		if cfg.Secret, err = readSecret(file); err != nil {
 			return err

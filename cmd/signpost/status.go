@@ -53,8 +53,8 @@ func statusCommand() *cli.Command {
 type statusReport struct {
 	Node       *admin.Status       `json:",omitempty"`
 	Assigned   []admin.Assignment  `json:",omitempty"`
-	Publishers []admin.Publisher   `json:",omitzero"` // of the node; nil: not asked
-	Providers  []find.ProviderInfo `json:",omitzero"` // nil: not asked
+	Publishers []admin.Publisher   `json:",omitzero"` // from the indexer; nil if not requested
+	Providers  []find.ProviderInfo `json:",omitzero"` // nil if not requested
 	Stats      *find.Stats         `json:",omitempty"`
 	Missing    []string            `json:",omitempty"`
 }
@@ -81,7 +81,7 @@ func runStatus(c *cli.Context) error {
 	if from.only != "" && from.node != nil {
 		return runProgress(c, from.node, from.only)
 	}
-	var shown statusReport // without what changes by the clock alone
+	var shown statusReport // the last report, without time-dependent fields
 	return follow(c, func() error {
 		report, err := from.collect(c)
 		if err != nil {
@@ -98,7 +98,7 @@ func runStatus(c *cli.Context) error {
 	})
 }
 
-// follow shows something once, or with --watch again and again.
+// follow calls show once or, with --watch, repeatedly.
 func follow(c *cli.Context, show func() error) error {
 	watch := c.Bool(flagWatch)
 	err := every(c.Context, followEvery, func() (bool, error) { return !watch, show() })
@@ -122,11 +122,11 @@ func (r statusReport) timeless() statusReport {
 	return r
 }
 
-// statusSource has the daemons that status asks.
+// statusSource holds the clients that status queries.
 type statusSource struct {
-	find *find.Client  // nil: no frontend
-	node *admin.Client // nil: no indexer
-	only peer.ID       // of the providers; empty: all
+	find *find.Client  // nil if no frontend is queried
+	node *admin.Client // nil if no indexer is queried
+	only peer.ID       // the only provider or publisher to show; empty for all
 }
 
 func openStatus(c *cli.Context) (from statusSource, err error) {
@@ -143,7 +143,7 @@ func openStatus(c *cli.Context) (from statusSource, err error) {
 	return from, nil
 }
 
-// collect asks the daemons. A node of the reference does not list its publishers.
+// collect queries the daemons. It tolerates a storetheindex indexer, which cannot list its publishers.
 func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	if s.find != nil {
 		var partial *find.PartialError
@@ -177,7 +177,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	return r, err
 }
 
-// peers lists the peers that a short ID may stand for.
+// peers returns a function that lists the candidates for an abbreviated peer ID.
 func (s statusSource) peers(c *cli.Context) func() ([]peer.ID, error) {
 	if s.node != nil {
 		return nodePeers(c.Context, s.node)
@@ -233,11 +233,10 @@ func providerState(p find.ProviderInfo) string {
 	return strings.ToLower(judge.Publisher([]judge.Reading{judge.ReadingOf(&p)}, 0).State.Word())
 }
 
-// maxStateShown is more than any of our states.
+// maxStateShown is the length to which state names are truncated. It exceeds the length of every valid state.
 const maxStateShown = 20
 
-// publisherTable lists a node's publishers, in the order given, below a line
-// that counts them.
+// publisherTable formats a summary line and a table of an indexer's publishers, in the given order.
 func publisherTable(s screen.Layout, all []admin.Publisher, now time.Time) string {
 	var rows [][]any
 	for _, p := range all {
@@ -251,8 +250,8 @@ func publisherTable(s screen.Layout, all []admin.Publisher, now time.Time) strin
 	return strings.TrimSuffix(text.Count(len(all), "publisher")+": "+counts, ": ") + "\n" + s.Table(head, rows)
 }
 
-// publisherState is the state that the indexer reports. It has a note if the
-// policy or a missing assignment keeps the indexer from following the publisher.
+// publisherState returns the state that the indexer reports, with a note if the policy or a missing assignment keeps
+// the indexer from following the publisher.
 func publisherState(p admin.Publisher) string {
 	state := api.PlainText(p.State, maxStateShown)
 	if !p.Allowed {
@@ -268,7 +267,7 @@ func lastError(s screen.Layout, p admin.Publisher, now time.Time) string {
 	return fmt.Sprintf("%s: %s", ago(p.LastErrorTime, now), s.Cause(p.LastError))
 }
 
-// runExplain says in words what a pool knows of a provider, an advertisement or content.
+// runExplain prints an explanation of what the pool knows about a provider, an advertisement or content.
 func runExplain(c *cli.Context, query string) error {
 	hc := askingClient(c)
 	frontend, err := find.NewClient(c.String(flagFind), hc)

@@ -29,7 +29,7 @@ import (
 const (
 	flagDetach = "detach"
 	flagForce  = "force"
-	// jobPoll is how often a job that is waited for is asked about.
+	// jobPoll is the interval at which a running job is polled.
 	jobPoll = 500 * time.Millisecond
 )
 
@@ -73,7 +73,7 @@ func storeCommand() *cli.Command {
 	}
 }
 
-// storeText says how large a store is, and what it does.
+// storeText formats the size of a store and the state of its last job.
 func storeText(layout screen.Layout, s admin.StoreStatus) string {
 	rows := [][]any{
 		{"postings", humanize.Comma(int64(s.Postings)), "multihashes put and not removed"},
@@ -164,7 +164,7 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 	})
 }
 
-// awaitJob asks until the job has ended.
+// awaitJob polls the store's status until the job has ended.
 func awaitJob(ctx context.Context, client *admin.Client, kind admin.JobKind) (status admin.StoreStatus, err error) {
 	err = every(ctx, jobPoll, func() (bool, error) {
 		if status, err = client.Store(ctx); err != nil {
@@ -203,7 +203,7 @@ const (
 	flagQuarantine = "quarantine"
 	quarantineDir  = "quarantine"
 
-	exitUnchecked = 2 // nothing can be said of the store
+	exitUnchecked = 2 // the store could not be checked
 )
 
 func checkCommand() *cli.Command {
@@ -241,7 +241,7 @@ type checkResult struct {
 	GivenUp    []peer.ID `json:",omitempty"`
 }
 
-// maxDamageLines is how many damages are printed.
+// maxDamageLines is the maximum number of problems that check prints.
 const maxDamageLines = 1000
 
 func runCheck(c *cli.Context) error {
@@ -303,8 +303,8 @@ func checkConfig(c *cli.Context, dir string) (cfg store.Config, err error) {
 	if !errors.Is(err, os.ErrNotExist) || c.IsSet(flagIndexSecret) {
 		return cfg, err
 	}
-	// The store may have been created without a secret. Assume so only if it is intact enough to refuse a wrong one: with a wrong
-	// secret every row looks damaged, and --quarantine would move them all aside.
+	// The store may have been created without a secret. Assume so only if it is intact enough to refuse a wrong one:
+	// with a wrong secret every row looks damaged, and --quarantine would move them all aside.
 	refuses := func(secret []byte) bool {
 		probe := cfg
 		probe.Secret = secret
