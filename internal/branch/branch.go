@@ -1,13 +1,13 @@
-// Package branch tells whether indexers have the same branch of a publisher's chain.
+// Package branch determines whether indexers have the same branch of a publisher's chain.
 //
-// A publisher that restores a backup, or begins its chain anew, leaves a branch behind. An indexer that
-// is down does not learn of that, and an indexer that fetches the chain later never sees the old branch:
+// A publisher that restores a backup or restarts its chain abandons a branch. An indexer that is down does not learn of
+// the fork, and an indexer that fetches the chain later never sees the old branch:
 //
 //	height  1  2  3  4  5
 //	        ✓──✓──✓──✓        A, which is down
 //	           └──✓──✓──✓     B is higher, and lacks two ads of A
 //
-// So heights count only when B was seen to have the ad at which A ends.
+// The heights of A and B are therefore comparable only if B is known to have the ad at which A ends.
 package branch
 
 import (
@@ -27,14 +27,14 @@ import (
 // End is where an indexer's part of a chain ends.
 type End struct {
 	Indexer peer.ID
-	// Ad is the newest ad of the part. It is empty if the part has no ad, or the indexer does not name it.
+	// Ad is the newest ad of the part. It is empty if the part has no ad, or the indexer does not report it.
 	Ad string
-	// Passed is the newest ad that the indexer has followed. The indexer itself reports
-	// content that is not on the way to this ad (admin.PublisherRole.OffChain).
+	// Passed is the newest ad that the indexer has followed. The indexer reports content outside this ad's ancestors
+	// separately; see admin.PublisherRole.OffChain.
 	Passed string
 }
 
-// EndOf is the end of what an indexer reports of a publisher.
+// EndOf derives an End from an indexer's report about a publisher.
 func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
 	e := End{Indexer: indexer, Ad: mark, Passed: cmp.Or(passed, mark)}
 	if n := len(ranges); n > 0 {
@@ -46,20 +46,21 @@ func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
 	return e
 }
 
-// key names the end while its indexer passes more ads.
+// key returns e without Passed, so that it remains stable while the indexer follows more ads.
 func (e End) key() End { return End{Indexer: e.Indexer, Ad: e.Ad} }
 
-// Known are the ends of other indexers that one indexer was seen to have. It is replaced, never changed.
-// The nil Known is of an indexer that cannot be asked, so its heights have to do.
+// Known is the set of other indexers' ends that one indexer is confirmed to have. It is immutable. A nil Known
+// represents an indexer that cannot be queried, for which heights alone are trusted.
 type Known map[End]bool
 
-// Has reports whether the indexer, which itself ends at own, is on the branch of another one.
+// Has reports whether the indexer, whose own end is own, is on the same branch as other.
 func (k Known) Has(own, other End) bool {
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || k[other.key()]
 }
 
-// Question is whether an indexer that ends at Own is on the branch of Other. Unasked: only what is
-// known counts, as the indexer does not answer, or is a holder, which passes ads without their content.
+// Question asks whether an indexer that ends at Own is on the branch of Other. If Unasked is set, the indexer is not
+// queried and only existing knowledge is used. This applies to an unresponsive indexer, and to a holder, which follows
+// ads without storing their content.
 type Question struct {
 	Own, Other End
 	Unasked    bool
@@ -67,24 +68,25 @@ type Question struct {
 	Parts []string
 }
 
-// Witness is an indexer that can be asked.
+// Witness is an indexer that can be queried about ads.
 type Witness interface {
-	// Done reports for each of at most batch ads whether the indexer is done with it, and did not skip it.
+	// Done reports for each ad whether the indexer has processed it without skipping it. It accepts at most batch ads.
 	Done(ctx context.Context, ads []string) ([]bool, error)
 }
 
 const (
-	batch = 128 // ads in one request, as the API takes them
-	// One call of Ask makes maxRequests, and takes askWithin, at most. The next call goes on.
+	batch = 128 // the API's limit on ads per request
+	// One call of Ask makes at most maxRequests requests, within askWithin. Later calls handle the remaining questions.
 	maxRequests = 32
 	askWithin   = 500 * time.Millisecond
 	maxAnswer   = 1 << 20
-	// maxAdText is far above the text of any CID. A faulty indexer with longer ones would have whole requests refused.
+	// maxAdText is far longer than any CID. Longer strings from a faulty indexer are skipped, because they would cause
+	// the whole request to be rejected.
 	maxAdText = 256
 )
 
-// Ask returns what is known about the questions, after it has asked the indexer what k lacks. Ends
-// that no question names are forgotten. The result is never nil, also with an error.
+// Ask returns a new Known for the questions, and queries w for the answers that k lacks. It drops ends that no question
+// mentions. The result is never nil, even with an error.
 func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known, error) {
 	known := make(Known)
 	var open []End
@@ -97,7 +99,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 			open = append(open, q.Other)
 		}
 	}
-	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] }) // ends that the indexer lacks hold up no others
+	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] }) // so that missing ends cannot starve the others
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	for ends := range slices.Chunk(open[:min(len(open), maxRequests*batch/2)], batch/2) {
@@ -118,14 +120,14 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 	return known, nil
 }
 
-// Client asks an indexer at its find or ingest API.
+// Client is a Witness that queries an indexer's find or ingest API.
 type Client struct{ Server *fetch.Server }
 
 // Done implements Witness.
 func (c Client) Done(ctx context.Context, ads []string) (done []bool, err error) {
 	var answer struct {
 		Statuses []struct{ Indexed, Complete, Imported bool }
-	} // of adstatus.Ad
+	} // a subset of adstatus.Ad
 	_, err = c.Server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
 		Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
 	for _, s := range answer.Statuses {
