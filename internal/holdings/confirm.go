@@ -2,12 +2,12 @@ package holdings
 
 import "time"
 
-// In a replicated pool, frontends answer "not found" without an indexer that has crashed. They rely on the
-// indexer's last coverage report, which is a few seconds old. The pool must therefore not report an advertisement as
-// indexed until one of these holds:
+// In a replicated pool, frontends can answer "not found" while an indexer is down. They rely on that indexer's last
+// coverage report, which is a few seconds old. The pool must therefore not report an advertisement as indexed until one
+// of these conditions holds:
 //
-//  1. As many indexers have it as the pool has replicas. Frontends do without fewer indexers than that, so one that
-//     has the advertisement still answers.
+//  1. As many indexers have it as the pool has replicas. Frontends tolerate fewer failed indexers than that, so at
+//     least one that has the advertisement still responds.
 //  2. It is old enough to be in the report on which frontends rely. They then notice that the other indexers lack it.
 const (
 	// ReportedAfter is the age at which an advertisement is in the coverage report on which every frontend relies. It

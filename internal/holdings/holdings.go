@@ -1,6 +1,5 @@
-// Package holdings tells how many whole copies of a publisher's chain some indexers
-// have. The assigner plans by it, and frontends decide by it which indexers an answer
-// can do without.
+// Package holdings counts the complete replicas of a publisher's chain that a set of indexers has. The assigner uses
+// the count for planning, and frontends use it to decide whether a response is complete without some indexers.
 package holdings
 
 import (
@@ -10,23 +9,21 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// ReliedOn is how long frontends do without a frozen indexer by what it last said that it has, if it
-// is not held for longer.
+// ReliedOn is how long frontends rely on the last coverage report of a frozen indexer, unless it has a longer hold.
 const ReliedOn = 10 * time.Second
 
 // Part is what one indexer has of a publisher's chain.
 type Part struct {
 	Ranges []admin.Range
-	Height uint64 // ads of the chain up to the indexer's mark
-	Empty  bool   // it was given the publisher, and has no ad of it yet
-	Leans  bool   // it left out what another indexer had, as those of commit 50c7eec did
+	Height uint64 // number of ads in the chain up to the indexer's mark
+	Empty  bool   // the indexer has a role for the publisher, but no ad yet
+	Leans  bool   // the ranges lack content that another indexer has; see admin.PublisherRole.LeansOn
 }
 
-// Copies counts the copies of a stretch of the chain that the parts make up, and
-// stops at most. The zero stretch is the whole chain. Parts that lean do not count, nor do
-// ranges that grow, of indexers that have not come up to height or have nothing.
+// Copies returns the number of replicas of stretch that the parts form, up to most. The zero stretch is the whole
+// chain. Parts with Leans set are ignored, as are the open ranges of indexers that are empty or below height.
 //
-// A copy is a path along ranges, and no range is in two of them:
+// A replica is a path along ranges, and each range belongs to at most one replica:
 //
 //	genesis ──A──► M1 ──C──► growing        two copies; without A it is one,
 //	genesis ──────────B────► growing        for C alone is not a whole one
@@ -46,22 +43,21 @@ func Copies(parts []Part, stretch admin.Range, height uint64, most int) int {
 	return n
 }
 
-// point is an ad, or the growing end of the chain. The genesis is the empty one.
+// point is a node of the range graph: an ad, or the growing end of the chain. The zero point is the genesis.
 type point struct {
 	ad      string
 	growing bool
 }
 
-// edge is a range as a way from one point to another.
+// edge is a range, as a directed edge between two points.
 type edge struct{ from, to point }
 
 func edgeOf(r admin.Range) edge {
 	return edge{point{ad: r.From}, point{ad: r.To, growing: r.To == ""}}
 }
 
-// augment finds one more path that leads where want does, and turns its edges round. So a later
-// path may give back ranges of this one: this is the method of Ford and Fulkerson, for
-// edges of capacity one.
+// augment finds a path from want.from to want.to, and reverses its edges so that a later path can reassign them. This
+// is one step of the Ford-Fulkerson algorithm with unit capacities.
 func augment(edges []edge, want edge, seen map[point]bool) bool {
 	if want.from == want.to {
 		return true
