@@ -1,7 +1,6 @@
-// Package judge says how a publisher stands in a pool: whether clients find all of its
-// content, and if not, what is missing, why, and what to do. It is pure. Pages, commands,
-// alarms, and the checks before an indexer leaves the pool show or use this judgement and
-// derive none of their own.
+// Package judge derives the status of a publisher in a pool: whether clients find all of its content and, if not, what
+// is missing and why. Its functions are pure. Pages, commands, alerts and the checks before an indexer leaves the pool
+// all use this package, so that they always agree.
 package judge
 
 import (
@@ -16,22 +15,21 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// Reading is what one indexer last said of a publisher.
+// Reading is one indexer's latest report about a publisher.
 type Reading struct {
 	Indexer peer.ID `json:",omitempty"`
-	// Silent is true if the indexer does not answer now. What it has cannot be found
-	// meanwhile.
+	// Silent is true if the indexer is unresponsive, so that its content cannot be found.
 	Silent bool `json:",omitzero"`
-	// Frozen is true if the indexer takes no new content.
+	// Frozen is true if the indexer ingests no new content.
 	Frozen bool `json:",omitzero"`
 	// Plain is true if the indexer does not report ranges and heights.
 	Plain bool `json:",omitzero"`
-	// Known are the ends of other indexers that this one was seen to have.
+	// Known holds the ends of other indexers that this one is confirmed to have.
 	Known branch.Known `json:"-"`
 	admin.PublisherRole
 }
 
-// End is where the indexer's part of the chain ends. That of a plain indexer has no name.
+// End returns the end of the indexer's part of the chain. It is zero for a plain indexer.
 func (r *Reading) End() branch.End {
 	if r.Plain {
 		return branch.End{}
@@ -39,8 +37,7 @@ func (r *Reading) End() branch.End {
 	return branch.EndOf(r.Indexer, r.Ranges, r.Mark, r.Passed)
 }
 
-// ReadingOf is what an indexer without the roles API says of a publisher in the record of its
-// provider.
+// ReadingOf derives a Reading from a provider record, for an indexer without the roles API.
 func ReadingOf(info *find.ProviderInfo) Reading {
 	r := Reading{Plain: true, Frozen: !info.FrozenAtTime.IsZero(), PublisherRole: admin.PublisherRole{
 		Publisher: info.AddrInfo.ID, Role: admin.RoleOwner, Pending: info.Lag, LastError: info.LastError,
@@ -48,7 +45,7 @@ func ReadingOf(info *find.ProviderInfo) Reading {
 	if info.LastAdvertisement.Defined() {
 		r.Mark = info.LastAdvertisement.String()
 	}
-	if r.Frozen && info.FrozenAt != info.LastAdvertisement { // it has passed others since
+	if r.Frozen && info.FrozenAt != info.LastAdvertisement { // it has skipped ads since it froze
 		r.LeftOut, r.Passed, r.PassedHeight, r.Mark = 1, r.Mark, 1, ""
 		if info.FrozenAt.Defined() {
 			r.Mark = info.FrozenAt.String()
@@ -58,51 +55,50 @@ func ReadingOf(info *find.ProviderInfo) Reading {
 	return r
 }
 
-// State says whether clients find a publisher's content.
+// State summarizes whether clients find a publisher's content.
 type State string
 
 const (
-	// Indexed: clients find all content of every advertisement that an indexer knows.
+	// Indexed means that clients find the content of every advertisement that any indexer knows.
 	Indexed State = "indexed"
-	// Unreached is Indexed as far as is known: the last visit to the publisher failed.
+	// Unreached is like Indexed, but the last attempt to reach the publisher failed.
 	Unreached State = "unreached"
-	// Stopped is Indexed, and no indexer takes what comes next.
+	// Stopped is like Indexed, but no indexer will ingest the next advertisement.
 	Stopped State = "stopped"
-	// Indexing: an indexer fetches what is missing.
+	// Indexing means that an indexer is fetching the missing content.
 	Indexing State = "indexing"
-	// Failing: an indexer tries to fetch what is missing, and cannot.
+	// Failing means that the attempts to fetch the missing content are failing.
 	Failing State = "failing"
-	// Unfetched: no indexer has ever fetched anything of the publisher.
+	// Unfetched means that no indexer has ever fetched anything from the publisher.
 	Unfetched State = "unfetched"
-	// Waiting: no indexer takes what is missing.
+	// Waiting means that no indexer can ingest the missing content.
 	Waiting State = "waiting"
-	// Silent: an indexer that does not answer has what is missing.
+	// Silent means that the missing content is on an unresponsive indexer.
 	Silent State = "silent"
-	// Unknown: too little was read to tell.
+	// Unknown means that the readings are insufficient to determine the state.
 	Unknown State = "unknown"
 )
 
 // Found reports whether clients find all content that an indexer knows.
 func (s State) Found() bool { return s == Indexed || s == Unreached || s == Stopped }
 
-// Judgement is how a publisher stands.
+// Judgement is the status of a publisher.
 type Judgement struct {
 	State State
-	// Missing is how many advertisements have content that clients do not find. It is 0
-	// if that number is not known.
+	// Missing is the number of advertisements whose content clients do not find, or 0 if that is unknown.
 	Missing int `json:",omitzero"`
-	// Whole is how many whole copies of the chain are on indexers that answer.
+	// Whole is the number of complete replicas on responsive indexers.
 	Whole int
-	// Cause is the last error of the indexer that tries, or empty.
+	// Cause is the last error of an indexer that is fetching from the publisher, if any.
 	Cause string `json:",omitempty"`
 	// Subjects provides the field At. It is nil only in the zero Judgement.
 	*Subjects
 }
 
-// maxRanges bounds the ranges of all readings together: to count copies takes their square.
+// maxRanges limits the total size of the readings, because counting replicas takes quadratic time.
 const maxRanges = 1024
 
-// Readable reports whether readings from elsewhere are few enough to be judged.
+// Readable reports whether readings from another process are small enough to be passed to Publisher.
 func Readable(readings []Reading) bool {
 	n := len(readings)
 	for i := range readings {
@@ -111,9 +107,9 @@ func Readable(readings []Reading) bool {
 	return n <= maxRanges
 }
 
-// Publisher judges a publisher by what the indexers of its pool said of it. An indexer
-// that has nothing of the publisher, or is lost for good, gives no reading. unread is how
-// many indexers were not read and may have something.
+// Publisher returns the status of a publisher, given the reports of the pool's indexers. Indexers that have nothing of
+// the publisher, or are permanently lost, have no reading. unread is the number of indexers that have not reported and
+// may have content.
 func Publisher(readings []Reading, unread int) Judgement {
 	newest := newestOf(readings)
 	var answering, all []holdings.Part
@@ -142,14 +138,14 @@ func Publisher(readings []Reading, unread int) Judgement {
 	case len(offChain) > 0:
 		j.State, j.At = Silent, offChain
 		if slices.ContainsFunc(readings, func(r Reading) bool { return r.OffChain && !r.Silent }) {
-			j.State = Unknown // an indexer that answers may have the same content
+			j.State = Unknown // a responsive indexer may have the same content
 		}
 		return j // the number of missing ads is not known
 	case j.Whole > 0 && len(takers) > 0:
 		if j.State, j.Cause = Indexed, blame(readings, takers); j.Cause != "" {
 			j.State, j.At = Unreached, takers
 			if len(among(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
-				j.Missing = 1 // at least; the state stays, as no signature stands behind an announce
+				j.Missing = 1 // a lower bound; the state is unchanged, because announces are unsigned
 			}
 		}
 		return j
@@ -159,7 +155,7 @@ func Publisher(readings []Reading, unread int) Judgement {
 	case len(takers) == 0 && slices.ContainsFunc(readings, func(r Reading) bool { return r.Silent && taking(&r) }), whole(all, 1) > 0:
 		j.State, j.At = Silent, among(readings, func(r *Reading) bool { return r.Silent })
 	case unread > 0 && (len(takers) == 0 || newest.missing(readings) == 0):
-		j.State = Unknown // what is missing may be there
+		j.State = Unknown // an indexer that has not reported may have the missing content
 	case len(takers) == 0:
 		j.State, j.At = Waiting, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 	default:
@@ -175,8 +171,8 @@ func Publisher(readings []Reading, unread int) Judgement {
 	return j
 }
 
-// onlySilentOffChain returns indexers that do not answer and have content which the publisher no longer
-// serves, and which no indexer that answers is known to have.
+// onlySilentOffChain returns the unresponsive indexers with off-chain content that no responsive indexer is known to
+// have.
 func onlySilentOffChain(readings []Reading) []peer.ID {
 	var found []string
 	for i := range readings {
@@ -189,8 +185,8 @@ func onlySilentOffChain(readings []Reading) []peer.ID {
 	})
 }
 
-// along returns the parts of the indexers that answer. A range that grows counts only if its indexer is
-// on the branch of an end.
+// along returns the parts of the responsive indexers. An indexer that is not on the branch of end is marked as empty,
+// so that its open range is not counted.
 func along(readings []Reading, all []holdings.Part, end branch.End) (parts []holdings.Part) {
 	for i, part := range all {
 		if r := &readings[i]; !r.Silent {
@@ -201,7 +197,7 @@ func along(readings []Reading, all []holdings.Part, end branch.End) (parts []hol
 	return parts
 }
 
-// nothing is the state of a publisher of which no indexer has an advertisement.
+// nothing returns the state of a publisher for which no indexer has an advertisement, and the indexers concerned.
 func nothing(readings []Reading, takers []peer.ID, unread int) (State, []peer.ID) {
 	switch {
 	case slices.ContainsFunc(readings, func(r Reading) bool { return r.untold() && !r.Silent }):
@@ -218,7 +214,7 @@ func nothing(readings []Reading, takers []peer.ID, unread int) (State, []peer.ID
 	return Waiting, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 }
 
-// blame is the error of the indexers that try, or empty if one of them gets on.
+// blame returns the last error of the indexers in who, or "" if any of them has no error.
 func blame(readings []Reading, who []peer.ID) (cause string) {
 	for i := range readings {
 		if r := &readings[i]; slices.Contains(who, r.Indexer) {
@@ -240,15 +236,15 @@ func among(readings []Reading, is func(*Reading) bool) (ids []peer.ID) {
 	return ids
 }
 
-// newest is the newest advertisement that an indexer knows, whether it has the content
-// or not. Its ad is empty if only the height is known.
+// newest identifies the newest advertisement that any indexer knows, whether or not it has the content. ad is empty if
+// only the height is known.
 type newest struct {
 	ad     string
 	height uint64
 }
 
-// newestOf looks at indexers that follow the chain. A holder keeps what it had, and that
-// is in its ranges. Between two owners, holders tell what is newest.
+// newestOf returns the newest advertisement that the owners know. Holders contribute only their ranges, except during a
+// handoff, when there is no owner.
 func newestOf(readings []Reading) (n newest) {
 	owned := slices.ContainsFunc(readings, func(r Reading) bool { return r.Role == admin.RoleOwner })
 	for i := range readings {
@@ -276,22 +272,22 @@ func newestOf(readings []Reading) (n newest) {
 // behind reports whether the indexer knows of advertisements that it has not applied.
 func (r *Reading) behind() bool { return r.Pending > 0 || r.Gaps > 0 || r.Unsure && !r.untold() }
 
-// untold reports whether the indexer has not told its progress.
+// untold reports whether the indexer has not reported its progress.
 func (r *Reading) untold() bool { return r.Plain && r.Unsure && r.Mark == "" }
 
-// part is what an indexer has of the chain. The last range of an indexer that takes nothing more counts
-// as growing as long as nothing has come after it.
+// part returns an indexer's part of the chain. The closed last range of an indexer that has stopped ingesting is
+// treated as open, as long as no newer advertisement exists.
 func (n newest) part(r *Reading) holdings.Part {
 	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}
 	if r.Mark != "" && r.Mark == n.ad {
 		p.Height = n.height
 	}
-	if r.LeftOut == 0 && !r.behind() { // it has all that it knows, also above its mark
+	if r.LeftOut == 0 && !r.behind() { // it has applied all known ads, including those above its mark
 		p.Height = max(p.Height, r.Top)
 	}
 	last := len(r.Ranges) - 1
 	if r.Role != admin.RoleOwner && (last < 0 || n.ad == "" || r.Ranges[last].To != n.ad) {
-		return p // a holder's mark goes on over ads of which it takes nothing
+		return p // a holder's mark advances over ads whose content it does not store
 	}
 	switch {
 	case r.Plain && r.Mark != "" && r.Continued == "" && r.LeftOut == 0 && !r.behind():
@@ -303,8 +299,8 @@ func (n newest) part(r *Reading) holdings.Part {
 	return p
 }
 
-// missing is how many advertisements the most advanced indexer lacks; 0 if that is not
-// known.
+// missing returns the number of advertisements that the most advanced responsive indexer lacks, or 0 if that is
+// unknown.
 func (n newest) missing(readings []Reading) int {
 	most := uint64(0)
 	for i := range readings {
@@ -316,5 +312,5 @@ func (n newest) missing(readings []Reading) int {
 			most = max(most, r.Height)
 		}
 	}
-	return int(min(n.height-min(most, n.height), math.MaxInt32)) // indexers may say anything
+	return int(min(n.height-min(most, n.height), math.MaxInt32)) // reported heights are untrusted
 }

@@ -35,7 +35,8 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	case top == 0:
 		// No replica has a checkpoint to withhold.
 	case confirmed.Height == top && !merged.FrozenAtTime.IsZero():
-		// A frozen indexer's record names the advertisement that it has passed, and FrozenAt the one that it has stored.
+		// A frozen indexer's record names the advertisement that it has passed, and FrozenAt the one that it has
+		// stored.
 	case confirmed.Height == 0 && len(others) > 0:
 		// After a handoff, the previous owner's record stands until the new owner's progress is confirmed.
 		previous := slices.MaxFunc(others, Newer)
@@ -103,7 +104,7 @@ func Newer(a, b *find.ProviderInfo) int {
 	aJSON, aErr := json.Marshal(a)
 	bJSON, bErr := json.Marshal(b)
 	if aErr != nil || bErr != nil {
-		return 0 // neither can be sent to anyone
+		return 0 // a record that cannot be encoded cannot be served either
 	}
 	return bytes.Compare(aJSON, bJSON)
 }

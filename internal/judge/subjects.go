@@ -11,7 +11,8 @@ import (
 // Exported types contain a Judgement, and two releases constrain it: one needs those types to be
 // comparable, and another needs Judgement.At to be a slice. Embedding a pointer satisfies both.
 type Subjects struct {
-	// At are the indexers that ingest the content, that cannot, or that do not answer, depending on the state.
+	// At lists the indexers that are ingesting the content, cannot ingest it, or are unresponsive, depending on the
+	// state.
 	At []peer.ID `json:",omitempty"`
 }
 

@@ -11,13 +11,14 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// wording is how a state is shown. In a sentence, MISSING stands for the content that clients do not find.
+// wording holds the display texts of a state. In sentence, MISSING is a placeholder for the content that clients do not
+// find.
 type wording struct {
 	state                 State
 	word, shade, sentence string
 }
 
-// wordings has all states, from the one that needs a look least.
+// wordings lists all states, from the least to the most urgent.
 var wordings = []wording{
 	{Indexed, "Indexed", "ok", "Clients find all of its content."},
 	{Unreached, "Not reached", "warn", "Clients find all of its known content, but the last visit to the publisher failed."},
@@ -30,13 +31,12 @@ var wordings = []wording{
 	{Silent, "Not findable", "bad", "MISSING cannot be found: an indexer that has it does not answer."},
 }
 
-// Need is the greater, the sooner an operator should look. It is 0 if the publisher needs
-// nothing.
+// Need returns the urgency of the state. It is 0 if the publisher needs no attention, and -1 for an unrecognized state.
 func (s State) Need() int {
 	return slices.IndexFunc(wordings, func(w wording) bool { return w.state == s })
 }
 
-// wording is that of Unknown for a state that only a newer version knows.
+// wording returns the texts for s. An unrecognized state, from a newer version, is shown as Unknown.
 func (s State) wording() wording {
 	if s.Need() < 0 {
 		s = Unknown
@@ -44,10 +44,10 @@ func (s State) wording() wording {
 	return wordings[s.Need()]
 }
 
-// Word is the state in a word or two, as pages and tables show it.
+// Word returns the short label that pages and tables show for the state.
 func (s State) Word() string { return s.wording().word }
 
-// Count says how many publishers stand how, those in need first: "1 waiting, 30 indexed".
+// Count summarizes the number of publishers in each state, the most urgent first: "1 waiting, 30 indexed".
 func Count(publishers map[State]int) string {
 	var said []string
 	for _, s := range slices.SortedFunc(maps.Keys(publishers), func(a, b State) int { return cmp.Compare(b.Need(), a.Need()) }) {
@@ -56,7 +56,7 @@ func Count(publishers map[State]int) string {
 	return strings.Join(said, ", ")
 }
 
-// Shade is the class that package look shows the state with.
+// Shade returns the CSS class of the state in package look.
 func (s State) Shade() string { return s.wording().shade }
 
 // Sentence says what the state means for clients, without the cause.
