@@ -12,10 +12,12 @@ const (
 	barWidth, barHeight = 160, 8
 )
 
-// Spark draws values as a line, from 0 to the greatest or to whole, if that is more. A NaN is a
-// time without a value and leaves a gap. What says in words what the line shows over some time until
-// now, and said how a value is written, which has a unit. Fewer than two values give no chart. A value takes up to
-// six bytes, as a page may have hundreds of charts.
+// Spark renders values as an SVG sparkline that covers the duration over and ends now. The y axis runs from 0 to the
+// greatest value or to whole, whichever is larger. A NaN marks a missing sample and leaves a gap. The argument what
+// describes the chart for screen readers, said formats a value, and unit is the unit of the values.
+//
+// Spark returns "" if there are fewer than two samples. It emits at most about six bytes per value, because a page may
+// have hundreds of charts.
 func Spark(what, unit string, over time.Duration, whole float64, said func(float64) string, values []float64) template.HTML {
 	most, known := 0.0, 0
 	for _, v := range values {
@@ -69,8 +71,8 @@ func timeAxis(over time.Duration) string {
 		n, name, n/2)
 }
 
-// Bar draws a part of a whole, both from 0 to 1, in the colour of a status: ok, warn,
-// bad or calm. A limit over 0 is a line across the bar.
+// Bar renders the fraction part, from 0 to 1, as an SVG bar in the colour of status: ok, warn, bad or calm. A limit
+// between 0 and 1 is drawn as a line across the bar.
 func Bar(what, status string, part, limit float64) template.HTML {
 	part = min(max(part, 0), 1)
 	shapes := fmt.Sprintf(`<rect class="rail" width="%d" height="%d" rx="2"/><rect class="%s" width="%.1f" height="%d" rx="2"/>`,

@@ -1,7 +1,7 @@
-// Package look has what all pages share: the style sheet, the icon, the copy buttons'
-// script, the security headers, and small charts that the server draws.
+// Package look provides the elements that all web pages share: the style sheet, the icon, the script for copy buttons,
+// the security headers, and small server-rendered charts.
 //
-// A page puts CSS into a <style> element as it is, and needs nothing from elsewhere.
+// Pages inline the style sheet and load no external resources.
 package look
 
 import (
@@ -20,21 +20,20 @@ var css string
 //go:embed copy.js
 var copyJS string
 
-// CopyJS makes buttons of class copy put their data-copy into the clipboard. They have
-// to be hidden in the page, because they do nothing without scripts.
+// CopyJS makes each button of class "copy" write its data-copy attribute to the clipboard. Pages must render these
+// buttons hidden, because they do nothing without scripts.
 var CopyJS = template.JS(copyJS)
 
 const sign = "M7 1h2v1h4l2 2-2 2H9v9H7V6H2V2h5z"
 
-// Icon is the signpost as an element of the page, for readers who see it beside a name.
+// Icon is the Signpost logo as inline SVG. It is decorative, and hidden from screen readers.
 const Icon template.HTML = `<svg viewBox="0 0 16 16" aria-hidden="true"><path d="` + sign + `"/></svg>`
 
-// IconURL is the same as the icon of a browser's tab. A page without one makes browsers
-// ask for /favicon.ico.
+// IconURL is the logo as a favicon. Without it, browsers would request /favicon.ico.
 const IconURL template.URL = `data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Cpath fill='%23d90' d='` + sign + `'/%3E%3C/svg%3E`
 
-// SetHeaders lets a browser use the style sheet, these scripts and what they fetch from
-// the page's own address, and nothing else.
+// SetHeaders sets the response headers of a page. Its Content Security Policy allows only the shared style sheet, the
+// given scripts, and requests to the page's own origin.
 func SetHeaders(h http.Header, scripts ...template.JS) {
 	policy := []string{
 		"default-src 'none'", "style-src " + hash(css), "img-src data:",
@@ -54,7 +53,7 @@ func SetHeaders(h http.Header, scripts ...template.JS) {
 	h.Set("Cache-Control", "no-store")
 }
 
-// hash names a text in a policy.
+// hash returns the Content Security Policy source expression for text.
 func hash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
@@ -63,10 +62,10 @@ func hash(text string) string {
 // Link is an entry in the header of a page.
 type Link struct{ URL, Text string }
 
-// Frontend are the pages of a frontend.
+// Frontend lists the pages of a frontend.
 var Frontend = []Link{{"/", "Find content"}, {"/provider/", "For providers"}}
 
-// Head is what the <head> of each page has: its title, the icon and the style sheet.
+// Head returns the common content of a page's <head>: the title, the icon and the style sheet.
 func Head(title string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
@@ -75,8 +74,8 @@ func Head(title string) template.HTML {
 <style>%s</style>`, template.HTMLEscapeString(title), IconURL, css))
 }
 
-// Top is the header of a page: the name of the product and links to the other pages.
-// Here is the URL of the page itself. The links are relative, as a proxy may give the pages a path.
+// Top returns the header of a page, with the product name and navigation links. here is the path of the page itself.
+// The links are relative, because a proxy may add a path prefix.
 func Top(here string, links ...Link) template.HTML {
 	root, nav := strings.Repeat("../", max(0, strings.Count(here, "/")-1))+"./", ""
 	for _, l := range links {
@@ -92,24 +91,24 @@ func Top(here string, links ...Link) template.HTML {
 	return `<header class="top"><div><a class="brand" href="` + template.HTML(root) + `">` + Icon + ` Signpost</a>` + template.HTML(nav) + `</div></header>`
 }
 
-// Copy is a button that copies text. What names the text for readers who do not see it.
+// Copy returns a button that copies text. The argument what describes the text for screen readers.
 func Copy(what, text string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<button type="button" class="copy" data-copy="%s" aria-label="Copy %s" hidden>Copy</button>`,
 		template.HTMLEscapeString(text), template.HTMLEscapeString(what)))
 }
 
-// Where a line may end besides spaces.
+// These replacers insert line break opportunities.
 var (
 	inText    = strings.NewReplacer("://", "://", "/", "<wbr>/")
 	inAddress = strings.NewReplacer("://", "://", "/", "<wbr>/", ":", ":<wbr>")
 )
 
-// Text is text in which paths and URLs break at slashes, and not inside a word.
+// Text escapes text as HTML, and allows line breaks before the slashes in paths and URLs.
 func Text(text string) template.HTML {
 	return template.HTML(inText.Replace(template.HTMLEscapeString(text)))
 }
 
-// Address is a path, URL or multiaddr that breaks at slashes and colons.
+// Address escapes a path, URL or multiaddr as HTML, and allows line breaks at slashes and colons.
 func Address(text string) template.HTML {
 	return template.HTML(inAddress.Replace(template.HTMLEscapeString(text)))
 }
