@@ -9,20 +9,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Lookups reads the histograms at most once in readEvery, and keeps the readings for recent.
+// Lookups reads the histograms at most once per readEvery, and keeps each reading for the duration recent.
 const (
 	readEvery = 5 * time.Second
 	recent    = time.Minute
 )
 
-// lookups are the histograms of lookups, by the value of their first label.
+// lookups maps each latency histogram to the values of its first label that denote lookups.
 var lookups = map[string][]string{
 	"signpost_find_request_seconds":    {"line", "cid", "multihash", "cid-batch", "multihash-batch"},
 	"signpost_routing_request_seconds": {""},
 }
 
-// Lookups tells how many lookups a daemon answered in the last minute, and how quickly. It is safe for
-// concurrent use.
+// Lookups computes a daemon's lookup rate and latency over the last minute. It is safe for concurrent use.
 type Lookups struct {
 	From prometheus.Gatherer
 
@@ -30,19 +29,19 @@ type Lookups struct {
 	readings []reading // the oldest first
 }
 
-// reading has how many values there were up to each bound.
+// reading is a snapshot of a histogram. below holds the cumulative count for each upper bound.
 type reading struct {
 	at    time.Time
 	count uint64
 	below map[float64]uint64
 }
 
-// Rate is how many lookups are answered a second, and within how many seconds 99 of 100 are, as Prometheus
-// estimates it.
+// Rate is a lookup rate and its 99th percentile latency in seconds, interpolated as Prometheus does.
 type Rate struct{ PerSecond, Seconds99 float64 }
 
-// Look returns nil if it was not called within the last minute. If the last seconds were slower than the
-// minute, Seconds99 is theirs: trouble shows at once, however many quick lookups came before.
+// Look returns the rate over the last minute. It returns nil until it has two readings from that minute. If the latest
+// interval was slower than the whole minute, Seconds99 is that of the interval, so that earlier fast lookups do not
+// hide a new problem.
 func (r *Lookups) Look(now time.Time) *Rate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,7 +58,7 @@ func (r *Lookups) Look(now time.Time) *Rate {
 	return &is
 }
 
-// since is the rate between two readings.
+// since returns the rate between an earlier reading and r.
 func (r reading) since(before reading) Rate {
 	count, below := float64(r.count-before.count), 0.0
 	is := Rate{PerSecond: count / r.at.Sub(before.at).Seconds()}
@@ -74,10 +73,10 @@ func (r reading) since(before reading) Rate {
 	return is
 }
 
-// read adds up the histograms.
+// read returns the sum of the lookup histograms.
 func (r *Lookups) read(now time.Time) reading {
 	sum := reading{at: now, below: make(map[float64]uint64)}
-	families, _ := r.From.Gather() // an error is about other metrics
+	families, _ := r.From.Gather() // an error concerns other metrics
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			if label := append(m.GetLabel(), nil)[0].GetValue(); !slices.Contains(lookups[f.GetName()], label) {

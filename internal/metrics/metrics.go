@@ -1,8 +1,10 @@
-// Package metrics makes the metrics that a struct lists. Tags of a field are all that declares one:
+// Package metrics creates Prometheus metrics from the tags of struct fields, and derives lookup statistics from
+// existing metrics. A field declares a metric like this:
 //
 //	Polls *prometheus.CounterVec `metric:"signpost_indexer_polls_total" labels:"result" help:"Polls of silent publishers, by result."`
 //
-// A histogram has its buckets as "start factor count", or more than three one by one.
+// The buckets tag of a histogram has either three numbers, "start factor count", for exponential buckets, or more than
+// three explicit bounds.
 package metrics
 
 import (
@@ -13,14 +15,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// New returns a T with the metrics that it lists. See Fill.
+// New returns a new T whose metrics are initialized by Fill.
 func New[T any](reg prometheus.Registerer) *T {
 	m := new(T)
 	Fill(reg, m)
 	return m
 }
 
-// Fill makes the metrics of the struct that m points to, and registers them with reg, which may be nil.
+// Fill creates the metrics declared by the struct that m points to, and returns them. It registers them with reg,
+// unless reg is nil.
 func Fill(reg prometheus.Registerer, m any) (all []prometheus.Collector) {
 	v := reflect.ValueOf(m).Elem()
 	for n := range v.NumField() {
@@ -31,7 +34,7 @@ func Fill(reg prometheus.Registerer, m any) (all []prometheus.Collector) {
 		labels := strings.Fields(tag.Get("labels"))
 		opts := prometheus.Opts{Name: tag.Get("metric"), Help: tag.Get("help")}
 		histogram := prometheus.HistogramOpts{Name: opts.Name, Help: opts.Help, Buckets: buckets(tag.Get("buckets"))}
-		field := reflect.NewAt(v.Field(n).Type(), v.Field(n).Addr().UnsafePointer()) // it may be private
+		field := reflect.NewAt(v.Field(n).Type(), v.Field(n).Addr().UnsafePointer()) // the field may be unexported
 		switch f := field.Interface().(type) {
 		case *prometheus.Counter:
 			*f = prometheus.NewCounter(prometheus.CounterOpts(opts))
