@@ -2,7 +2,7 @@ package health
 
 import "slices"
 
-// Severity is how bad a condition is.
+// Severity is the urgency of a condition.
 type Severity string
 
 const (
@@ -14,13 +14,12 @@ const (
 	Critical Severity = "critical"
 )
 
-// rank orders severities; 0 is none.
+// rank orders severities from 1 (Info) to 3 (Critical). It returns 0 for any other value.
 func (s Severity) rank() int {
 	return 1 + slices.Index([]Severity{Info, Warning, Critical}, s)
 }
 
-// Code names a condition. Codes are stable: one may be added or retired, and
-// never means something else.
+// Code identifies a condition. Codes may be added or retired, but their meaning never changes.
 type Code string
 
 // The conditions of an indexer.
@@ -39,7 +38,7 @@ const (
 	MirrorFailing         Code = "mirror-failing"
 )
 
-// The conditions of several roles.
+// The conditions that several kinds of daemon report.
 const (
 	GossipAlone      Code = "gossip-alone"
 	AnnouncesDropped Code = "announces-dropped"
@@ -76,7 +75,7 @@ const (
 	AssignersBothActive Code = "assigners-both-active"
 )
 
-// Definition is what a code means.
+// Definition describes a code.
 type Definition struct {
 	Code     Code
 	Severity Severity
@@ -85,7 +84,7 @@ type Definition struct {
 	Remedy   string // one line, without a full stop
 }
 
-// definitions are all codes, in the order in which they are shown.
+// definitions lists all codes in display order.
 var definitions = []Definition{
 	{DiskFilling, Warning, "indexer", "the indexer will freeze within a day, or after another tenth of its disk is used",
 		"free disk space, or add an indexer with signpost pool add"},

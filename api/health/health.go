@@ -1,13 +1,12 @@
-// Package health says what is wrong with a daemon in words that stay: codes with
-// a severity and a remedy each, looked at while it runs, served as JSON and as a
-// metric.
+// Package health reports the problems of a daemon as conditions. Each condition has a stable code, a severity and a
+// remedy. A [Board] evaluates the conditions periodically, and exposes them as JSON, as a metric and in the log:
 //
 //	checks of a role ──► Board ──► GET /signpost/v1/health
 //	                       │  └──► signpost_health_condition{code, severity}
 //	                       └─────► log, when one begins and when it ends
 //
-// Each daemon decides when a condition holds. The table here and doc/reference/health.md say what the
-// code of the condition means, and what the operator does about it.
+// Each daemon decides when a condition holds. [Definitions] and doc/reference/health.md give the meaning and remedy of
+// each code.
 package health
 
 import (
@@ -30,53 +29,53 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Path is where a daemon serves its Report: at the admin listener, and a frontend
-// at --listen-metrics.
+// Path is where a daemon serves its Report. A frontend serves it at --listen-metrics, and other daemons on their admin
+// listener.
 const Path = "/signpost/v1/health"
 
 const (
-	// lookEvery is how often a Board looks by itself, for the log.
+	// lookEvery is the interval at which Run evaluates the checks, so that changes are logged.
 	lookEvery = 5 * time.Second
-	// freshFor is how old what is served may be.
+	// freshFor is how long the results of the checks are cached.
 	freshFor = time.Second
 )
 
-// Check looks at one condition. Look returns what there is to say of it in words,
-// such as which publisher; empty means that all is well. It does no I/O and is
-// not called twice at once.
+// Check evaluates one condition. Look returns the details, such as the affected publisher, or "" if the condition does
+// not hold. Look must not do I/O, and is never called concurrently.
 type Check struct {
 	Code Code
 	Look func(now time.Time) string
 }
 
-// Condition is something that is wrong with the daemon now.
+// Condition is a current problem of a daemon.
 type Condition struct {
 	Code     Code
 	Severity Severity
 	Since    time.Time // when it was first seen
-	Detail   string    // of now
+	Detail   string    // from the latest check
 	Meaning  string
 	Remedy   string
-	// From is the daemon that reports it, such as "10.0.0.1:3002" or "frontend 10.0.0.9:3000"; empty: the one that was asked.
+	// From is the reporting daemon, such as "10.0.0.1:3002" or "frontend 10.0.0.9:3000". It is empty for the daemon
+	// that was queried.
 	From string `json:",omitempty"`
 }
 
-// Since is the condition with this code that began at a time.
+// Since returns a Condition with code c that began at t.
 func (c Code) Since(t time.Time) Condition {
 	d, _ := Of(c)
 	return Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
 }
 
-// Report is the answer of GET Path. Conditions are the worst first.
+// Report is the response to GET Path. Conditions are sorted with the most severe first.
 type Report struct {
-	Severity   Severity `json:",omitempty"` // of the worst; empty: there are none
+	Severity   Severity `json:",omitempty"` // the highest severity; empty if there are no conditions
 	Conditions []Condition
-	// Doubt says why an assigner does not call its pool well even if no condition needs action, such as
+	// Doubt explains why an assigner does not consider its pool healthy although no condition needs action, for example
 	// "Waiting for 3 indexers".
 	Doubt string `json:",omitempty"`
 }
 
-// Config is what a Board is made of. Logger and Registerer may be nil.
+// Config configures a Board. Logger and Registerer may be nil.
 type Config struct {
 	Checks []Check
 	// Served returns the Report that is served in place of the Board's own. It may be nil.
@@ -87,18 +86,17 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Board keeps the conditions that are present. It is safe for concurrent use.
+// Board tracks the current conditions of a daemon. It is safe for concurrent use.
 type Board struct {
 	cfg Config
 	now func() time.Time
 
-	mu      sync.Mutex // guards what is below, and Look is called under it
+	mu      sync.Mutex // guards the fields below; held while calling Check.Look
 	looked  time.Time
 	present map[Code]Condition
 }
 
-// New returns a Board. It panics if a check has a code that is not defined, or one
-// that another has.
+// New returns a Board. It panics if a check has an undefined or duplicate code.
 func New(cfg Config) *Board {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	b := &Board{cfg: cfg, now: time.Now, present: make(map[Code]Condition)}
@@ -115,8 +113,7 @@ func New(cfg Config) *Board {
 	return b
 }
 
-// Run checks all conditions again and again until ctx ends, and logs those that begin
-// or end.
+// Run evaluates the checks periodically until ctx is done, and logs the conditions that begin or end.
 func (b *Board) Run(ctx context.Context) error {
 	for range wait.Ticks(ctx, lookEvery) {
 		b.Report()
@@ -124,7 +121,7 @@ func (b *Board) Run(ctx context.Context) error {
 	return nil
 }
 
-// Report has the conditions that are present, or were a second ago.
+// Report returns the current conditions. The result may be up to a second old.
 func (b *Board) Report() Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -134,7 +131,7 @@ func (b *Board) Report() Report {
 	return ReportOf(slices.AppendSeq(make([]Condition, 0, len(b.present)), maps.Values(b.present)))
 }
 
-// ReportOf sorts conditions, the worst first.
+// ReportOf sorts conditions in place, the most severe first, and returns them as a Report.
 func ReportOf(conditions []Condition) Report {
 	slices.SortStableFunc(conditions, worseFirst)
 	r := Report{Conditions: conditions}
@@ -154,7 +151,7 @@ func worseFirst(x, y Condition) int {
 	return cmp.Or(at(x)-at(y), cmp.Compare(x.From, y.From))
 }
 
-// look calls the checks. The caller holds mu.
+// look runs all checks and updates b.present. The caller must hold b.mu.
 func (b *Board) look(now time.Time) {
 	b.looked = now
 	for _, check := range b.cfg.Checks {
@@ -176,7 +173,7 @@ func (b *Board) look(now time.Time) {
 	}
 }
 
-// levels are those of severities in the log. Info has that of its name.
+// levels maps severities to log levels. Info maps to the zero value, slog.LevelInfo.
 var levels = map[Severity]slog.Level{Critical: slog.LevelError, Warning: slog.LevelWarn}
 
 // ServeHTTP serves the Report at Path.
@@ -202,11 +199,11 @@ func (b *Board) Beside(h http.Handler) http.Handler {
 	return mux
 }
 
-// maxReport bounds an answer. That of an assigner has the conditions of all its indexers.
+// maxReport limits the size of a response. An assigner's report includes the conditions of all its indexers.
 const maxReport = 16 << 20
 
-// Ask asks the daemon at baseURL for its Report. token is sent if it is not empty.
-// An answer that is no success is an *api.StatusError.
+// Ask fetches the Report of the daemon at baseURL. The token is sent unless it is empty. An unsuccessful response
+// results in an *api.StatusError.
 func Ask(ctx context.Context, hc *http.Client, baseURL, token string) (r Report, err error) {
 	s, err := fetch.At(baseURL, hc, token)
 	if err == nil {
@@ -215,18 +212,17 @@ func Ask(ctx context.Context, hc *http.Client, baseURL, token string) (r Report,
 	return r, err
 }
 
-// String is a Condition in one line.
+// String formats c as a single line.
 func (c Condition) String() string {
 	return strings.TrimSpace(fmt.Sprintf("%s (%s): %s", c.Code, c.Severity, c.Detail))
 }
 
 var conditionDesc = prometheus.NewDesc("signpost_health_condition", "1 while a condition is present, by code and severity. signpost health URL prints its details and the remedy.", []string{"code", "severity"}, nil)
 
-// Describe and Collect make a Board a prometheus.Collector: each code it checks is
-// a series.
+// Describe implements prometheus.Collector. A Board exports one series for each code that it checks.
 func (b *Board) Describe(ch chan<- *prometheus.Desc) { ch <- conditionDesc }
 
-// Collect gives the conditions as they are now.
+// Collect implements prometheus.Collector.
 func (b *Board) Collect(ch chan<- prometheus.Metric) {
 	present := b.Report().Conditions
 	for _, check := range b.cfg.Checks {
@@ -239,17 +235,18 @@ func (b *Board) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// Growth tells how much counters have grown lately. It is for one Check, which is not called twice at once.
+// Growth measures the recent increase of a set of counters. It is meant for a single Check, and is not safe for
+// concurrent use.
 type Growth struct {
-	Within   time.Duration // after so long without growth it begins anew
+	Within   time.Duration // the measurement resets after this long without an increase
 	Counters []prometheus.Collector
 
-	grew         time.Time // last
-	before, last float64   // what the counters had before they grew, and have now
+	grew         time.Time // time of the last increase
+	before, last float64   // the sum before the current run of increases, and the latest sum
 }
 
-// Lately returns by how much the counters have grown since they last stood still for the time Within. What they
-// had when it is first called does not count.
+// Lately returns the increase of the counters since they were last unchanged for the duration Within. Their values at
+// the first call are the baseline.
 func (g *Growth) Lately(now time.Time) float64 {
 	sum := 0.0
 	for _, c := range g.Counters {
@@ -284,8 +281,7 @@ func Sum(c prometheus.Collector) float64 {
 	return sum
 }
 
-// Said is a Check's Look: what has grown lately, in words with one verb for the
-// number.
+// Said returns a function for Check.Look that reports any recent increase. format must have one verb for a float64.
 func (g *Growth) Said(format string) func(now time.Time) string {
 	return func(now time.Time) string {
 		by := g.Lately(now)
@@ -296,7 +292,7 @@ func (g *Growth) Said(format string) func(now time.Time) string {
 	}
 }
 
-// Alone says in words that no peer is connected on gossip.
+// Alone returns the detail of the GossipAlone condition, or "" if any gossip peer is connected.
 func Alone(peers int) string {
 	if peers > 0 {
 		return ""
