@@ -25,13 +25,13 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Right is what the role of a caller lets it do.
+// Right is the access level of a caller.
 type Right uint8
 
 const (
-	// MayLook lets a viewer send GET and HEAD requests, but read no profiles of the process.
+	// MayLook is the right of a viewer. It allows GET, HEAD and OPTIONS requests, except for profiles under /debug/.
 	MayLook Right = 1 + iota
-	// MayAct lets an operator send every request.
+	// MayAct is the right of an operator. It allows all requests.
 	MayAct
 )
 
@@ -46,11 +46,9 @@ func (r Right) String() string {
 // value accepts the callers that [api.GuardLocal] does, as operators. That is safe on
 // a loopback listener only; see CheckListen.
 type Access struct {
-	// Token is the secret that operators send as "Authorization: Bearer <token>". Empty: there is
-	// none.
+	// Token is the secret that operators send as "Authorization: Bearer <token>". It may be empty.
 	Token string
-	// Callers are the callers that a file lists. With Callers or a Token, the listener refuses all
-	// other callers.
+	// Callers lists the authorized callers. If Callers or Token is set, the listener rejects all other callers.
 	Callers *Callers
 	// Insecure accepts every caller. The listener ignores it if there is a Token or Callers.
 	Insecure bool
@@ -58,10 +56,9 @@ type Access struct {
 	Audit *Audit
 }
 
-// Protect serves h to the callers that the admin API accepts. A request without a known token or
-// client certificate gets 401. A viewer's request that changes something gets 403. Without Token
-// and Callers, Protect accepts every caller if Insecure is set, and otherwise the callers that
-// [api.GuardLocal] accepts. A body has at most 1 MiB.
+// Protect wraps h with the access control of the admin API. A request without a known token or client certificate gets
+// 401, and a viewer's request that requires MayAct gets 403. Without Token and Callers, Protect accepts every caller if
+// Insecure is set, and otherwise the callers that [api.GuardLocal] accepts. Request bodies are limited to 1 MiB.
 func Protect(h http.Handler, a Access) http.Handler {
 	return a.guard(http.MaxBytesHandler(h, maxRequestBody))
 }
@@ -98,16 +95,16 @@ func (a Access) authenticated(h http.Handler) http.Handler {
 
 type callerKey struct{}
 
-// RightOf returns what the caller may do whose request Protect has accepted.
+// RightOf returns the caller's right for a request that Protect has accepted.
 func RightOf(r *http.Request) Right {
 	if c, ok := r.Context().Value(callerKey{}).(Caller); ok {
 		return c.Right
 	}
-	return MayAct // the listener takes callers without a token
+	return MayAct // the listener does not authenticate callers
 }
 
-// NameOf returns the caller's name in the file of callers, for a request that Protect has accepted.
-// It is empty if the caller sent the only token of a daemon.
+// NameOf returns the caller's name in the callers file, for a request that Protect has accepted. It is empty if the
+// caller used the daemon's single, unnamed token.
 func NameOf(r *http.Request) string {
 	if c, ok := r.Context().Value(callerKey{}).(Caller); ok && c.named {
 		return c.Name
@@ -115,7 +112,7 @@ func NameOf(r *http.Request) string {
 	return ""
 }
 
-// needed returns the right that a request takes.
+// needed returns the right that r requires.
 func needed(r *http.Request) Right {
 	looks := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions
 	if looks && !strings.HasPrefix(r.URL.Path, "/debug/") {
@@ -136,7 +133,7 @@ func (a Access) caller(r *http.Request) (Caller, bool) {
 	if !strings.EqualFold(scheme, "Bearer") {
 		return Caller{}, false
 	}
-	if a.Token != "" { // last, so that it counts if the file has it too
+	if a.Token != "" { // appended last, so that it wins if the file has the same token
 		known = append(slices.Clip(known), Caller{Name: "token", Right: MayAct, token: sha256.Sum256([]byte(a.Token))})
 	}
 	return known.byToken(sha256.Sum256([]byte(strings.TrimSpace(given))))
@@ -147,14 +144,15 @@ type Caller struct {
 	Name  string // for the audit log
 	Right Right
 
-	named bool     // Name is from a line of a file
-	token [32]byte // hash of the token; zero: it has none
-	cert  string   // a name in its certificate; "": it has none
+	named bool     // Name comes from a line of the callers file
+	token [32]byte // SHA-256 of the token; zero if the caller has none
+	cert  string   // a name in the caller's certificate; empty if it has none
 }
 
 type callers []Caller
 
-// byToken compares all tokens, so that its time does not tell which one is known.
+// byToken returns the last caller whose token has the hash got. It always compares all tokens, so that its timing does
+// not reveal which one matched.
 func (cs callers) byToken(got [32]byte) (found Caller, ok bool) {
 	for _, c := range cs {
 		if c.token != [32]byte{} && subtle.ConstantTimeCompare(got[:], c.token[:]) == 1 {
@@ -178,22 +176,22 @@ const (
 	maxCallers      = 1000
 )
 
-// Callers are the accepted callers that a file lists. The daemon reads the file again when it
-// changes. A nil *Callers has none. The file has one token, which is an operator's, or such lines:
+// Callers is a list of authorized callers, which is reloaded when its file changes. A nil *Callers is empty. The file
+// contains either a single operator token, or lines such as these:
 //
 //	# role   name     how it is known
 //	operator alice    token=5d0f…
 //	operator assigner cert=assigner.example.com
 //	viewer   grafana  token=77b1…
 //
-// A token has 16 characters or more, printable ASCII without blanks. A cert is the
-// common name, or a DNS name or URI, in the certificate a client shows.
+// A token consists of at least 16 printable ASCII characters, without spaces. A cert is the common name, a DNS name or
+// a URI in the client's certificate.
 type Callers struct {
 	file *api.Reloaded[callers]
 }
 
-// OpenCallers reads a file of callers. If other users can read a file with tokens, it removes that permission and logs a warning.
-// log may be nil.
+// OpenCallers reads a file of callers. If other users can read a file with tokens, it removes that permission and logs
+// a warning. log may be nil.
 func OpenCallers(path string, log *slog.Logger) (*Callers, error) {
 	file, err := api.Reload("callers of the admin API", log, func() (callers, error) { return readCallers(path) }, path)
 	if err != nil {
@@ -202,7 +200,7 @@ func OpenCallers(path string, log *slog.Logger) (*Callers, error) {
 	return &Callers{file}, nil
 }
 
-// Reload reads the file again now.
+// Reload reloads the file immediately.
 func (c *Callers) Reload() error {
 	if c == nil {
 		return nil
@@ -268,7 +266,7 @@ func readCallers(path string) (callers, error) {
 	return cs, nil
 }
 
-// parseCaller reads the words of one line. Its errors never show a token.
+// parseCaller parses the words of one line. Its errors never contain a token.
 func parseCaller(words []string) (Caller, error) {
 	if len(words) != 3 {
 		return Caller{}, fmt.Errorf("want: viewer or operator, a name, and token=TOKEN or cert=NAME")
@@ -310,9 +308,9 @@ func checkToken(token string) error {
 	return nil
 }
 
-// CheckListen returns an error for an admin listener without authentication whose
-// address, host:port, other hosts can reach. hasAuth says that callers need a token or
-// certificate, insecure that the operator accepts the risk. The error says what to do.
+// CheckListen returns an error if the admin address addr (host:port) is reachable from other hosts without
+// authentication. hasAuth means that callers need a token or certificate, and insecure that the operator accepts the
+// risk. The error includes the remedy.
 func CheckListen(addr string, hasAuth, insecure bool) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -330,8 +328,8 @@ const (
 	maxTokenBytes = 4 << 10
 )
 
-// ReadTokenFile returns the token in a file: its text without surrounding blanks, which must be one word of at least 16 characters.
-// If other users can read the file, it removes that permission and logs a warning.
+// ReadTokenFile returns the token in a file: its text without surrounding blanks, which must be one word of at least 16
+// characters. If other users can read the file, it removes that permission and logs a warning.
 func ReadTokenFile(path string) (string, error) {
 	b, err := userinput.ReadFile(path, maxCallersBytes)
 	if err != nil {
@@ -345,32 +343,31 @@ func ReadTokenFile(path string) (string, error) {
 	return token, nil
 }
 
-// Audit logs requests to the admin API, with caller and outcome: those that change
-// something, and those that were refused. A nil *Audit logs nothing. It is safe for
-// concurrent use.
+// Audit logs the admin requests that require MayAct and those that were refused, with their caller and outcome. A nil
+// *Audit logs nothing. It is safe for concurrent use.
 type Audit struct {
-	log     *slog.Logger // to the log of the daemon and to the file
+	log     *slog.Logger // writes to both the daemon's log and the audit file
 	refuses *rate.Limiter
 	closer  io.Closer
 }
 
 const (
 	auditMegabytes = 16
-	auditFiles     = 8 // besides the one written to
-	// refusedPerSecond bounds the refused requests in the log, so that unknown callers cannot fill
-	// the disk.
+	auditFiles     = 8 // rotated files, in addition to the current one
+	// refusedPerSecond limits the rate at which refused requests are logged, so that unauthenticated clients cannot
+	// fill the disk.
 	refusedPerSecond = 5
 )
 
-// OpenAudit writes to log and, if file is not empty, a line of JSON each to file, which
-// is renamed at 16 MiB; the last 8 are kept.
+// OpenAudit returns an Audit that writes to log. If file is not empty, it also appends a line of JSON to that file for
+// each request. The file is rotated at 16 MiB, and the last 8 rotated files are kept.
 func OpenAudit(file string, log *slog.Logger) (*Audit, error) {
 	a := &Audit{log: cmp.Or(log, slog.New(slog.DiscardHandler)), refuses: rate.NewLimiter(refusedPerSecond, 10*refusedPerSecond)}
 	if file == "" {
 		return a, nil
 	}
 	w := &lumberjack.Logger{Filename: file, MaxSize: auditMegabytes, MaxBackups: auditFiles}
-	if _, err := w.Write(nil); err != nil { // it can be opened
+	if _, err := w.Write(nil); err != nil { // check that the file can be opened
 		return nil, err
 	}
 	a.log, a.closer = slog.New(slog.NewMultiHandler(a.log.Handler(), slog.NewJSONHandler(w, nil))), w

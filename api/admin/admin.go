@@ -1,27 +1,26 @@
-// Package admin is the admin API of an indexer, for assigners and operators.
+// Package admin implements the admin API of an indexer, for assigners and operators.
 //
-// An indexer implements [Indexer], and so does the HTTP [Client]. So callers need not
-// know whether the indexer is in the same process. [NewHandler] serves an Indexer.
-// Paths, codes and texts are those of storetheindex, so its assigner can manage our
-// indexers, and ours can manage its indexers. Our answers add the header
-// X-Signpost-Error with the kind of an error, so that errors.Is works the same on both
-// sides.
+// Both the indexer and the HTTP [Client] implement [Indexer], so callers need not know whether the indexer runs in the
+// same process. [NewHandler] serves an Indexer. Paths, status codes and error texts match those of storetheindex, the
+// reference implementation, so either project's assigner can manage the other's indexers. Error responses also name the
+// kind of error in the X-Signpost-Error header, so that errors.Is gives the same result on the client as on the server.
 //
-// Further interfaces are not in the reference implementation. [Operator] is about the
-// store: size, garbage, compaction, checks, removal of a provider. [Registry] has the
-// policy and the publishers, and says how these are polled. [Node] reports load and
-// disk usage, and ends a freeze. [RoleKeeper] lets the assigner read and move roles
-// and ranges. [Snapshotter] lends checkpoints of the store.
+// The other interfaces are Signpost extensions:
 //
-// The listener decides which callers it accepts: those with a bearer token, or those
-// on a loopback address, except web pages ([HandlerConfig], [CheckListen]).
+//   - [Operator] maintains the store: size, garbage, compaction, checks and the removal of providers.
+//   - [Registry] manages the policy, the publishers and their polling.
+//   - [Node] reports load and disk usage, and unfreezes the indexer.
+//   - [RoleKeeper] lets the assigner read and move roles and ranges.
+//   - [Snapshotter] leases checkpoints of the store.
+//
+// A listener accepts either authenticated callers or, on a loopback address, all callers except web pages. See
+// [HandlerConfig] and [CheckListen].
 //
 // [ReadPoolLines] reads the pool file, which assigners and frontends use.
 //
-// Sentinels a caller may test for: ErrNotAssigner, ErrAlreadyAssigned,
-// ErrNotAssigned, ErrNotAllowed, ErrFrozen, ErrFreezeDisabled, ErrDiskFull,
-// ErrSyncRunning, ErrBusy, ErrNotFound, ErrBadRequest, ErrUnavailable,
-// ErrNotSupported, ErrRefused, ErrUnauthorized.
+// Callers may test for these sentinel errors: ErrNotAssigner, ErrAlreadyAssigned, ErrNotAssigned, ErrNotAllowed,
+// ErrFrozen, ErrFreezeDisabled, ErrDiskFull, ErrHeld, ErrSyncRunning, ErrBusy, ErrNotFound, ErrBadRequest,
+// ErrUnavailable, ErrNotSupported, ErrRefused, ErrUnauthorized and ErrForbidden.
 package admin
 
 import (
@@ -31,55 +30,50 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// Indexer is an indexer as an assigner sees it. It is safe for concurrent use.
-// Errors match the sentinels of this package.
+// Indexer is the interface through which an assigner manages an indexer. Implementations are safe for concurrent use,
+// and their errors match the sentinels of this package.
 type Indexer interface {
-	// Status has the indexer's peer ID, and how full its disk is.
+	// Status returns the indexer's peer ID, frozen state and disk usage.
 	Status(ctx context.Context) (Status, error)
-	// Assigned lists the publishers that are assigned to the indexer. ErrNotAssigner
-	// if it takes no assignments.
+	// Assigned lists the publishers that are assigned to the indexer. It returns ErrNotAssigner if the indexer does not
+	// accept assignments.
 	Assigned(ctx context.Context) ([]Assignment, error)
-	// Preferred lists the publishers of which the indexer has data although they are not assigned
-	// to it. ErrNotAssigner as above.
+	// Preferred lists the publishers that are not assigned to the indexer but have data there. It returns
+	// ErrNotAssigner if the indexer does not accept assignments.
 	Preferred(ctx context.Context) ([]peer.ID, error)
-	// Assign has the indexer follow publisher. The indexer has stored that when Assign returns. An
-	// announce starts the sync, not Assign. ErrAlreadyAssigned, ErrNotAllowed,
-	// ErrFrozen, ErrNotAssigner.
+	// Assign tells the indexer to follow publisher. The assignment is stored before Assign returns, but syncing starts
+	// only with the next announce. It may return ErrAlreadyAssigned, ErrNotAllowed, ErrFrozen or ErrNotAssigner.
 	Assign(ctx context.Context, publisher peer.ID) error
-	// Unassign has the indexer stop following publisher. The indexer keeps the publisher's data.
-	// ErrNotAssigned, ErrNotAssigner.
+	// Unassign tells the indexer to stop following publisher. The indexer keeps the publisher's data. It may return
+	// ErrNotAssigned or ErrNotAssigner.
 	Unassign(ctx context.Context, publisher peer.ID) error
-	// Handoff has the indexer follow publisher from where a frozen indexer stopped.
-	// ErrAlreadyAssigned, ErrNotAllowed, ErrNotAssigner, ErrNotFound if the
-	// frozen indexer does not know publisher, ErrUnavailable if it cannot be
-	// asked. After an error it can be repeated.
+	// Handoff tells the indexer to follow publisher from where a frozen indexer stopped. It returns ErrNotFound if the
+	// frozen indexer does not know publisher, and ErrUnavailable if that indexer cannot be queried. It may also return
+	// ErrAlreadyAssigned, ErrNotAllowed or ErrNotAssigner. A failed call can be retried.
 	Handoff(ctx context.Context, publisher peer.ID, h Handoff) error
-	// Freeze has the indexer store no more multihashes until an operator or the assigner unfreezes
-	// it. Freezing a frozen indexer is no error. ErrFreezeDisabled.
+	// Freeze stops the indexer from storing multihashes until an operator or the assigner unfreezes it. It is
+	// idempotent. It returns ErrFreezeDisabled if the indexer is configured never to freeze.
 	Freeze(ctx context.Context) error
-	// Sync starts a sync of publisher's chain and returns. ErrSyncRunning if
-	// one asked for in this way is running.
+	// Sync starts a manual sync of publisher's chain in the background. It returns ErrSyncRunning if a manual sync of
+	// publisher is already running.
 	Sync(ctx context.Context, publisher peer.ID, o SyncOptions) error
-	// Syncs lists the publishers with a running sync that was asked for by
-	// Sync.
+	// Syncs lists the publishers with a running manual sync.
 	Syncs(ctx context.Context) ([]peer.ID, error)
 }
 
 // Status is the state of an indexer.
 type Status struct {
-	// Frozen indexers store no new multihashes and take no assignments.
+	// Frozen is true if the indexer stores no new multihashes and accepts no assignments.
 	Frozen bool
 	// ID is the indexer's own peer ID.
 	ID peer.ID
-	// Usage is the part of the file system in use, percent from 0 to 100, and
-	// -1 if unknown.
+	// Usage is the file system usage in percent, from 0 to 100, or -1 if it is unknown.
 	Usage float64
-	// Capabilities names what this indexer can do beyond the reference.
+	// Capabilities lists the extensions to storetheindex's API that the indexer supports.
 	Capabilities []string `json:",omitempty"`
 }
 
-// Assignment is a publisher an indexer follows. Continued is the frozen
-// indexer it was taken over from, if it was.
+// Assignment is a publisher that an indexer follows. Continued is the frozen indexer that handed it off, if any.
 type Assignment struct {
 	Publisher peer.ID
 	Continued peer.ID `json:",omitempty"`
@@ -92,13 +86,13 @@ type Handoff struct {
 	FrozenURL string
 }
 
-// SyncOptions is how far a sync goes and where.
+// SyncOptions configures a manual sync.
 type SyncOptions struct {
-	// Addr is where the publisher is to be found; nil is where it was last.
+	// Addr is the publisher's address. If it is nil, the last known address is used.
 	Addr multiaddr.Multiaddr
-	// Depth is the number of advertisements to go back at most: 0 for the
-	// indexer's own limit, -1 for none.
+	// Depth is the maximum number of advertisements to walk back. 0 selects the indexer's configured limit, and -1
+	// means no limit.
 	Depth int
-	// Resync works through advertisements that were applied before, too.
+	// Resync also reprocesses advertisements that have already been applied.
 	Resync bool
 }

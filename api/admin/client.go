@@ -16,14 +16,12 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// maxAnswer bounds an answer: an assigned list takes about 150 bytes for each
-// publisher.
+// maxAnswer limits the size of a response. The list of assignments needs about 150 bytes per publisher.
 const maxAnswer = 64 << 20
 
-// Client drives an indexer over HTTP, ours or the reference's. It implements all interfaces
-// of this package, which describe its methods, and is safe for concurrent use. Its errors
-// match the sentinels of this package; an answer that is no success is an *api.StatusError as
-// well.
+// Client is an HTTP client for the admin API of a Signpost or storetheindex indexer. It implements all interfaces of
+// this package, which document its methods, and is safe for concurrent use. Its errors match the sentinels of this
+// package. The error for an unsuccessful response also wraps an *api.StatusError.
 type Client struct{ server *fetch.Server }
 
 var _ interface {
@@ -36,9 +34,8 @@ var _ interface {
 	Snapshotter
 } = (*Client)(nil)
 
-// NewClient returns a client of the admin API at baseURL, for example
-// "http://127.0.0.1:3002". With hc nil it gets a connection pool of its own.
-// token is sent if it is not empty.
+// NewClient returns a client for the admin API at baseURL, for example "http://127.0.0.1:3002". If hc is nil, the
+// client uses its own connection pool. The token is sent unless it is empty.
 func NewClient(baseURL string, hc *http.Client, token string) (*Client, error) {
 	s, err := fetch.At(baseURL, hc, token)
 	if err != nil {
@@ -48,19 +45,19 @@ func NewClient(baseURL string, hc *http.Client, token string) (*Client, error) {
 	return &Client{s}, nil
 }
 
-// CloseIdleConnections lets go of idle connections. The client can still be used.
+// CloseIdleConnections closes idle connections. The client remains usable.
 func (c *Client) CloseIdleConnections() { c.server.HTTP.CloseIdleConnections() }
 
-// String is the base URL, without a password.
+// String returns the base URL without its password.
 func (c *Client) String() string { return c.server.String() }
 
-// ask reads the answer of a GET.
+// ask sends a GET request and decodes the response.
 func ask[T any](ctx context.Context, c *Client, path string) (answer T, err error) {
 	err = c.call(ctx, http.MethodGet, path, nil, nil, &answer)
 	return answer, err
 }
 
-// tell sends a request whose answer has no body. The body of the request may be nil.
+// tell sends a request that expects no response body. body may be nil.
 func (c *Client) tell(ctx context.Context, method, path string, body any) error {
 	return c.call(ctx, method, path, nil, body, nil)
 }
@@ -214,8 +211,7 @@ func (c *Client) EndSnapshot(ctx context.Context, id string) error {
 	return c.tell(ctx, http.MethodDelete, SnapshotPath+"/"+id, nil)
 }
 
-// notOurs makes ErrNotSupported of the 404 of a storetheindex indexer, which does not have the
-// path.
+// notOurs converts the 404 that a storetheindex indexer returns for an unknown path to ErrNotSupported.
 func notOurs(err error) error {
 	if remote, ok := errors.AsType[*remoteError](err); ok && remote.status.Status == http.StatusNotFound && !remote.named {
 		return &remoteError{kind: ErrNotSupported, status: remote.status}
@@ -223,7 +219,7 @@ func notOurs(err error) error {
 	return err
 }
 
-// askBatch asks the indexer about n publishers. It refuses an answer about another number of them.
+// askBatch sends a request about n publishers. It fails unless the response has exactly n results.
 func askBatch[Out any](ctx context.Context, c *Client, path string, body any, n int) (out []Out, err error) {
 	err = notOurs(c.call(ctx, http.MethodPost, path, nil, body, &out))
 	if err == nil && len(out) != n {

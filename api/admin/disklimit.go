@@ -15,7 +15,8 @@ func (d Disk) Limit(freezePercent float64) (percent float64, byReserve bool) {
 	return min(atReserve, freezePercent), atReserve < freezePercent
 }
 
-// Room returns the number of bytes that can be written to d until it reaches its Limit. It is negative beyond the limit.
+// Room returns the number of bytes that can be written to d until it reaches its Limit. It is negative beyond the
+// limit.
 func (d Disk) Room(freezePercent float64) float64 {
 	room := float64(d.FreeBytes) - float64(d.MinFreeBytes)
 	if freezePercent < 0 {

@@ -9,50 +9,49 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// HeaderError is the header of an error answer that names its kind.
+// HeaderError is the response header that names the kind of an error.
 const HeaderError = "X-Signpost-Error"
 
-// The kinds of errors, with the texts of the reference where it has one.
+// Sentinel errors. Their texts match those of storetheindex where it has an equivalent.
 var (
-	// ErrNotAssigner: the indexer chooses its publishers itself.
+	// ErrNotAssigner means that the indexer chooses its own publishers.
 	ErrNotAssigner = errors.New("not configured to work with assigner service")
-	// ErrAlreadyAssigned: the indexer follows the publisher already.
+	// ErrAlreadyAssigned means that the indexer already follows the publisher.
 	ErrAlreadyAssigned = errors.New("publisher already assigned to this indexer")
-	// ErrNotAssigned: the indexer does not follow the publisher.
+	// ErrNotAssigned means that the indexer does not follow the publisher.
 	ErrNotAssigned = errors.New("peer was not assigned")
-	// ErrNotAllowed: the indexer's policy refuses the publisher or provider.
+	// ErrNotAllowed means that the indexer's policy rejects the publisher or provider.
 	ErrNotAllowed = errors.New("publisher not allowed by policy")
-	// ErrFrozen: the indexer is frozen and takes no assignments.
+	// ErrFrozen means that the indexer is frozen and accepts no assignments.
 	ErrFrozen = errors.New("indexer is frozen")
-	// ErrFreezeDisabled: the indexer is configured never to freeze.
+	// ErrFreezeDisabled means that the indexer is configured never to freeze.
 	ErrFreezeDisabled = errors.New("freezing disabled")
-	// ErrDiskFull: the indexer cannot be unfrozen, as its disk is above the limit.
+	// ErrDiskFull means that the indexer cannot be unfrozen because its disk usage is above the limit.
 	ErrDiskFull = errors.New("disk is above the limit")
-	// ErrHeld: the indexer has promised to stay frozen for a while (Node.Hold).
+	// ErrHeld means that the indexer must stay frozen until a hold expires. See Node.Hold.
 	ErrHeld = errors.New("the indexer is held")
-	// ErrSyncRunning: a manual sync of the publisher is running.
+	// ErrSyncRunning means that a manual sync of the publisher is running.
 	ErrSyncRunning = errors.New("sync in progress")
-	// ErrBusy: something else on the store has to end first.
+	// ErrBusy means that another operation on the store must finish first.
 	ErrBusy = errors.New("the store is busy")
-	// ErrNotFound: what the request is about is unknown.
+	// ErrNotFound means that the subject of the request is unknown.
 	ErrNotFound = errors.New("not found")
-	// ErrBadRequest: the request makes no sense to the indexer.
+	// ErrBadRequest means that the request is invalid.
 	ErrBadRequest = errors.New("bad request")
-	// ErrUnavailable: the indexer, or one it needs for the answer, could not
-	// be asked; what was to be done may or may not have been done.
+	// ErrUnavailable means that the indexer, or another indexer that it needs for the request, could not be reached.
+	// The request may or may not have taken effect.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrNotSupported: the indexer does not do such a thing.
+	// ErrNotSupported means that the indexer does not implement the request.
 	ErrNotSupported = errors.New("not supported")
-	// ErrRefused: it would do harm; the text says what, and what to do first.
+	// ErrRefused means that the request would be harmful. The message explains why, and what to do first.
 	ErrRefused = errors.New("refused")
-	// ErrUnauthorized: the token is missing or wrong.
+	// ErrUnauthorized means that the token is missing or wrong.
 	ErrUnauthorized = errors.New("token missing or wrong: the server wants the token of its --admin-token-file")
-	// ErrForbidden: the caller may look, and this is for operators.
+	// ErrForbidden means that a viewer sent a request that requires an operator.
 	ErrForbidden = errors.New("viewers may look only: this takes an operator's token or certificate")
 )
 
-// kinds is the one table of how errors cross the wire. Order matters only to
-// errors that match several.
+// kinds maps each sentinel to its wire representation. If an error matches several sentinels, the first one wins.
 var kinds = []struct {
 	err    error
 	name   string // in HeaderError
@@ -77,8 +76,9 @@ var kinds = []struct {
 	{ErrForbidden, "forbidden", http.StatusForbidden},
 }
 
-// WriteError answers with err: the status, kind and text of the sentinel that it matches, or
-// else 500 without text, as that is for this node's log. It reports whether err had a kind.
+// WriteError responds with the text of err, and the status and kind of the sentinel that it matches. An exceeded
+// deadline gets 504. Any other error gets 500 without details, which belong in the server's log; WriteError returns
+// false in that case only.
 func WriteError(w http.ResponseWriter, err error) (known bool) {
 	for _, k := range kinds {
 		if errors.Is(err, k.err) {
@@ -96,12 +96,11 @@ func WriteError(w http.ResponseWriter, err error) (known bool) {
 	return false
 }
 
-// remoteError is an error that came over the wire: the kind it has there, and
-// the answer.
+// remoteError is an error response together with the sentinel that it corresponds to.
 type remoteError struct {
 	kind   error // may be nil
 	status *api.StatusError
-	named  bool // the answer names its kind, so it is from one of ours
+	named  bool // the response has HeaderError, so the server is Signpost
 }
 
 func (e *remoteError) Error() string { return e.status.Error() }
@@ -113,16 +112,16 @@ func (e *remoteError) Unwrap() []error {
 	return []error{e.kind, e.status}
 }
 
-// ReadError makes the error for an answer that is no success: it matches the sentinel that the
-// answer names, and an *api.StatusError.
+// ReadError returns the error for an unsuccessful response. It wraps an *api.StatusError and the sentinel that the
+// response corresponds to, if any.
 func ReadError(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
 	name := resp.Header.Get(HeaderError)
 	return &remoteError{kind: kindOf(status, name), status: status, named: name != ""}
 }
 
-// kindOf is the kind of an answer: what it says itself, or, from a reference
-// indexer, what its status and text mean. Nil if that is nothing known.
+// kindOf returns the sentinel for an error response, or nil if there is none. It uses the name from HeaderError. For
+// storetheindex, which sends no such header, it falls back to the status and text.
 func kindOf(status *api.StatusError, name string) error {
 	for _, k := range kinds {
 		if k.name == name {
@@ -137,14 +136,15 @@ func kindOf(status *api.StatusError, name string) error {
 	return statusKinds[status.Status]
 }
 
-// statusKinds are what a status alone means. The reference has one use for 409.
+// statusKinds maps a status to a sentinel if the text is not recognized. storetheindex uses 409 only for a running
+// sync.
 var statusKinds = map[int]error{
 	http.StatusBadRequest: ErrBadRequest, http.StatusUnauthorized: ErrUnauthorized, http.StatusForbidden: ErrNotAllowed,
 	http.StatusNotFound: ErrNotFound, http.StatusConflict: ErrSyncRunning, http.StatusNotImplemented: ErrNotSupported,
 	http.StatusBadGateway: ErrUnavailable, http.StatusServiceUnavailable: ErrUnavailable, http.StatusGatewayTimeout: ErrUnavailable,
 }
 
-// oneLine keeps a text from breaking out of its line.
+// oneLine collapses all white space in s, including line breaks, to single spaces.
 func oneLine(s string) string {
 	return strings.Join(strings.Fields(s), " ")
 }

@@ -27,43 +27,41 @@ import (
 
 const (
 	maxRequestBody = 1 << 20
-	maxPeerText    = 512 // base58 takes time in the square of its length
+	maxPeerText    = 512 // base58 decoding takes quadratic time
 )
 
-// HandlerConfig says which callers a handler accepts, and which further interfaces it
-// serves.
+// HandlerConfig configures a handler's access control and the optional interfaces that it serves.
 type HandlerConfig struct {
-	// Token, Callers, Insecure and Audit are those of Access.
+	// Token, Callers, Insecure and Audit have the same meaning as in Access.
 	Token    string
 	Callers  *Callers
 	Insecure bool
 	Audit    *Audit
-	// Check is what /healthcheck tries; nil asks the indexer for its status.
+	// Check implements /healthcheck. If it is nil, the handler calls the indexer's Status method.
 	Check func(context.Context) error
-	// Operator, if not nil, is what StorePath and the like serve.
+	// Operator, if not nil, serves StorePath and related paths.
 	Operator Operator
-	// Registry, if not nil, is what PolicyPath, PublishersPath, /ingest/allow/
-	// and the like serve.
+	// Registry, if not nil, serves PolicyPath, PublishersPath, /ingest/allow/ and related paths.
 	Registry Registry
-	// LogLevel is what /config/log/level sets; nil is 501.
+	// LogLevel is set by /config/log/level. If it is nil, that path returns 501.
 	LogLevel *slog.LevelVar
-	// Reload has settings read again, for /reloadconfig; nil is 501.
+	// Reload reloads the settings for /reloadconfig. If it is nil, that path returns 501.
 	Reload func() error
-	// Ingest, if not nil, is what progressPath and the like serve.
+	// Ingest, if not nil, serves progressPath and adsPath.
 	Ingest IngestOperator
-	// Node, if not nil, is what NodePath and unfreezePath serve.
+	// Node, if not nil, serves NodePath, unfreezePath and holdPath.
 	Node Node
-	// Roles, if not nil, is what RolesPath and the like serve.
+	// Roles, if not nil, serves RolesPath and related paths.
 	Roles RoleKeeper
 	// PoolState, if not nil, is served at PoolStatePath.
 	PoolState http.Handler
-	// Snapshots, if not nil, is what SnapshotPath serves.
+	// Snapshots, if not nil, serves SnapshotPath.
 	Snapshots Snapshotter
 	// Health, if not nil, is served at /signpost/v1/health.
 	Health http.Handler
 	// Assigners, if not nil, is served at /signpost/v1/assigners, where assigners send their heartbeats.
 	Assigners http.Handler
-	// Metrics is served at /metrics and /metrics/; nil is 404.
+	// Metrics, if not nil, is served at /metrics and /metrics/.
 	Metrics http.Handler
 	// Pprof serves Go's profiles at /debug/pprof/.
 	Pprof bool
@@ -71,7 +69,7 @@ type HandlerConfig struct {
 	Logger *slog.Logger
 }
 
-// handler serves one Indexer. It holds no state of requests.
+// handler serves one Indexer. It keeps no state between requests.
 type handler struct {
 	ix  Indexer
 	cfg HandlerConfig
@@ -187,11 +185,11 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	return access.guard(limitBodies(mux))
 }
 
-// methods has a function for each HTTP method of a path. The handler sends the value that the
-// function returns as JSON. An int is a status without a body, and nil is 200 without one.
+// methods maps the HTTP methods of a path to their implementations. A function's result is sent as JSON, except that an
+// int is sent as a status without a body, and nil as 200 without a body.
 type methods map[string]func(*http.Request) (any, error)
 
-// reply is an answer in JSON with another status than 200.
+// reply is a JSON response with a status other than 200.
 type reply struct {
 	status int
 	body   any
@@ -209,7 +207,7 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 		}
 		answer, err := call(r)
 		if err != nil {
-			if !WriteError(w, err) && r.Context().Err() == nil { // the cause is this indexer
+			if !WriteError(w, err) && r.Context().Err() == nil { // an internal error, not a canceled request
 				h.log.Error("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 			}
 			return
@@ -226,28 +224,28 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 	}
 }
 
-// value answers with what f returns.
+// value responds with the result of f.
 func value[T any](f func(context.Context) (T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return f(r.Context()) }
 }
 
-// some answers with the list that f returns, and with 204 if it is empty.
+// some responds with the list that f returns, or with 204 if it is empty.
 func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		list, err := f(r.Context())
 		if len(list) == 0 {
-			return reply{status: http.StatusNoContent}, err // with the type of JSON, as the reference has it
+			return reply{status: http.StatusNoContent}, err // a JSON content type, like storetheindex
 		}
 		return list, err
 	}
 }
 
-// act answers an action with 200 or its error.
+// act runs f, and responds with its error or an empty 200.
 func act(f func(*http.Request) error) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return nil, f(r) }
 }
 
-// done is act for an action that needs nothing of the request.
+// done is like act, for an action that needs only the request's context.
 func done(f func(context.Context) error) func(*http.Request) (any, error) {
 	return act(func(r *http.Request) error { return f(r.Context()) })
 }
@@ -263,12 +261,12 @@ func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (an
 	}
 }
 
-// forPeer is ofPeer for an action that answers with no body.
+// forPeer is like ofPeer, for an action without a response body.
 func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
 	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
 }
 
-// whole is a list that is not null in JSON.
+// whole replaces a nil list with an empty one, so that it is not encoded as JSON null.
 func whole[T any](list []T) []T {
 	if list == nil {
 		return []T{}
@@ -279,7 +277,7 @@ func whole[T any](list []T) []T {
 func (h *handler) status(ctx context.Context) (Status, error) {
 	status, err := h.ix.Status(ctx)
 	if math.IsNaN(status.Usage) || math.IsInf(status.Usage, 0) {
-		status.Usage = -1 // JSON has no word for these
+		status.Usage = -1 // JSON cannot represent these values
 	}
 	return status, err
 }
@@ -301,7 +299,6 @@ func (h *handler) handoff(r *http.Request, publisher peer.ID) (any, error) {
 	return nil, h.ix.Handoff(r.Context(), publisher, Handoff{FrozenID: id, FrozenURL: wire.FrozenURL})
 }
 
-// syncs lists running syncs.
 func (h *handler) syncs(r *http.Request) (any, error) {
 	ids, err := h.ix.Syncs(r.Context())
 	texts := text.All(ids)
@@ -309,7 +306,6 @@ func (h *handler) syncs(r *http.Request) (any, error) {
 	return texts, err
 }
 
-// sync starts a sync with a publisher.
 func (h *handler) sync(r *http.Request, publisher peer.ID) (any, error) {
 	options, err := syncOptions(r)
 	if err != nil {
@@ -322,7 +318,7 @@ func (h *handler) sync(r *http.Request, publisher peer.ID) (any, error) {
 	return http.StatusAccepted, err
 }
 
-// yes is a value of the query that is true or false; false if it is not given.
+// yes parses a Boolean query parameter, which defaults to false.
 func yes(r *http.Request, key string) (bool, error) {
 	text := r.URL.Query().Get(key)
 	is, err := strconv.ParseBool(cmp.Or(text, "false"))
@@ -332,7 +328,7 @@ func yes(r *http.Request, key string) (bool, error) {
 	return is, nil
 }
 
-// syncOptions reads query and body of a sync.
+// syncOptions parses the query and body of a sync request.
 func syncOptions(r *http.Request) (o SyncOptions, err error) {
 	query := r.URL.Query()
 	depth, err := strconv.ParseInt(cmp.Or(query.Get("depth"), "0"), 10, 32)
@@ -353,7 +349,7 @@ func syncOptions(r *http.Request) (o SyncOptions, err error) {
 	return o, err
 }
 
-// healthcheck answers "OK", with the quotes, as the reference does.
+// healthcheck responds with "OK", including the quotes, as storetheindex does.
 func (h *handler) healthcheck(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodGet) {
 		return
@@ -377,7 +373,7 @@ func (h *handler) healthcheck(w http.ResponseWriter, r *http.Request) {
 // badRequest returns err as an ErrBadRequest.
 func badRequest(err error) error { return kindError{ErrBadRequest, err.Error()} }
 
-// kindError is an error of a kind with a text of its own.
+// kindError matches the sentinel kind but has its own message.
 type kindError struct {
 	kind error
 	text string

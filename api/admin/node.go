@@ -18,123 +18,117 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Paths about a node as a whole, ours. Freezing has the reference's path,
-// /freeze.
+// Paths of the Node interface, which are Signpost extensions. Freezing uses storetheindex's path, /freeze.
 const (
 	NodePath     = "/signpost/v1/node"
 	unfreezePath = "/signpost/v1/unfreeze"
 	holdPath     = "/signpost/v1/hold"
 )
 
-// Node has the methods about an indexer as a whole, for operators and the assigner. The indexer
-// implements it, and so does the Client. It is safe for concurrent use.
+// Node reports and controls the overall state of an indexer, for operators and the assigner. Both the indexer and
+// Client implement it. It is safe for concurrent use.
 type Node interface {
-	// Node says how loaded and how full the indexer is, and whether and why it is frozen.
+	// Node returns the indexer's load and disk usage, and whether and why it is frozen.
 	Node(ctx context.Context) (NodeStatus, error)
-	// Unfreeze has the indexer take content again, and fetch what it has skipped, except content of
-	// publishers that it has closed. Unfreezing an indexer that is not frozen is no error.
-	// ErrDiskFull if the indexer would freeze again at once. ErrHeld until the time of a Hold is
-	// over.
+	// Unfreeze tells the indexer to resume ingestion and to fetch the content that it skipped, except for publishers
+	// that it has closed. It is idempotent. It returns ErrDiskFull if the indexer would freeze again immediately, and
+	// ErrHeld while a hold is in effect.
 	Unfreeze(ctx context.Context) error
-	// Hold freezes the indexer for a time from now, at most MaxHold. Neither a request nor a
-	// restart ends the freeze earlier. Frontends rely on that when they answer without asking the
-	// indexer, so a later Hold can lengthen the time but not shorten it. The hold is on disk when
-	// Hold returns nil.
+	// Hold freezes the indexer for the duration d, at most MaxHold. Neither a request nor a restart ends the freeze
+	// earlier. Frontends rely on that when they respond without querying the indexer, so a later call can extend the
+	// hold but not shorten it. The hold is durable when Hold returns nil.
 	Hold(ctx context.Context, d time.Duration, reason string) error
 }
 
-// MaxHold is how long a node can be held by one request.
+// MaxHold is the maximum duration of one call to Hold.
 const MaxHold = time.Hour
 
-// FrozenBy tells why an indexer froze.
+// FrozenBy is the reason why an indexer froze.
 type FrozenBy string
 
 const (
-	// FrozenByPercent: a file system was used to FreezePercent.
+	// FrozenByPercent means that the usage of a file system reached FreezePercent.
 	FrozenByPercent FrozenBy = "percent"
-	// FrozenByFree: less was free than has to stay free.
+	// FrozenByFree means that free space fell below the reserve.
 	FrozenByFree FrozenBy = "free"
-	// FrozenByQuota: the store had FreezePercent of its quota.
+	// FrozenByQuota means that the store reached FreezePercent of its quota.
 	FrozenByQuota FrozenBy = "quota"
-	// FrozenByRequest: an operator or an assigner requested it.
+	// FrozenByRequest means that an operator or an assigner requested the freeze.
 	FrozenByRequest FrozenBy = "request"
-	// FrozenByMaintenance: a Hold froze it.
+	// FrozenByMaintenance means that a call to Hold froze the indexer.
 	FrozenByMaintenance FrozenBy = "maintenance"
 )
 
-// NodeStatus is the answer of GET /signpost/v1/node. Usage and disks are those
-// of the last check, at most ten seconds ago.
+// NodeStatus is the response to GET /signpost/v1/node. Usage and Disks come from the last disk check, which is at most
+// ten seconds old.
 type NodeStatus struct {
 	ID      peer.ID
-	Version string `json:",omitempty"` // of the program
-	// Started is when this process of it began: another time, another process.
+	Version string `json:",omitempty"` // of the binary
+	// Started is the start time of the process, so it changes with each restart.
 	Started time.Time `json:",omitzero"`
 	Frozen  bool
-	// HeldSeconds is for how long no request can unfreeze the indexer.
+	// HeldSeconds is the remaining time during which the indexer cannot be unfrozen.
 	HeldSeconds float64 `json:",omitzero"`
 	// PoolMapVersion is the version of the pool map that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
-	// Replicas is that of Coverage.
+	// Replicas is the same as Coverage.Replicas.
 	Replicas int `json:",omitzero"`
-	// FrozenSince is when the indexer froze, FrozenBy tells why, and FrozenWhy says that in words,
-	// with current figures if a disk or the quota is the cause.
-	// They are empty if the indexer does not know.
+	// FrozenSince is when the indexer froze, and FrozenBy is the reason. FrozenWhy describes the reason, with current
+	// figures if it is a disk or the quota. Each is empty if it is unknown.
 	FrozenSince time.Time `json:",omitzero"`
 	FrozenBy    FrozenBy  `json:",omitempty"`
 	FrozenWhy   string    `json:",omitempty"`
-	// FreezePercent is the configured disk usage at which the indexer freezes; negative: it never freezes
-	// automatically. A disk's reserve may freeze it earlier: see Disk.Limit.
+	// FreezePercent is the configured disk usage at which the indexer freezes, or negative if it never freezes
+	// automatically. A disk's reserve may freeze it earlier; see Disk.Limit.
 	FreezePercent float64
-	// Usage is the largest of the disks and the quota, percent; -1 if unknown.
+	// Usage is the highest usage of any disk or the quota, in percent, or -1 if it is unknown.
 	Usage float64
-	// NearFreeze says that a tenth of the disk or less than a day is left.
+	// NearFreeze is true if the indexer will freeze within a day, or after another tenth of the disk is used.
 	NearFreeze bool
-	// FreezeSeconds is the time until the indexer freezes if its data grow as in the last hour;
-	// absent if they do not grow.
+	// FreezeSeconds is the estimated time until the indexer freezes, at the growth rate of the last hour. It is nil if
+	// the data is not growing.
 	FreezeSeconds *float64 `json:",omitempty"`
-	// Disks are the file systems that the indexer writes to, that of the data directory first.
+	// Disks lists the file systems that the indexer writes to, starting with that of the data directory.
 	Disks []Disk
-	// StoredBytes is the size of the store on disk, and QuotaBytes its limit; 0: there is none.
+	// StoredBytes is the size of the store on disk. QuotaBytes is its limit, or 0 if there is none.
 	StoredBytes int64
 	QuotaBytes  int64 `json:",omitzero"`
-	// MultihashesPerSecond are those taken from entries, over the last minute.
+	// MultihashesPerSecond is the ingest rate over the last minute.
 	MultihashesPerSecond float64
-	// Publishers are those with progress here, PendingAds the advertisements of
-	// all of them that are known and not done.
+	// Publishers is the number of publishers with recorded progress. PendingAds is the total number of their
+	// advertisements that are known but not yet done.
 	Publishers int
 	PendingAds int
-	// Lookups are those of the last minute; absent if they are not known.
+	// Lookups describes the lookups of the last minute. It is nil if they are unknown.
 	Lookups *Lookups `json:",omitempty"`
-	// LostShare is the part of all multihashes of which postings may be lost to
-	// damage, 0 to 1. Reindexing are the publishers whose ads are yet to be applied
-	// again (Operator.Reindex); absent if the node does not know. ReindexPassedOver are
-	// those of them that the node cannot apply again: it only holds them by now, or they do
-	// not serve all their advertisements any more.
+	// LostShare is the fraction of multihashes, from 0 to 1, whose postings may have been lost to damage. Reindexing is
+	// the number of publishers whose ads still have to be reapplied (see Operator.Reindex), or nil if that is unknown.
+	// ReindexPassedOver is the number of those that cannot be reindexed, because the indexer has become a holder or the
+	// publisher no longer serves all its advertisements.
 	LostShare         float64 `json:",omitzero"`
 	Reindexing        *int    `json:",omitempty"`
 	ReindexPassedOver int     `json:",omitzero"`
-	// Copies are under way from this node to others, and from others to it.
+	// Copies lists the running transfers to and from other indexers.
 	Copies []Copy `json:",omitempty"`
-	// Conditions are those of GET /signpost/v1/health, the worst first.
+	// Conditions are the conditions of GET /signpost/v1/health, the most severe first.
 	Conditions []health.Condition `json:",omitempty"`
 }
 
-// Lookups are how many lookups a node answers a second, and within how many seconds it answers 99 of
-// 100.
+// Lookups is a node's lookup rate and its 99th percentile latency in seconds.
 type Lookups struct{ PerSecond, Seconds99 float64 }
 
-// Copy is content of publishers that one indexer copies from another.
+// Copy describes a transfer of publishers' content from one indexer to another.
 type Copy struct {
 	From, To             peer.ID
 	Publishers           int
-	Since                time.Time // or since the node started
-	Done                 float64   // part of the index that is read, 0 to 1
-	Multihashes          uint64    // copied since then
+	Since                time.Time // start of the transfer, or of the process if that is later
+	Done                 float64   // fraction of the index that has been read, 0 to 1
+	Multihashes          uint64    // number copied since that time
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`
 }
 
-// UsageOf names what Usage is of: "quota" if that is fuller than any disk, else "disk".
+// UsageOf returns what Usage refers to: "quota" if the quota is fuller than every disk, and otherwise "disk".
 func (s NodeStatus) UsageOf() string {
 	if s.QuotaBytes > 0 && s.Usage > 0 && !slices.ContainsFunc(s.Disks, func(d Disk) bool { return d.Usage >= s.Usage }) {
 		return "quota"
@@ -142,16 +136,16 @@ func (s NodeStatus) UsageOf() string {
 	return "disk"
 }
 
-// Disk is a file system a node writes to, in bytes.
+// Disk describes a file system that a node writes to.
 type Disk struct {
 	Dirs       []string // the node's directories on it
 	UsedBytes  uint64
 	TotalBytes uint64
-	FreeBytes  uint64 // what the node may still write
-	// MinFreeBytes have to stay free, or the node freezes.
+	FreeBytes  uint64 // space that is available to the node
+	// MinFreeBytes is the reserve. The node freezes when less than this is free.
 	MinFreeBytes uint64
 	Usage        float64 // percent
-	// GrowthBytesPerSecond is over the last minute; negative: it shrinks.
+	// GrowthBytesPerSecond is the growth rate over the last minute. It is negative if usage is shrinking.
 	GrowthBytesPerSecond float64
 }
 
@@ -170,95 +164,91 @@ func hold(n Node, r *http.Request) error {
 
 const maxHoldReason = 512
 
-// Paths of what an operator asks of a node's store. /removeprovider/ is the
-// reference's, the others are ours.
+// Paths of the Operator interface. All but /removeprovider/ are Signpost extensions.
 const (
 	StorePath      = "/signpost/v1/store"
-	StoreJobPath   = "/signpost/v1/store/" // and the kind of job
+	StoreJobPath   = "/signpost/v1/store/" // followed by the JobKind
 	reindexPath    = "/signpost/v1/store/reindex"
 	markWholePath  = "/signpost/v1/store/mark-whole"
 	removeProvider = "/removeprovider/"
 )
 
-// Operator has the methods about an indexer's store, for operators. The indexer implements it, and
-// so does the Client. It is safe for concurrent use.
+// Operator maintains an indexer's store. Both the indexer and Client implement it. It is safe for concurrent use.
 type Operator interface {
-	// Store says how large the store is, and what of it is garbage.
+	// Store returns the size of the store and the amount of garbage in it.
 	Store(ctx context.Context) (StoreStatus, error)
-	// StartJob starts work on the whole store and returns; Store tells how it
-	// goes. ErrBusy if a job is running, ErrBadRequest for an unknown kind.
+	// StartJob starts a background job on the whole store. Store reports the job's state. StartJob returns ErrBusy if a
+	// job is running, and ErrBadRequest for an unknown kind.
 	StartJob(ctx context.Context, kind JobKind) error
-	// Reindex has the indexer apply all advertisements of every publisher again, to get back what a
-	// repair has lost. NodeStatus.Reindexing tells when the indexer is done. The request is on disk
-	// when Reindex returns nil. Another Reindex makes the indexer begin anew. ErrFrozen.
+	// Reindex tells the indexer to reapply all advertisements of every publisher, to restore what a repair has dropped.
+	// NodeStatus.Reindexing reports the progress. The request is durable when Reindex returns nil. Calling it again
+	// restarts from the beginning. It returns ErrFrozen if the indexer is frozen.
 	Reindex(ctx context.Context) (Reindexed, error)
-	// MarkWhole has the indexer answer 404 again to lookups that find nothing where postings were
-	// lost. Before, it answers them with an error. ErrBusy while the indexer runs a sync that an
-	// operator asked for, unless force is set.
+	// MarkWhole declares a damaged index complete. Lookups that find nothing where postings were lost then return 404
+	// again, instead of an error. Unless force is set, it returns ErrBusy while a sync that an operator requested is
+	// running.
 	MarkWhole(ctx context.Context, force bool) error
-	// RemoveProvider removes a provider's entry and all its content. Lookups do not find the
-	// content when RemoveProvider returns; the store frees its disk space later. ErrNotFound.
+	// RemoveProvider removes a provider and all its content. The content disappears from lookups before RemoveProvider
+	// returns, and its disk space is reclaimed later. It returns ErrNotFound for an unknown provider.
 	RemoveProvider(ctx context.Context, provider peer.ID) error
 }
 
-// JobKind names work on the whole store.
+// JobKind is a kind of background job on the whole store.
 type JobKind string
 
 const (
-	// JobCompact gives back all space there is to be had and makes lookups read
-	// one place.
+	// JobCompact reclaims as much space as possible, and merges the index so that a lookup needs a single read.
 	JobCompact JobKind = "compact"
-	// JobCheck reads everything and names what is damaged.
+	// JobCheck reads the whole store and reports any damage.
 	JobCheck JobKind = "check"
-	// JobRepair takes damaged parts of the index away and names them.
+	// JobRepair removes damaged parts of the index and reports them.
 	JobRepair JobKind = "repair"
 )
 
-// StoreStatus is the answer of GET /signpost/v1/store. Bytes are on disk.
+// StoreStatus is the response to GET /signpost/v1/store. Sizes are bytes on disk.
 type StoreStatus struct {
-	Postings         uint64  // multihashes put and not removed
+	Postings         uint64  // multihashes that were stored and not removed
 	Records          uint64  // (provider, context ID) pairs
-	Garbage          uint64  // postings of removed records whose space is not back
+	Garbage          uint64  // postings of removed records that are not yet reclaimed
 	Multihashes      uint64  // distinct, estimated
 	MultihashesError float64 // relative standard error of the estimate
 	Bytes            StoreBytes
-	RemovedProviders int       // whose records are not swept yet
-	LostShare        float64   // part of all multihashes of which postings may be lost, 0 to 1
-	Job              *StoreJob `json:",omitempty"` // running, or the last one
+	RemovedProviders int       // removed providers whose records are not yet swept
+	LostShare        float64   // fraction of multihashes whose postings may be lost, 0 to 1
+	Job              *StoreJob `json:",omitempty"` // the running job, or the last one
 }
 
-// StoreBytes are the bytes of a store by kind. Records and Ledger are estimated
-// parts of Rows.
+// StoreBytes breaks down the size of a store. Records and Ledger are estimated parts of Rows.
 type StoreBytes struct {
 	Total, Postings, Rows, Records, Ledger, Log, Obsolete int64
 }
 
-// StoreJob is a job that runs or has run.
+// StoreJob describes a running or finished job.
 type StoreJob struct {
 	Kind    JobKind
 	Started time.Time
 	Ended   time.Time `json:",omitzero"`  // zero while it runs
 	Error   string    `json:",omitempty"` // why it failed
-	Damages int       `json:",omitempty"` // found by a check, or repaired
-	Damage  []string  `json:",omitempty"` // the first MaxDamage of them, one a line
+	Damages int       `json:",omitempty"` // number of problems found or repaired
+	Damage  []string  `json:",omitempty"` // one line each for the first MaxDamage problems
 }
 
-// Reindexed says how many publishers the indexer reads again from their first advertisement, and
-// how many it passes over: it cannot get back what it has lost of these.
+// Reindexed is the result of Reindex: the number of publishers that are reprocessed from their first advertisement, and
+// the number that are skipped. Lost content of skipped publishers cannot be restored.
 type Reindexed struct {
 	Publishers int
-	// PassedOver have ads here, and have no known address, are not assigned to this
-	// node, or are closed here: they go on at others.
+	// PassedOver counts the publishers that have ads here but are skipped, because they have no known address, are not
+	// assigned to this node, or were closed here and continue on other indexers.
 	PassedOver int
 }
 
-// MaxDamage is how many damages a StoreJob lists.
+// MaxDamage is the maximum length of StoreJob.Damage.
 const MaxDamage = 100
 
-// Running tells whether the job has not ended.
+// Running reports whether the job is still running. It returns false for a nil job.
 func (j *StoreJob) Running() bool { return j != nil && j.Ended.IsZero() }
 
-// MarshalJSON is that of a struct.
+// MarshalJSON returns the default JSON encoding of the struct.
 func (j StoreJob) MarshalJSON() ([]byte, error) {
 	type plain StoreJob
 	return json.Marshal(plain(j))
@@ -279,103 +269,98 @@ func (h *handler) removeProvider(r *http.Request, provider peer.ID) (any, error)
 	return nil, h.cfg.Operator.RemoveProvider(r.Context(), provider)
 }
 
-// SnapshotPath is where checkpoints are begun; with / and an ID behind it, one of
-// them is renewed and ended. It is ours.
+// SnapshotPath is the path for creating a checkpoint. SnapshotPath/ID renews or ends one. It is a Signpost extension.
 const SnapshotPath = "/signpost/v1/snapshot"
 
-// Snapshotter lends checkpoints of an indexer's store to a program on the same machine. The indexer
-// implements it, and so does the Client. It is safe for concurrent use.
+// Snapshotter leases checkpoints of an indexer's store to a process on the same machine. Both the indexer and Client
+// implement it. It is safe for concurrent use.
 type Snapshotter interface {
-	// BeginSnapshot makes a checkpoint for the caller. The caller has to renew it
-	// before LeaseSeconds are over, and to end it. ErrBusy while another checkpoint is
-	// in use.
+	// BeginSnapshot creates a checkpoint. The caller must renew it within LeaseSeconds, and end it after use. It
+	// returns ErrBusy while another checkpoint is in use.
 	BeginSnapshot(ctx context.Context) (Checkpoint, error)
-	// RenewSnapshot begins the lease anew. ErrNotFound if it was over: the files are
-	// gone then.
+	// RenewSnapshot restarts the lease. It returns ErrNotFound if the lease has expired, in which case the files have
+	// been deleted.
 	RenewSnapshot(ctx context.Context, id string) error
-	// EndSnapshot removes the checkpoint. ErrNotFound if that is done.
+	// EndSnapshot deletes the checkpoint. It returns ErrNotFound if the checkpoint no longer exists.
 	EndSnapshot(ctx context.Context, id string) error
 }
 
-// Checkpoint is a copy of a node's store at one moment, for a program on the
-// same machine. Files do not change; most are links to those of the store.
+// Checkpoint is a point-in-time copy of a node's store, for a process on the same machine. Its files are immutable, and
+// most are hard links to the store's files.
 type Checkpoint struct {
 	ID           string
-	Dir          string // of the copy
-	DataDir      string // of the node
+	Dir          string // directory of the checkpoint
+	DataDir      string // the node's data directory
 	LeaseSeconds float64
-	Time         time.Time // all that was committed before is in the copy
+	Time         time.Time // the checkpoint includes all earlier commits
 	Node         peer.ID
-	Format       int    // number of the store's format
-	Secret       string // tells index secrets apart, and nothing of them
+	Format       int    // version of the store format
+	Secret       string // identifies the index secret without revealing it
 	Postings     uint64
 	Records      uint64
 	Marks        []CheckpointMark `json:",omitempty"`
 }
 
-// CheckpointMark is an ad of a publisher of which, and of all older ones,
-// nothing is to be done in the copy.
+// CheckpointMark is a publisher's progress in a checkpoint: Ad and all older advertisements are done.
 type CheckpointMark struct {
 	Publisher peer.ID
 	Ad        string
 }
 
-// Paths of what an operator asks of a node's ingest, all ours.
+// Paths of the IngestOperator interface, which are Signpost extensions.
 const (
-	progressPath = "/signpost/v1/progress/" // and the publisher
+	progressPath = "/signpost/v1/progress/" // followed by the publisher
 	adsPath      = "/signpost/v1/ads/"      // {ad}/requeue, {ad}/skip
 
-	// MaxTrouble is how many delayed ads a Progress lists.
+	// MaxTrouble is the maximum length of Progress.Delayed.
 	MaxTrouble = 100
-	// maxReason bounds the reason an operator gives.
+	// maxReason limits the length of the reason for skipping an advertisement.
 	maxReason = 500
-	// maxCIDText bounds a CID in a path: base58 takes time in the square of its length.
+	// maxCIDText limits the length of a CID in a path, because base58 decoding takes quadratic time.
 	maxCIDText = 512
 )
 
-// IngestOperator has the methods about an indexer's ingest, for operators. The indexer implements
-// it, and so does the Client. It is safe for concurrent use.
+// IngestOperator inspects and controls an indexer's ingestion. Both the indexer and Client implement it. It is safe for
+// concurrent use.
 type IngestOperator interface {
-	// Progress tells how far the indexer has applied a publisher's chain, and what delays it.
-	// ErrNotFound if the indexer does not know the publisher.
+	// Progress reports how far the indexer has applied a publisher's chain, and what delays it. It returns ErrNotFound
+	// for an unknown publisher.
 	Progress(ctx context.Context, publisher peer.ID) (Progress, error)
-	// Requeue has the indexer apply an advertisement that it has rejected, in the background.
-	// ErrNotFound if it has not rejected the advertisement, ErrBusy if it runs a sync of the
-	// publisher that an operator asked for.
+	// Requeue tells the indexer to retry a rejected advertisement in the background. It returns ErrNotFound if the
+	// advertisement was not rejected, and ErrBusy while an operator's sync of the publisher is running.
 	Requeue(ctx context.Context, ad cid.Cid) error
-	// Skip has the indexer give up a waiting advertisement, or the gap of the chain that begins at
-	// ad. The indexer keeps the reason. ErrNotFound if it waits for neither.
+	// Skip tells the indexer to give up on a pending advertisement, or on the gap that starts at ad, and to record the
+	// reason. It returns ErrNotFound if ad is neither.
 	Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error
 }
 
-// Progress is the answer of GET /signpost/v1/progress/{publisher}. CIDs are
-// text, empty for none.
+// Progress is the response to GET /signpost/v1/progress/{publisher}. CIDs are strings, which are empty if undefined.
 type Progress struct {
 	Publisher peer.ID
-	Addrs     []string `json:",omitempty"` // where it was reached, the best first
-	// Mark is the newest ad below which everything has its verdict, Durable the
-	// same after a power loss now.
+	Addrs     []string `json:",omitempty"` // known addresses, the primary first
+	// Mark is the newest ad such that it and all older ads have an outcome. Durable is the mark that would survive a
+	// power loss.
 	Mark     string    `json:",omitempty"`
 	MarkTime time.Time `json:",omitzero"`
 	Durable  string    `json:",omitempty"`
-	Above    int       // ads above the mark that have their verdict
-	Pending  int       // ads that wait
-	// Delayed are pending ads that have failed, at most MaxTrouble, the oldest
-	// first; Gaps are places where the chain breaks off, the newest first.
+	Above    int       // ads newer than Mark that have an outcome
+	Pending  int       // ads waiting to be applied
+	// Delayed lists up to MaxTrouble pending ads that have failed, oldest first. Gaps lists the gaps in the chain,
+	// newest first.
 	Delayed []Trouble `json:",omitempty"`
 	Gaps    []Trouble `json:",omitempty"`
-	// NeverFetched: the publisher was announced, and never showed a valid head.
+	// NeverFetched is true if the publisher was announced but has never served a valid head.
 	NeverFetched bool `json:",omitempty"`
-	// NextTry is when the indexer asks a publisher again that it could not reach.
+	// NextTry is when the indexer will retry an unreachable publisher.
 	NextTry time.Time `json:",omitzero"`
-	// LastError is the last trouble with the publisher.
+	// LastError is the publisher's most recent error.
 	LastError     string    `json:",omitempty"`
 	LastErrorTime time.Time `json:",omitzero"`
-	// Running is the session under way.
+	// Running describes the current session, if any.
 	Running *Session `json:",omitempty"`
 }
 
-// Trouble is an advertisement that the indexer could not fetch, and when it tries again.
+// Trouble describes an advertisement that the indexer could not fetch, and when it will retry.
 type Trouble struct {
 	Ad       string
 	Attempts int       `json:",omitempty"`
@@ -384,12 +369,12 @@ type Trouble struct {
 	Reason   string    `json:",omitempty"`
 }
 
-// Session counts what a session with a publisher has done so far.
+// Session holds the counters of a running sync session.
 type Session struct {
 	Since       time.Time
-	Scanned     int   // ads passed walking back
-	Done        int   // ads that got their verdict
-	Failed      int   // tries that failed
+	Scanned     int   // ads visited by the walk
+	Done        int   // ads that received an outcome
+	Failed      int   // failed attempts
 	Bytes       int64 // of entries fetched
 	Multihashes int
 	CurrentAd   string `json:",omitempty"`
@@ -397,7 +382,7 @@ type Session struct {
 
 func adAction(r *http.Request, op IngestOperator) error {
 	text, action, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, adsPath), "/")
-	ad, err := cid.Decode(text[:min(len(text), maxCIDText)]) // decoding takes time in the square of the length
+	ad, err := cid.Decode(text[:min(len(text), maxCIDText)]) // decoding takes quadratic time
 	if err != nil || len(text) > maxCIDText {
 		return kindError{ErrBadRequest, "Cannot decode advertisement cid"}
 	}

@@ -25,20 +25,20 @@ const (
 	maxPoolLine  = 64 << 10
 )
 
-// PoolMember is an indexer of a pool: the base URLs of its three APIs, without
-// a slash at the end, and how the assigner is to treat it.
+// PoolMember describes an indexer in a pool: the base URLs of its three APIs, without a trailing slash, and its options
+// for the assigner.
 type PoolMember struct {
 	Find, Ingest, Admin string
 	// Standby members take over from frozen ones and get no new publishers.
 	Standby bool
-	// Preset publishers go to this member, and others that list them, only.
+	// Preset lists publishers that may be assigned only to members that list them.
 	Preset []peer.ID
-	// TokenFile holds the token of the member's admin API; empty for none.
+	// TokenFile is the file with the token for the member's admin API. It may be empty.
 	TokenFile string
 }
 
-// ReadPoolLines reads the pool at path as ParsePoolLines does. A relative
-// token-file is taken from the directory of the pool file.
+// ReadPoolLines reads the pool file at path; see ParsePoolLines. A relative token-file is resolved against the
+// directory of the pool file.
 func ReadPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path, allAPIs) }
 
 // ReadFrontendPoolLines is like [ReadPoolLines], but a line needs only the address of the find API:
@@ -83,7 +83,7 @@ func readPoolLines(path string, required requiredAPIs) ([]PoolLine, error) {
 	return all, nil
 }
 
-// poolURL reads a URL such that two texts of one URL are the same.
+// poolURL parses and normalizes a base URL, so that equivalent URLs compare equal.
 func poolURL(s string) (string, error) {
 	u, err := api.ParseBaseURL(s)
 	if err != nil {
@@ -108,30 +108,30 @@ func presets(s string) ([]peer.ID, error) {
 	return ids, nil
 }
 
-// poolForm is what a line of a pool file looks like, nameForm and srvForm are
-// the forms of a line that stands for all addresses of a name.
+// The syntax of a pool line, for error messages. poolForm describes one indexer. nameForm and srvForm describe all
+// indexers that a DNS name resolves to.
 const (
 	poolForm = "find=URL ingest=URL admin=URL [standby] [preset=PEERID,...] [token-file=FILE]"
 	nameForm = "dns=NAME find-port=N ingest-port=N admin-port=N [standby] [preset=PEERID,...] [token-file=FILE]"
 	srvForm  = "srv=NAME find-port=N ingest-port=N [admin-port=N] [standby] [preset=PEERID,...] [token-file=FILE]"
 )
 
-// PoolLine is one line of a pool file: a member, or the name of several, whose
-// URLs are then empty. It is a value; its text form is the line.
+// PoolLine is one line of a pool file. It describes either one member, or a DNS name that resolves to several, in which
+// case the URLs are empty. Its text encoding is the line itself.
 type PoolLine struct {
 	PoolMember
-	// DNS is a name each of whose A and AAAA records is a member; SRV is a name
-	// each of whose targets is one. At most one of them is set.
+	// DNS is a name with an A or AAAA record for each member. SRV is a name with an SRV record for each member. At most
+	// one of them is set.
 	DNS, SRV string
-	// FindPort, IngestPort and AdminPort are those of every member of a name.
-	// AdminPort 0, which only SRV allows, means the port of the SRV record.
+	// FindPort, IngestPort and AdminPort apply to every member that the name resolves to. With SRV, AdminPort may be 0,
+	// which selects the port in the SRV record.
 	FindPort, IngestPort, AdminPort uint16
 }
 
-// Name is the name to resolve, or empty for a line with URLs.
+// Name returns the name to resolve, or "" for a line with URLs.
 func (l PoolLine) Name() string { return l.DNS + l.SRV }
 
-// String is the line, in the one form all equal lines have.
+// String returns the line in canonical form.
 func (l PoolLine) String() string {
 	var fields []string
 	add := func(key, value string) {
@@ -156,16 +156,16 @@ func (l PoolLine) String() string {
 	return strings.Join(fields, " ")
 }
 
-// MarshalText is String, for JSON.
+// MarshalText encodes the line as String does.
 func (l PoolLine) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
-// UnmarshalText is ParsePoolLine.
+// UnmarshalText decodes a line as ParsePoolLine does.
 func (l *PoolLine) UnmarshalText(text []byte) (err error) {
 	*l, err = ParsePoolLine(string(text))
 	return err
 }
 
-// ParsePoolLine reads one line of a pool, which has to name a member or several.
+// ParsePoolLine parses one line of a pool file. An empty line or a comment is an error.
 func ParsePoolLine(text string) (l PoolLine, err error) { return parsePoolLine(text, allAPIs) }
 
 func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
@@ -197,16 +197,17 @@ func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
 	return l, l.complete(given, required)
 }
 
-// ParsePoolLines reads a pool, one indexer or name a line:
+// ParsePoolLines parses a pool file, which has one indexer or DNS name per line:
 //
 //	find=URL ingest=URL admin=URL [standby] [preset=PEERID,...] [token-file=FILE]
 //	dns=NAME find-port=N ingest-port=N admin-port=N [standby] [preset=PEERID,...] [token-file=FILE]
 //	srv=NAME find-port=N ingest-port=N [admin-port=N] [standby] [preset=PEERID,...] [token-file=FILE]
 //
-// in any order, with blanks between, and http:// being understood where a URL has
-// no scheme. The letter case of the words before "=" does not matter. A "#" at the
-// begin of a word starts a comment. No URL and no name may appear in two lines; in one,
-// behind a proxy, the URLs may be the same. There must be a line, else the error is ErrNotFound. Errors name the line and what to write there.
+// Fields are separated by white space and may be in any order. Keys are case-insensitive, and the URL scheme defaults
+// to http. A word that starts with "#" begins a comment. A URL or name must not appear in two lines, but the URLs
+// within one line may be equal, as they are behind a proxy.
+//
+// Errors give the line number and the expected syntax. If the file lists no indexer, the error matches ErrNotFound.
 func ParsePoolLines(r io.Reader) ([]PoolLine, error) { return parsePoolLines(r, allAPIs) }
 
 func parsePoolLines(r io.Reader, required requiredAPIs) ([]PoolLine, error) {
@@ -308,7 +309,7 @@ func port(s string) (uint16, error) {
 	return uint16(n), nil
 }
 
-// dnsName reads a name to look up, in lower case. With a dot at its end it is absolute.
+// dnsName validates a DNS name and converts it to lower case. It keeps a trailing dot, which makes the name absolute.
 func dnsName(s string) (string, error) {
 	absolute := strings.ToLower(s)
 	name := strings.TrimSuffix(absolute, ".")

@@ -18,13 +18,12 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// importRequest is the body of POST /importproviders; the URL's text is base64
-// in JSON.
+// importRequest is the body of POST /importproviders. The URL is base64-encoded in JSON.
 type importRequest struct {
 	Indexer []byte `json:"indexer"`
 }
 
-// routeReference adds the reference's endpoints about providers and policy.
+// routeReference registers storetheindex's endpoints for providers and the policy.
 func (h *handler) routeReference(mux *http.ServeMux, reg Registry) {
 	mux.HandleFunc("/ingest/allow/", h.serve(methods{http.MethodPut: forPeer(reg.Allow)}))
 	mux.HandleFunc("/ingest/block/", h.serve(methods{http.MethodPut: forPeer(reg.Block)}))
@@ -42,7 +41,7 @@ func (h *handler) markAd(r *http.Request, provider peer.ID) (any, error) {
 	}
 	err = h.cfg.Registry.MarkAdProcessed(r.Context(), provider, ad)
 	if errors.Is(err, ErrNotFound) {
-		err = kindError{ErrNotFound, ""} // as the reference
+		err = kindError{ErrNotFound, ""} // no message, like storetheindex
 	}
 	return nil, err
 }
@@ -66,7 +65,7 @@ func importProviders(r *http.Request, reg Registry) error {
 	return err
 }
 
-// telemetryOf answers about all providers, or the one that ends the path.
+// telemetryOf returns the telemetry of the provider at the end of the path, or of all providers.
 func telemetryOf(r *http.Request, reg Registry) (any, error) {
 	var id peer.ID
 	if r.URL.Path != "/telemetry/providers" {
@@ -82,7 +81,7 @@ func telemetryOf(r *http.Request, reg Registry) (any, error) {
 	if id != "" || len(all) == 0 {
 		return http.StatusNoContent, nil
 	}
-	wire := make(map[string]Telemetry, len(all)) // a peer.ID as a key would be its bytes
+	wire := make(map[string]Telemetry, len(all)) // peer.ID keys would be encoded as raw bytes
 	for id, t := range all {
 		wire[id.String()] = t
 	}
@@ -96,10 +95,10 @@ func (h *handler) reloadConfig(*http.Request) error {
 	return h.cfg.Reload()
 }
 
-// Subsystem is the name of the one subsystem whose log level is set.
+// Subsystem is the name of the only logging subsystem.
 const Subsystem = "signpost"
 
-// routeLog adds the endpoints about logging.
+// routeLog registers the logging endpoints.
 func (h *handler) routeLog(mux *http.ServeMux) {
 	mux.HandleFunc("/config/log/level", h.serve(methods{http.MethodPost: act(h.setLogLevel)}))
 	mux.HandleFunc("/config/log/subsystems", func(w http.ResponseWriter, r *http.Request) {
@@ -111,8 +110,8 @@ func (h *handler) routeLog(mux *http.ServeMux) {
 	})
 }
 
-// setLogLevel sets the level for each pair of a regular expression and a level
-// in the query. All are read before one is set.
+// setLogLevel sets the log level from query parameters of the form regexp=level. It validates all parameters before it
+// changes the level.
 func (h *handler) setLogLevel(r *http.Request) error {
 	query := r.URL.Query()
 	if len(query) == 0 {

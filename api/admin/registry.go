@@ -12,57 +12,55 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Paths of ours about the peers that an indexer knows.
+// Paths of the Registry interface that are Signpost extensions.
 const (
 	PolicyPath     = "/signpost/v1/policy"
-	PublishersPath = "/signpost/v1/publishers" // and, with a slash, a peer ID
+	PublishersPath = "/signpost/v1/publishers" // optionally followed by a slash and a peer ID
 )
 
-// Registry has the policy, publishers and providers of an indexer. The indexer
-// implements it, and so does the Client. It is safe for concurrent use.
+// Registry manages the policy, publishers and providers of an indexer. Both the indexer and Client implement it. It is
+// safe for concurrent use.
 type Registry interface {
 	// Policy returns which peers may publish.
 	Policy(ctx context.Context) (Policy, error)
-	// SetPolicy replaces the policy, and has stored that when it returns. Syncs
-	// of publishers that are blocked by it end. ErrBadRequest.
+	// SetPolicy replaces the policy and stores it before returning. It cancels the syncs of publishers that the new
+	// policy blocks. It returns ErrBadRequest for an invalid policy.
 	SetPolicy(ctx context.Context, p Policy) error
-	// Allow and Block change what the policy says of one peer. ErrBadRequest if
-	// the policy has no room.
+	// Allow and Block change the policy for one peer. They return ErrBadRequest if the resulting policy is invalid.
 	Allow(ctx context.Context, id peer.ID) error
 	Block(ctx context.Context, id peer.ID) error
-	// Publishers lists all publishers the node knows, in the order of their IDs.
+	// Publishers lists all known publishers, sorted by ID.
 	Publishers(ctx context.Context) ([]Publisher, error)
-	// Publisher returns one of them, or ErrNotFound.
+	// Publisher returns one publisher, or ErrNotFound.
 	Publisher(ctx context.Context, id peer.ID) (Publisher, error)
-	// SetPolling changes how one publisher is polled, and has stored that when
-	// it returns. ErrNotFound, ErrBadRequest.
+	// SetPolling changes how one publisher is polled, and stores the change before returning. It may return ErrNotFound
+	// or ErrBadRequest.
 	SetPolling(ctx context.Context, id peer.ID, p Polling) error
-	// MarkAdProcessed makes the ad and all before it count as done for the
-	// publisher of provider. ErrNotFound if provider is not known.
+	// MarkAdProcessed marks ad and all older advertisements of provider's publisher as done. It returns ErrNotFound for
+	// an unknown provider.
 	MarkAdProcessed(ctx context.Context, provider peer.ID, ad cid.Cid) error
-	// ImportProviders registers the providers that the indexer with the find API
-	// at baseURL knows and this one does not, and starts to sync them.
-	// ErrBadRequest; ErrUnavailable if that indexer cannot be asked.
+	// ImportProviders fetches the providers of the indexer whose find API is at baseURL, registers those that are new,
+	// and starts syncing them. It returns ErrBadRequest for an invalid request, and ErrUnavailable if that indexer
+	// cannot be queried.
 	ImportProviders(ctx context.Context, baseURL string) error
-	// Telemetry says how fast content came lately, by provider.
+	// Telemetry returns the recent ingest rate of each provider.
 	Telemetry(ctx context.Context) (map[peer.ID]Telemetry, error)
 }
 
-// Policy says which peers may publish for which providers. Each half has a default and
-// a list of exceptions. A provider may publish for itself unless it is not allowed.
+// Policy determines which peers are allowed, and which may publish for other providers. Each of the two rules has a
+// default and a list of exceptions. An allowed provider may always publish for itself.
 type Policy struct {
-	// Allow says whether peers are taken at all, as publishers and as providers.
+	// Allow is the default for whether a peer is accepted as a publisher or provider.
 	Allow       bool
 	AllowExcept []peer.ID `json:",omitempty"`
-	// Publish says whether peers may publish for other providers.
+	// Publish is the default for whether a peer may publish for other providers.
 	Publish       bool
 	PublishExcept []peer.ID `json:",omitempty"`
-	// Publishers lists the peers that may publish for single providers, whatever Publish
-	// says.
+	// Publishers lists the peers that may publish for specific providers. It overrides Publish.
 	Publishers []PublisherList `json:",omitempty"`
 }
 
-// PublisherList has the peers that may publish for one provider besides itself.
+// PublisherList lists the peers that may publish for a provider, in addition to the provider itself.
 type PublisherList struct {
 	Provider   peer.ID
 	Publishers []peer.ID
@@ -71,78 +69,81 @@ type PublisherList struct {
 	Except []peer.ID `json:",omitempty"`
 }
 
-// MaxPolicyEntries bounds the peer IDs of a policy.
+// MaxPolicyEntries is the maximum number of peer IDs in a policy that is passed to SetPolicy.
 const MaxPolicyEntries = 10_000
 
-// Publisher is what a node knows of one publisher.
+// Publisher is an indexer's view of one publisher.
 type Publisher struct {
 	ID peer.ID
-	// State is active, polled (silent, so it is asked), inactive (silent for
-	// long, so its providers are hidden), removed, or returning (it was removed
-	// and is being indexed again).
+	// State is one of:
+	//
+	//   - active
+	//   - polled: the publisher has not been heard from recently, so the indexer polls it
+	//   - inactive: it has been unresponsive for so long that its providers are hidden
+	//   - removed
+	//   - returning: it was removed, and is being indexed again
 	State string
-	// Allowed says whether policy and assignments let the node follow it.
+	// Allowed is true if the policy and the assignments let the indexer follow the publisher.
 	Allowed bool
-	// Addrs are where it was reached, those of a removed one included.
+	// Addrs lists the addresses at which the publisher was reached. They are kept after its removal.
 	Addrs []string `json:",omitempty"`
-	// LastContact is when its signed head was fetched last, LastFailure when
-	// that was tried in vain.
+	// LastContact is the time of the last successful fetch of the signed head, and LastFailure that of the last failed
+	// attempt.
 	LastContact time.Time `json:",omitzero"`
 	LastFailure time.Time `json:",omitzero"`
-	// Silent is how long it counts as silent.
+	// Silent is how long the publisher is considered to have been unresponsive.
 	Silent Duration `json:",omitzero"`
-	// NextPoll is when it is asked again, if nothing is heard before.
+	// NextPoll is when the publisher will be polled, unless it makes contact first.
 	NextPoll time.Time `json:",omitzero"`
-	// Polling is what was set for this publisher alone.
+	// Polling holds the overrides for this publisher.
 	Polling Polling `json:",omitzero"`
-	// LastAd is the newest ad known of its chain. Mark is the newest of those
-	// below which all are applied and on disk, since MarkTime.
+	// LastAd is the newest known ad of the chain. Mark is the newest ad such that it and all older ads are applied and
+	// durable. MarkTime is when Mark last advanced.
 	LastAd   string    `json:",omitempty"`
 	Mark     string    `json:",omitempty"`
 	MarkTime time.Time `json:",omitzero"`
-	// Pending is how many ads are known and not applied, and Lag how long the
-	// mark has not moved while there are such.
+	// Pending is the number of known ads that are not yet applied. If there are any, Lag is the time for which Mark has
+	// not advanced.
 	Pending int
 	Lag     Duration `json:",omitzero"`
-	// Removed is when what it published was removed last, Removals how often.
+	// Removed is when the publisher's content was last removed, and Removals is the number of such removals.
 	Removed       time.Time `json:",omitzero"`
 	Removals      uint64    `json:",omitzero"`
 	LastError     string    `json:",omitempty"`
 	LastErrorTime time.Time `json:",omitzero"`
 }
 
-// Polling is how a silent publisher is asked: after Interval of silence, then
-// every Retry. 0 is what the node does with all, negative is never.
+// Polling configures the polling of a publisher. The first poll happens after Interval without contact, and further
+// polls every Retry. Zero selects the indexer's default, and a negative value means never.
 type Polling struct {
 	Interval Duration `json:",omitzero"`
 	Retry    Duration `json:",omitzero"`
 }
 
-// Duration is a time.Duration that is a text such as "5h0m0s" in JSON.
+// Duration is a time.Duration that is encoded in JSON as a string such as "5h0m0s".
 type Duration time.Duration
 
-// MarshalText returns the text of time.Duration.
+// MarshalText encodes d as String does.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
 
-// UnmarshalText reads what time.ParseDuration reads.
+// UnmarshalText decodes a duration with time.ParseDuration.
 func (d *Duration) UnmarshalText(b []byte) error {
 	v, err := time.ParseDuration(string(b))
 	*d = Duration(v)
 	return err
 }
 
-// String is the text of time.Duration.
+// String formats d like a time.Duration.
 func (d Duration) String() string { return time.Duration(d).String() }
 
-// Telemetry is how fast content came: Count multihashes in Samples syncs that
-// took Elapsed together.
+// Telemetry describes an ingest rate: Count multihashes were ingested by Samples syncs in a total time of Elapsed.
 type Telemetry struct {
 	Count   int64
 	Elapsed time.Duration // nanoseconds in JSON
 	Samples int
 }
 
-// put replaces a value by the one in the request's body.
+// put decodes the request body with read, and passes the value to set.
 func put[T any](read func(*http.Request, any) error, set func(context.Context, T) error) func(*http.Request) (any, error) {
 	return act(func(r *http.Request) error {
 		var v T
@@ -153,8 +154,8 @@ func put[T any](read func(*http.Request, any) error, set func(context.Context, T
 	})
 }
 
-// publisher shows one publisher, after its polling was changed if the
-// request says so: PUT replaces both times, PATCH those it names.
+// publisher responds with one publisher. PUT and PATCH change its polling first: PUT replaces both durations, and PATCH
+// only those in the request.
 func (h *handler) publisher(r *http.Request, id peer.ID) (any, error) {
 	reg := h.cfg.Registry
 	p, err := reg.Publisher(r.Context(), id)
@@ -174,7 +175,7 @@ func (h *handler) publisher(r *http.Request, id peer.ID) (any, error) {
 	return reg.Publisher(r.Context(), id)
 }
 
-// readJSON reads a request's body, which is bounded, and nothing may follow.
+// readJSON decodes the request body, rejecting unknown fields and trailing data. limitBodies limits its size.
 func readJSON(r *http.Request, v any) error {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()

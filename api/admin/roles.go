@@ -14,27 +14,26 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Role is what an indexer is to a publisher.
+// Role is an indexer's role for a publisher.
 type Role string
 
 const (
-	// RoleOwner takes new ads. A frozen indexer keeps the role and takes nothing.
+	// RoleOwner ingests new ads. A frozen indexer keeps the role but ingests no content.
 	RoleOwner Role = "owner"
-	// RoleHolder keeps a part of the publisher's ads: it applies removals and
-	// updates to what it holds, answers lookups, and takes nothing new.
+	// RoleHolder keeps part of the publisher's chain. It serves lookups and applies removals and updates to that part,
+	// but ingests no new content.
 	RoleHolder Role = "holder"
 )
 
-// MaxBatch is how many publishers one call of a RoleKeeper names at most, and
-// MaxOfferedAds how many ads an Offer lists.
+// MaxBatch is the maximum number of publishers in one RoleKeeper call. MaxOfferedAds is the maximum number of ads
+// listed in an Offer.
 const (
 	MaxBatch      = 256
 	MaxOfferedAds = 1024
 )
 
-// Range is a part of a publisher's chain: the ads after From, up to and with
-// To. Both are CIDs as text. From empty: from the genesis on. To empty: up to
-// the newest, and growing.
+// Range is the part of a publisher's chain from the ad From (exclusive) to the ad To (inclusive), both given as CID
+// strings. If From is empty, the range starts at the genesis. If To is empty, it is open and grows with the chain.
 type Range struct {
 	From string `json:",omitempty"`
 	To   string `json:",omitempty"`
@@ -45,28 +44,28 @@ type Range struct {
 type PublisherRole struct {
 	Publisher peer.ID
 	Role      Role
-	Since     time.Time // of the role
+	Since     time.Time // when the indexer assumed the role
 	// Addr is where the publisher was last reached, as a multiaddr.
 	Addr string `json:",omitempty"`
-	// Continued is the indexer its last range was taken over from.
+	// Continued is the indexer that handed off the last range.
 	Continued peer.ID `json:",omitempty"`
-	// Ranges are what it holds, the oldest first. One may begin where the one
-	// before ends: it was closed there. The last has no To as long as
-	// the indexer owns the publisher and is not frozen.
+	// Ranges lists the ranges that the indexer stores, oldest first. Two ranges may be adjacent if the publisher was
+	// closed between them. The last range is open while the indexer owns the publisher and is not frozen.
 	Ranges []Range
-	// Mark is the newest ad with nothing undone at or below it, on disk. Height
-	// counts the ads at or below, those of indexers it went on from included.
+	// Mark is the newest ad such that it and all older ads are done and durable. Height is the number of ads up to and
+	// including Mark, including those stored by previous owners.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// Of an owner that is frozen both are of when the latch fell. Top is the height
-	// up to which another has to be to have all this one has, if that is above, and
-	// Unsure says that it is not known yet.
+	// For a frozen owner, Mark and Height describe the moment at which it froze. Top, if it is greater than Height, is
+	// the height that another indexer must reach to have all content of this one. Unsure is true if Top is not known
+	// yet.
 	Top    uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
-	// Above is the number of advertisements above Mark that an owner has applied. It is an upper bound if Unsure is set.
+	// Above is the number of advertisements above Mark that an owner has applied. It is an upper bound if Unsure is
+	// set.
 	Above uint64 `json:",omitzero"`
-	// LeftOut is how many ads a frozen owner has passed without taking their content.
-	// Passed is the newest ad that it has passed, and PassedHeight the height of that.
+	// LeftOut is the number of ads whose content a frozen owner has skipped. Passed is the newest ad that it has
+	// followed, and PassedHeight is the height of that ad.
 	LeftOut      int    `json:",omitzero"`
 	Passed       string `json:",omitempty"`
 	PassedHeight uint64 `json:",omitzero"`
@@ -74,42 +73,39 @@ type PublisherRole struct {
 	// the publisher: the publisher restored a backup or restarted its chain, or the content
 	// was imported.
 	OffChain bool `json:",omitzero"`
-	// OffChainParts names that content. Indexers that name the same part have the same of it. An empty
-	// name stands for a part that is not known, and no names for nothing but that.
+	// OffChainParts identifies that content. Indexers that report the same name have the same content for that part. An
+	// empty name denotes an unidentified part, and an empty list means that there is only such a part.
 	OffChainParts []string `json:",omitempty"`
-	// Pending are ads that are known and not done: the lag. Gaps are places where
-	// the chain breaks off.
+	// Pending is the number of known ads that are not done. Gaps is the number of gaps in the chain.
 	Pending int
 	Gaps    int `json:",omitzero"`
-	// LeansOn are indexers that have content of ads within its ranges, which it has
-	// not. Only indexers with data of an older release report any, until they have
-	// fetched it.
+	// LeansOn lists other indexers that store content which is missing from this indexer's ranges. It is set only for
+	// data written by an older release, until the indexer has fetched that content.
 	LeansOn []peer.ID `json:",omitempty"`
-	// Filling says that the indexer fetches content that it lacks (Backfill).
+	// Filling is true while the indexer is fetching missing content. See RoleKeeper.Backfill.
 	Filling bool `json:",omitzero"`
-	// MultihashesPerSecond are those taken from entries while the publisher was
-	// owned and followed as it publishes, a mean over the last twelve hours that
-	// fades; RateWeight, 0 to 1, is how much of that time, faded alike, that was so.
-	// Multihashes are those since the indexer was set up.
+	// MultihashesPerSecond is a decaying twelve-hour average of the ingest rate. It covers only the time in which the
+	// indexer owned the publisher and was following its new ads. RateWeight, from 0 to 1, is that time's share of the
+	// window, with the same decay. Multihashes is the total ingested since the indexer was created.
 	MultihashesPerSecond float64
 	RateWeight           float64
 	Multihashes          uint64
-	// NeverFetched: the indexer has asked the publisher, and never got a valid head. LastError says
-	// why.
+	// NeverFetched is true if the indexer has tried the publisher but never received a valid head. LastError gives the
+	// cause.
 	NeverFetched bool   `json:",omitzero"`
 	LastError    string `json:",omitempty"`
 	// Awaited is true if the publisher has announced a new ad, and the indexer cannot fetch its head.
 	Awaited bool `json:",omitzero"`
-	// IndexSeconds is how long the newest announced ad took until it was indexed, or how long ads
-	// have waited by now if that is longer; absent if the indexer does not know.
+	// IndexSeconds is the time that the newest announced ad took to be indexed, or the time for which ads have been
+	// pending if that is longer. It is zero if unknown.
 	IndexSeconds float64 `json:",omitzero"`
 }
 
-// Roles is the answer of GET /signpost/v1/roles.
+// Roles is the response to GET /signpost/v1/roles.
 type Roles struct {
-	// Version changes whenever a role or a range does, not with progress.
+	// Version changes whenever a role or a range changes. Progress alone does not change it.
 	Version    string
-	Publishers []PublisherRole // by publisher
+	Publishers []PublisherRole // sorted by publisher
 	// Unassigned is content in the store that none of the roles covers. It is absent if there is none.
 	Unassigned *Unassigned `json:",omitempty"`
 }
@@ -120,57 +116,55 @@ const MaxUnassigned = 100
 // Unassigned describes content that lookups find at an indexer and that the pool cannot move to
 // another indexer. An indexer that reports any is never drained, and cannot be removed while it runs.
 type Unassigned struct {
-	// Publishers have records in the store, and the indexer neither owns nor holds them.
+	// Publishers lists publishers that have records in the store although the indexer has no role for them.
 	Publishers []peer.ID `json:",omitempty"`
-	// Relayed are providers whose records a storetheindex daemon keeps at the indexer.
+	// Relayed lists providers whose records the indexer stores for a storetheindex daemon.
 	Relayed []peer.ID `json:",omitempty"`
 	// Unreadable is true if the store could not be read, so that its content is unknown.
 	Unreadable bool `json:",omitzero"`
 }
 
-// Offer tells the next owner of a publisher where to go on.
+// Offer tells the next owner of a publisher where to resume.
 type Offer struct {
 	Publisher peer.ID
-	Addrs     []string `json:",omitempty"` // where the publisher is reached
-	// Mark is where to go on: everything up to it is here. Empty: nothing is, and
-	// the whole chain is new. Height is that of PublisherRole.
+	Addrs     []string `json:",omitempty"` // the publisher's addresses
+	// Mark is the ad after which the next owner resumes; everything up to it is done. If it is empty, the next owner
+	// ingests the whole chain. Height is the same as in PublisherRole.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// Chain and ChainHeight are the place of Mark, as far as it is known: the same
-	// on all indexers (find.Position).
+	// Chain and ChainHeight are the position of Mark, if it is known. They are the same on all indexers; see
+	// find.Position.
 	Chain       []byte `json:",omitempty"`
 	ChainHeight uint64 `json:",omitzero"`
-	// Applied is empty, and ignored in what older indexers offer: the next owner fetches
-	// everything above Mark.
+	// Applied is always empty, and is ignored in offers from older indexers. The next owner fetches everything after
+	// Mark.
 	Applied []string `json:",omitempty"`
-	// Providers are the publisher's, each as GET /providers shows it.
+	// Providers lists the publisher's providers, in the format of GET /providers.
 	Providers []json.RawMessage `json:",omitempty"`
-	// Error says why this publisher cannot be offered; the rest is empty then.
+	// Error explains why the publisher cannot be offered. If it is set, the other fields except Publisher are empty.
 	Error string `json:",omitempty"`
 }
 
-// TakeOver tells an indexer to go on with publishers where From stopped.
+// TakeOver tells an indexer to resume publishers where the indexer From stopped.
 type TakeOver struct {
 	From   peer.ID
 	Offers []Offer // at most MaxBatch
 }
 
-// Outcome is what became of one publisher of a batch. Error is empty if it is
-// done.
+// Outcome is the result for one publisher in a batch. Error is empty on success.
 type Outcome struct {
 	Publisher peer.ID
 	Error     string `json:",omitempty"`
 }
 
-// PoolMap says which indexers had which publishers when the assigner last read them.
-// The assigner leaves it at the indexers. After a restart it shows whether a publisher
-// is new, or is on an indexer that is down.
+// PoolMap records which indexers had which publishers when the assigner last polled them. The assigner stores it on the
+// indexers. After a restart, it uses the map to distinguish a new publisher from one whose indexer is down.
 type PoolMap struct {
-	Version  uint64 // grows
+	Version  uint64 // increases monotonically
 	Time     time.Time
 	Assigner peer.ID `json:",omitempty"`
 	Members  []MappedMember
-	// Added are the lines by which an operator added members to those of the pool file.
+	// Added holds the pool lines of members that operators have added to those in the pool file.
 	Added []string `json:",omitempty"`
 	// Replicas is the number of replicas that the pool keeps of each publisher by default.
 	Replicas int `json:",omitzero"`
@@ -185,11 +179,12 @@ type MappedMember struct {
 	ID         peer.ID
 	Admin      string // base URL of its admin API
 	Find       string `json:",omitempty"` // base URL of its find API
-	Plain      bool   `json:",omitzero"`  // it has no roles API
+	Plain      bool   `json:",omitzero"`  // the indexer has no roles API
 	Frozen     bool   `json:",omitzero"`
-	Draining   bool   `json:",omitzero"` // an operator wished it empty
+	Draining   bool   `json:",omitzero"` // an operator has requested a drain
 	Publishers []MappedPublisher
-	// HeldUntil is until when the indexer is sure to stay frozen, by the assigner's clock (Node.Hold).
+	// HeldUntil is the time, by the assigner's clock, until which the indexer is guaranteed to stay frozen. See
+	// Node.Hold.
 	HeldUntil time.Time `json:",omitzero"`
 }
 
@@ -200,7 +195,7 @@ type MemberSummary struct {
 	Plain bool    `json:",omitzero"`
 }
 
-// MappedPublisher is what an indexer was to a publisher.
+// MappedPublisher records an indexer's role and ranges for one publisher.
 type MappedPublisher struct {
 	Publisher peer.ID
 	Role      Role
@@ -208,7 +203,7 @@ type MappedPublisher struct {
 	Ranges    []Range
 	Height    uint64    `json:",omitzero"` // as in PublisherRole, when the map was made
 	LeansOn   []peer.ID `json:",omitempty"`
-	// The rest is as in PublisherRole.
+	// The remaining fields are the same as in PublisherRole.
 	Top           uint64   `json:",omitzero"`
 	Unsure        bool     `json:",omitzero"`
 	Mark          string   `json:",omitempty"`
@@ -217,21 +212,21 @@ type MappedPublisher struct {
 	OffChainParts []string `json:",omitempty"`
 }
 
-// Coverage is the answer of GET /signpost/v1/coverage: what of which chain an
-// indexer owns or holds, and when that was so.
+// Coverage is the response to GET /signpost/v1/coverage. It describes which parts of which chains an indexer owned or
+// held at the time AsOf.
 type Coverage struct {
 	ID      peer.ID
 	Version string // as in Roles
 	AsOf    time.Time
 	Frozen  bool
-	// HeldSeconds is how long from AsOf the indexer is sure to stay frozen, whether it
-	// runs or not (Node.Hold).
+	// HeldSeconds is the time after AsOf for which the indexer is guaranteed to stay frozen, whether or not it is
+	// running. See Node.Hold.
 	HeldSeconds float64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas, if that is at least 2 and Publishers accounts for all of the indexer's
 	// content. The pool then reports nothing as indexed that is neither replicated nor in a recent Coverage, so a
 	// frontend may rely on this Coverage after the indexer has stopped responding.
 	Replicas   int                `json:",omitzero"`
-	Publishers []CoveredPublisher // by publisher
+	Publishers []CoveredPublisher // sorted by publisher
 }
 
 // CoveredPublisher is the part of one publisher's chain that an indexer has.
@@ -239,70 +234,67 @@ type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
 	Ranges    []Range
-	// Mark is the newest ad with nothing undone at or below it, in Ranges; Height
-	// counts the ads of the whole chain up to it. Gaps are ads, or the tops of
-	// missing stretches of the chain, that are not held, at most MaxOfferedAds;
-	// More says that there are others.
+	// Mark is the newest ad in Ranges such that it and all older ads are done. Height is the number of ads in the whole
+	// chain up to Mark.
 	Mark   string `json:",omitempty"`
 	Height uint64 `json:",omitzero"`
-	// Top, of a frozen owner, is the height up to which another has to be to have
-	// all this one has, if that is above Height.
+	// Top is the height that another indexer must reach to have all content of a frozen owner, if that is greater than
+	// Height. Gaps lists up to MaxOfferedAds missing ads, where a missing section of the chain is represented by its
+	// newest ad. More is true if that list is truncated.
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
-	// Above and Unsure are those of PublisherRole.
+	// Above and Unsure are the same as in PublisherRole.
 	Above  uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
 	// Passed is the newest ad that the indexer has followed without its content, if that is above Mark.
 	Passed string `json:",omitempty"`
-	// OffChain and OffChainParts are those of PublisherRole.
+	// OffChain and OffChainParts are the same as in PublisherRole.
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
-	// Lacks are ads within Ranges whose content only another indexer has. Only
-	// indexers with data of an older release report any, until they have fetched it.
-	// Also names ads after Ranges, if there is content of some here.
+	// Lacks lists ads within Ranges whose content is stored only on another indexer. It is set only for data written by
+	// an older release, until the indexer has fetched that content. The field Also lists ads after Ranges for which
+	// this indexer has content.
 	Lacks []Lack   `json:",omitempty"`
 	Also  []string `json:",omitempty"`
 }
 
-// Lack names ads whose content one other indexer has.
+// Lack lists ads whose content is stored on another indexer.
 type Lack struct {
 	Indexer peer.ID
 	Ads     []string
 }
 
-// RoleKeeper has the methods by which the assigner reads and moves the roles of a Signpost indexer.
-// The indexer implements it, and so does the Client. Batches name at most MaxBatch publishers; an
-// error is about the whole batch, outcomes are in its order. The assigner can repeat all calls. It
-// is safe for concurrent use.
+// RoleKeeper lets the assigner read and move the roles of a Signpost indexer. Both the indexer and Client implement it.
+// It is safe for concurrent use, and all calls can be safely retried.
+//
+// A batch has at most MaxBatch publishers, and its results are in the same order. A returned error applies to the whole
+// batch.
 type RoleKeeper interface {
-	// Roles returns nil if the version is still the given one.
+	// Roles returns the indexer's roles, or nil if their version is still the given one.
 	Roles(ctx context.Context, version string) (*Roles, error)
-	// Close makes the indexer a holder of publishers that it owns: it takes no more of
-	// their new content. It returns an offer for each, also if it was a holder
-	// already, with what the next owner has to know. The change is on disk before it
-	// returns.
+	// Close turns the indexer from an owner into a holder of the publishers, so that it ingests no more of their new
+	// content. It returns an offer for the next owner of each publisher, even if the indexer was already a holder. The
+	// change is durable when Close returns.
 	Close(ctx context.Context, publishers []peer.ID) ([]Offer, error)
 	// TakeOver makes the indexer the owner of publishers that another indexer has closed.
 	TakeOver(ctx context.Context, t TakeOver) ([]Outcome, error)
 	// Open makes the indexer the owner of publishers that it holds, or of new ones. The indexer
 	// then fetches the content that it skipped as a holder.
 	Open(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Backfill has the indexer fetch the advertisements before its ranges, down to the genesis, in
-	// the background.
+	// Backfill tells the indexer to fetch the advertisements before its ranges, back to the genesis, in the background.
 	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Release has the indexer give up its role for the publishers, and remove their content.
+	// Release tells the indexer to give up its role for the publishers and to remove their content.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Coverage says what the indexer owns and holds.
+	// Coverage returns the parts of chains that the indexer owns or holds.
 	Coverage(ctx context.Context) (Coverage, error)
-	// PoolMap returns the pool map that an assigner left last, or ErrNotFound. SetPoolMap replaces
-	// an older map, and keeps a newer one.
+	// PoolMap returns the stored pool map, or ErrNotFound. SetPoolMap stores m unless the stored map is newer.
 	PoolMap(ctx context.Context) (PoolMap, error)
 	SetPoolMap(ctx context.Context, m PoolMap) error
 }
 
-// Paths of a RoleKeeper, all ours. CoveragePath is served on the find listener
-// of an indexer too.
+// Paths of the RoleKeeper interface, which are Signpost extensions. An indexer also serves CoveragePath on its find
+// listener.
 const (
 	RolesPath    = "/signpost/v1/roles"
 	CoveragePath = "/signpost/v1/coverage"
@@ -318,16 +310,15 @@ const (
 )
 
 const (
-	// maxTakeOver bounds the body of a takeover: a batch that lists all ads it may
-	// takes 17 MB.
+	// maxTakeOver limits the body of a takeover request. A full batch with the maximum number of ads needs 17 MB.
 	maxTakeOver = 32 << 20
-	// MaxPoolMapBytes bounds a PoolMap as JSON.
+	// MaxPoolMapBytes is the maximum size of a JSON-encoded PoolMap.
 	MaxPoolMapBytes = 64 << 20
-	// maxVersionText bounds the version a caller names.
+	// maxVersionText limits the length of the version in a request.
 	maxVersionText = 256
 )
 
-// limitBodies bounds the bodies of requests by their path.
+// limitBodies limits the size of request bodies, depending on the path.
 func limitBodies(h http.Handler) http.Handler {
 	limits := map[string]int64{takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -351,11 +342,11 @@ func coverage(k RoleKeeper) func(*http.Request) (any, error) {
 	}
 }
 
-// rolesSince answers 204 if the version is the one the caller has.
+// rolesSince responds with the roles, or with 204 if the caller already has the current version.
 func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
 	version := r.URL.Query().Get("version")
 	if len(version) > maxVersionText {
-		version = "" // none of ours
+		version = "" // cannot be a version that an indexer issued
 	}
 	roles, err := k.Roles(r.Context(), version)
 	if err != nil || roles == nil {
@@ -365,7 +356,7 @@ func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
 	return roles, nil
 }
 
-// batch answers a call about several publishers, unless check refuses it.
+// batch decodes a batch request, validates it with check, and responds with the results of call.
 func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		var in In
@@ -396,11 +387,11 @@ func checkTakeOver(t TakeOver) error {
 	return checkBatch(t.Offers)
 }
 
-// errNoBody is the error of readBody for an empty body, in the words of package json.
+// errNoBody is returned by readBody for an empty body. Its text matches that of encoding/json.
 var errNoBody error = &kindError{ErrBadRequest, "unexpected end of JSON input"}
 
-// readBody reads JSON with peer IDs in it. Fields that are not known are passed
-// over, so that a newer assigner may add some.
+// readBody decodes a JSON body that may contain peer IDs. It ignores unknown fields, so that a newer assigner can add
+// some.
 func readBody(r *http.Request, v any) error {
 	b, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -418,8 +409,8 @@ func readBody(r *http.Request, v any) error {
 	return nil
 }
 
-// longText tells whether JSON has a string that would be taken for base58 and
-// is longer than any peer ID: decoding takes time in the square of its length.
+// longText reports whether the JSON text b contains a string that would be decoded as base58 and is longer than any
+// peer ID. Decoding such a string takes quadratic time.
 func longText(b []byte) bool {
 	for {
 		at := bytes.IndexByte(b, '"')
