@@ -26,9 +26,17 @@ func (h history) String() string {
 	return strings.Join(texts, "; ")
 }
 
-// What a history begins with. The first letter of a frontend tells its kind.
+// parseHistory reads steps that are separated by semicolons.
+func parseHistory(text string) (h history) {
+	for s := range strings.SplitSeq(text, ";") {
+		h = append(h, step(strings.TrimSpace(s)))
+	}
+	return h
+}
+
+// The names in a history. The first letter of a frontend's name selects its kind.
 var (
-	historyIndexers   = []string{"i1", "i2"}
+	historyAssigners  = []string{"primary", "standby"}
 	historyFrontends  = []string{"all", "memory", "disk"}
 	historyPublishers = []string{"p1", "p2", "p3"}
 )
@@ -40,20 +48,21 @@ const (
 	historyShortened = 3 * time.Minute
 )
 
-// TestNothingIsLostWhateverHappens does random steps in a pool of real processes, and
-// after each compares what all frontends say with what was published and withdrawn.
+// TestNothingIsLostWhateverHappens performs random steps in a pool of real processes. After each step it compares the answers of
+// all frontends with a model of what was published and withdrawn. The main checks are:
 //
-// The long form goes on with new seeds: SIGNPOST_HISTORY_FOR says how long (10m),
-// SIGNPOST_HISTORY_SEED with which seed it begins, SIGNPOST_HISTORY_WITHOUT which kinds of
-// steps to leave out ("freeze,lose"). SIGNPOST_HISTORY has the steps of one history to
-// repeat, as a failure prints them. Logs of a failure are kept if SIGNPOST_HISTORY_KEEP=1.
+//  1. Content that a frontend or an assigner has reported as indexed never gets a 404 at any frontend.
+//  2. After one indexer of a fully replicated pool has crashed, misses are 404 again within seconds.
+//  3. Both assigners end up with the members and intents that the operator asked for at either of them.
+//  4. Once everything is back, frontends find exactly what was published and not withdrawn.
+//
+// The long form runs consecutive seeds in pools of various shapes. SIGNPOST_HISTORY_FOR sets its duration (10m),
+// SIGNPOST_HISTORY_SEED the first seed, and SIGNPOST_HISTORY_WITHOUT the kinds of steps to leave out ("freeze,lose").
+// SIGNPOST_HISTORY gives the steps of a single history, in the form that a failure prints. SIGNPOST_HISTORY_KEEP=1 keeps the
+// logs of a failure. SIGNPOST_HISTORY_REFERENCE names a storetheindex binary, which saves building one.
 func TestNothingIsLostWhateverHappens(t *testing.T) {
 	if text := os.Getenv("SIGNPOST_HISTORY"); text != "" {
-		var h history
-		for s := range strings.SplitSeq(text, ";") {
-			h = append(h, step(strings.TrimSpace(s)))
-		}
-		h.mustHold(t, "")
+		parseHistory(text).mustHold(t, "")
 		return
 	}
 	without := strings.Split(os.Getenv("SIGNPOST_HISTORY_WITHOUT"), ",")
@@ -64,7 +73,11 @@ func TestNothingIsLostWhateverHappens(t *testing.T) {
 	if !soak() {
 		t.Parallel()
 		without = append(without, "add-reference", "upgrade", "wait", "hang", "break-copy") // which take long
-		newHistory(seed, historyShort, without).mustHold(t, fmt.Sprint("seed ", seed))
+		// TestTwoOfEverythingHidesFailures is the short form of these.
+		for _, k := range failoverKinds() {
+			without = append(without, k.name)
+		}
+		newHistory(seed, defaultShape, historyShort, without).mustHold(t, fmt.Sprint("seed ", seed))
 		return
 	}
 	during, err := time.ParseDuration(envOr("SIGNPOST_HISTORY_FOR", "10m"))
@@ -73,7 +86,7 @@ func TestNothingIsLostWhateverHappens(t *testing.T) {
 	}
 	steps, first := 0, seed
 	for end := time.Now().Add(during); time.Now().Before(end) && !t.Failed(); seed++ {
-		steps += newHistory(seed, historySteps, without).mustHold(t, fmt.Sprint("seed ", seed))
+		steps += newHistory(seed, randomShape(seed), historySteps, without).mustHold(t, fmt.Sprint("seed ", seed))
 	}
 	t.Logf("%d steps with the seeds %d to %d", steps, first, seed-1)
 }
@@ -97,9 +110,9 @@ func (h history) mustHold(t *testing.T, name string) (steps int) {
 	return out.steps
 }
 
-// newHistory makes a history of about n steps. It ends when the pool has settled.
-func newHistory(seed uint64, n int, without []string) (h history) {
-	s := &sketch{Rand: rand.New(rand.NewPCG(seed, 0)), members: slices.Clone(historyIndexers), next: len(historyIndexers) + 1}
+// newHistory returns a history of about n steps for a pool of the given shape. It ends when the pool has settled.
+func newHistory(seed uint64, pool shape, n int, without []string) (h history) {
+	s := &sketch{Rand: rand.New(rand.NewPCG(seed, 0)), shape: pool, members: pool.indexerNames(), next: pool.indexers + 1}
 	var choice []kind
 	for _, k := range kinds {
 		if !slices.Contains(without, k.name) {
@@ -113,7 +126,15 @@ func newHistory(seed uint64, n int, without []string) (h history) {
 	}
 	for len(h) < n {
 		k := choice[s.IntN(len(choice))]
-		if args := k.args(s); args != "-" {
+		args := k.args(s)
+		switch {
+		case args == "-":
+			continue
+		case k.do == nil:
+			h = append(h, slices.DeleteFunc(parseHistory(args), func(s step) bool {
+				return slices.Contains(without, strings.Fields(string(s))[0])
+			})...)
+		default:
 			h = append(h, step(strings.TrimSpace(k.name+" "+args)))
 		}
 		if len(h)%8 == 0 {
@@ -123,15 +144,17 @@ func newHistory(seed uint64, n int, without []string) (h history) {
 	if h[len(h)-1] != "settle" {
 		h = append(h, "settle")
 	}
-	return h
+	return append(history{pool.step()}, h...)
 }
 
 // sketch is what the maker of a history knows of the pool that it will meet.
 type sketch struct {
 	*rand.Rand
-	members []string
-	leaving []string // members that were drained
-	next    int      // number of the next indexer
+	shape      shape
+	publishers int // number of new publishers so far
+	members    []string
+	leaving    []string // members that were drained
+	next       int      // number of the next indexer
 }
 
 func (s *sketch) newMember() string {
@@ -160,7 +183,7 @@ func (s *sketch) member() string    { return s.members[s.IntN(len(s.members))] }
 func (s *sketch) publisher() string { return historyPublishers[s.IntN(len(historyPublishers))] }
 func (s *sketch) frontend() string  { return historyFrontends[s.IntN(len(historyFrontends))] }
 
-// kind is a kind of steps.
+// A kind is a kind of step. If do is nil, it stands for a sequence of other steps, which args returns.
 type kind struct {
 	name   string
 	weight int                                  // how often it comes
@@ -172,7 +195,7 @@ type kind struct {
 func (w *world) do(s step) string {
 	words := strings.Fields(string(s))
 	for _, k := range kinds {
-		if k.name == words[0] {
+		if k.name == words[0] && k.do != nil {
 			return k.do(w, words[1:])
 		}
 	}

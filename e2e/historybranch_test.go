@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"strings"
 	"testing"
 )
 
@@ -15,11 +14,7 @@ func TestAnotherBranchIsNoCopy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var h history
-			for s := range strings.SplitSeq(steps, "; ") {
-				h = append(h, step(s))
-			}
-			h.mustHold(t, "")
+			parseHistory(steps).mustHold(t, "")
 		})
 	}
 }

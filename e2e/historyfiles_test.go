@@ -73,5 +73,7 @@ func (w *world) runSharer(args ...string) {
 	if s.process != nil && s.running() {
 		s.stop()
 	}
-	s.process = spawn(w.trial, w.dir, "publish", publishArgs(filepath.Join(w.dir, "publish"), s.listen, w.announce, "none", append([]string{"--metadata", "bitswap"}, args...)...)...)
+	args = append([]string{"--metadata", "bitswap"}, args...)
+	args = publishArgs(filepath.Join(w.dir, "publish"), s.listen, w.active().announce, "none", args...)
+	s.process = spawn(w.trial, w.dir, "publish", args...)
 }

@@ -54,9 +54,9 @@ func (w *world) joinWithContent(name string, known *worldPublisher, origin strin
 	w.addMember(name, ix).frozen = origin == "frozen"
 	said := w.operator(append([]string{"add"}, strings.Fields(poolLine(ix))...)...)
 	w.calm = time.Now()
-	// The pool's promises cover the indexer once the assigner has read it and frontends ask it.
+	// The pool's promises cover the content that an indexer brings along only once all frontends know the indexer.
 	within(w.trial, patience, "all frontends find the content of "+name, func() error {
-		for _, frontend := range historyFrontends {
+		for _, frontend := range w.informedFrontends() {
 			r := own.records[1]
 			answers, err := look(w.Context(), w.frontends[frontend].url(), []*record{r})
 			if err != nil {

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -44,11 +45,15 @@ type record struct {
 	found     time.Time       // when a frontend first had all of it
 	short     time.Time       // since when a frontend lacks some of it, although it was found
 	foundAt   map[string]bool // the frontends that had all of it
+
+	reported   time.Time // when the pool first reported it as indexed
+	reportedBy string    // the daemon and route that did; empty if none has
 }
 
-// mustBeFound says whether a complete answer of this frontend without it is wrong.
+// mustBeFound reports whether a complete answer of this frontend without the record is wrong. A report of the pool binds all
+// frontends immediately. If only a lookup has found the record, the other frontends have some time to follow.
 func (r *record) mustBeFound(frontend string, now time.Time) bool {
-	return !r.withdrawn && (r.foundAt[frontend] || !r.found.IsZero() && now.Sub(r.found) > followsWithin)
+	return !r.withdrawn && (r.reportedBy != "" || r.foundAt[frontend] || !r.found.IsZero() && now.Sub(r.found) > followsWithin)
 }
 
 func recordKey(provider string, contextID []byte) string {
@@ -68,6 +73,15 @@ func (s seen) String() string {
 		text += ", such as " + raw(s.example).String()
 	}
 	return text
+}
+
+// lookUp looks up one multihash, as most clients do. Batches take another path through a frontend.
+func lookUp(ctx context.Context, base string, mh multihash.Multihash) (answer, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/multihash/"+mh.B58String(), nil)
+	if err != nil {
+		return answer{}, err
+	}
+	return do(req)
 }
 
 // look asks a frontend for all records at once.

@@ -14,8 +14,11 @@ import (
 )
 
 // reference builds the reference implementation's indexer, which the module of interop
-// names as a tool.
+// names as a tool. It returns the path of the binary.
 var reference = sync.OnceValues(func() (string, error) {
+	if prebuilt := os.Getenv("SIGNPOST_HISTORY_REFERENCE"); prebuilt != "" {
+		return prebuilt, nil
+	}
 	file := filepath.Join(filepath.Dir(signpost), "storetheindex")
 	cmd := exec.Command("go", "build", "-ldflags", "-s -w", "-o", file, "github.com/ipni/storetheindex")
 	cmd.Dir = "interop"
@@ -54,7 +57,7 @@ func (w *world) joinReference(name string) string {
 			ix.kill()
 		}
 	})
-	w.members[name], w.indexers, w.plain = ix, append(w.indexers, ix.indexer), true
+	w.members[name], w.plain = ix, true
 	ix.comeBack()
 	return w.operator(append([]string{"add"}, strings.Fields(poolLine(ix.indexer))...)...)
 }

@@ -70,13 +70,18 @@ type outcome struct {
 // run does all steps of a history in a pool of its own, until one fails. If told, it
 // says how each went, and keeps data and logs of a failure.
 func (h history) run(t *testing.T, tell, keep bool) (out outcome) {
+	pool, err := h.shape()
+	if err != nil {
+		t.Fatal(err)
+	}
 	dir, err := os.MkdirTemp("", "signpost-history-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &trial{TB: t, ctx: t.Context()}
 	r.in(func() {
-		w := newWorld(r, dir)
+		w := newWorld(r, dir, pool)
+		defer r.Cleanup(w.stopIndexers) // registered last, so that it runs first
 		for n, s := range h {
 			out.steps++
 			before := time.Now()

@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -117,12 +116,9 @@ func init() {
 			if !ix.running() {
 				return "-"
 			}
-			ix.signal(syscall.SIGSTOP)
-			for end := time.Now().Add(8 * time.Second); time.Now().Before(end) && !w.Failed(); {
-				_ = w.ask()
-			}
-			ix.signal(syscall.SIGCONT)
-			w.calm = time.Now()
+			w.crash(ix, "hang")
+			w.observe(8 * time.Second)
+			w.wake(ix)
 			return ""
 		})},
 		{"full", 1, (*sketch).member, onMember(func(w *world, ix *worldIndexer) string {
@@ -138,7 +134,7 @@ func init() {
 		})},
 		{"retire", 3, (*sketch).left, onMember(func(w *world, ix *worldIndexer) string {
 			// An operator who believes "drained" takes the machine away.
-			if ix.lost || w.stateIs(ix.indexer, assigner.StateDrained) != nil {
+			if ix.lost || w.operated().stateIs(ix.indexer, assigner.StateDrained) != nil {
 				return "-"
 			}
 			before := w.diskLost
@@ -177,22 +173,9 @@ func init() {
 			return ""
 		})},
 		{"lose-assigner", 1, none, func(w *world, _ []string) string {
-			// A new assigner learns of added members from the pool map, so it needs one listed indexer.
-			if !w.hasListedIndexer() {
-				return "-"
-			}
-			w.assigner.kill()
-			for _, name := range []string{"intents", "journal", "intents.charts", "intents.states", "intents.versions"} {
-				if err := os.RemoveAll(filepath.Join(w.dir, name)); err != nil {
-					w.Fatal(err)
-				}
-			}
-			if w.sharer != nil {
-				w.sharer.unheard = true
-			}
-			w.restartAssigner(w.trial)
-			w.calm = time.Now()
-			return ""
+			said := w.endAssigner(w.assigners[0], "lose")
+			w.resumeAssigner(w.assigners[0])
+			return said
 		}},
 		{"bind", 1, func(s *sketch) string { return s.publisher() + " " + s.member() }, about(func(w *world, p *worldPublisher, args []string) string {
 			if ix := w.members[args[0]]; ix == nil || ix.removed || ix.lost {
@@ -243,27 +226,25 @@ func init() {
 			return ""
 		})},
 		{"restart-assigner", 1, none, func(w *world, _ []string) string {
-			w.assigner.kill()
-			w.restartAssigner(w.trial)
+			a := w.active()
+			a.assigner.kill()
+			a.restartAssigner(w.trial)
 			w.calm = time.Now()
 			return ""
 		}},
 		{"new-frontend", 2, (*sketch).frontend, func(w *world, args []string) string {
-			old := w.frontends[args[0]]
-			old.signal(syscall.SIGKILL)
-			<-old.exited
+			w.frontends[args[0]].kill()
 			w.startFrontend(args[0])
 			return ""
 		}},
 		{"wait", 3, func(s *sketch) string { return fmt.Sprint(1 + s.IntN(8)) }, func(w *world, args []string) string {
-			for end := time.Now().Add(time.Duration(number(args)) * time.Second); time.Now().Before(end) && !w.Failed(); {
-				_ = w.ask()
-				time.Sleep(100 * time.Millisecond)
-			}
+			w.observe(time.Duration(number(args)) * time.Second)
 			return ""
 		}},
 		{"settle", 0, none, func(w *world, _ []string) string { return w.settle() }},
+		{"pool", 0, none, func(*world, []string) string { return "" }}, // see shape
 	}
+	kinds = append(kinds, failoverKinds()...)
 }
 
 // onRecord removes or changes one of the records that a publisher has not withdrawn.
@@ -288,6 +269,9 @@ func onRecord(remove bool) func(*world, *worldPublisher, []string) string {
 // unlist has an operator take an indexer out of the pool file, and the machine away.
 func (w *world) unlist(ix *worldIndexer) string {
 	lines := w.listed()
+	if ix.listedLater {
+		return "-"
+	}
 	if len(lines) == 1 || !slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, ix.Admin) }) {
 		return "-"
 	}
@@ -353,7 +337,8 @@ func (w *world) upgradeOne(ix *worldIndexer) string {
 		return "-"
 	}
 	r := newRestarter(w.trial)
-	cmd := w.pool.upgrade(w.trial, "upgrade", "--exec", r.command(), "--min-copies", "0", "--down-for", "2s", "--back-within", "30s", ix.ID)
+	cmd := w.operated().upgrade(w.trial, "upgrade", "--exec", r.command(),
+		"--min-copies", "0", "--down-for", "2s", "--back-within", "30s", ix.ID)
 	for {
 		select {
 		case a := <-r.asks:
@@ -376,10 +361,7 @@ func (w *world) upgradeOne(ix *worldIndexer) string {
 // endTasks gives up the upgrade under way: without its command it would keep an indexer from
 // taking content, as it waits for the restart.
 func (w *world) endTasks() (said string) {
-	c, err := assigner.NewClient(w.admin, client, "")
-	if err != nil {
-		w.Fatal(err)
-	}
+	c := w.clientOf(w.operated())
 	page, err := c.Tasks(w.Context())
 	if err != nil {
 		return err.Error()

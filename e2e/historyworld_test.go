@@ -18,14 +18,9 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/announce"
-	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
-
-// historyGrace is the assigner's --grace: how long an indexer that does not answer keeps
-// its publishers (doc/manual/pool.md, "An indexer is down or lost").
-const historyGrace = 4 * time.Second
 
 // historyAway is the indexers' --away-for: for so long, frontends do without one that was stopped, and
 // it keeps its publishers.
@@ -38,10 +33,15 @@ const slowToSettle = 5 * time.Second
 // Its steps are those of operators, providers and machines.
 type world struct {
 	*trial
-	pool
+	shape      shape
+	dir        string
+	file       string              // the pool file
+	assigners  []*worldAssigner    // the primary, then the standby if there is one
+	preferred  *worldAssigner      // the assigner that the operator uses while it is up; nil for the active one
+	previous   map[cid.Cid]cid.Cid // each advertisement's predecessor, on all branches
 	secret     string
 	members    map[string]*worldIndexer
-	frontends  map[string]*process
+	frontends  map[string]*worldFrontend
 	publishers map[string]*worldPublisher
 	records    []*record
 	sharer     *sharer
@@ -51,7 +51,26 @@ type world struct {
 	rolledBack bool      // an indexer was restored from a snapshot, and lacks what came later
 	plain      bool      // there is or was a member that cannot tell as much as ours
 	added      int       // indexers that the operator added because none could take content
+
+	intents map[intent]string // what accepted commands have asked for
+	// unreplicatedIntents is true if a command was accepted while no indexer ran, so that only an assigner may know of it.
+	unreplicatedIntents bool
 }
+
+// worldFrontend is a frontend that was given the URL of one assigner.
+type worldFrontend struct {
+	*process
+	listen   string
+	assigner *worldAssigner
+	// knowsBoth is true if the frontend has had time to discover the other assigner.
+	knowsBoth bool
+	started   time.Time
+	// uninformed is true if the frontend started while its assigner was down, had no other way to find the pool, and has not been
+	// ready since. It has to keep running and must give no wrong answer, but need not find anything.
+	uninformed bool
+}
+
+func (f *worldFrontend) url() string { return "http://" + f.listen }
 
 // worldIndexer is an indexer, and what its operator knows of it.
 type worldIndexer struct {
@@ -59,6 +78,8 @@ type worldIndexer struct {
 	removed          bool // from the pool
 	lost             bool // with its machine
 	reference        bool // it is of the reference implementation
+	hung             bool // by SIGSTOP
+	listedLater      bool // it was added by command, and is in the pool file too
 	draining, frozen bool
 	backup           string // directory of its last snapshot
 }
@@ -71,28 +92,33 @@ func (ix *worldIndexer) takes() bool {
 // worldPublisher is a publisher whose chain the test makes.
 type worldPublisher struct {
 	*chain
-	name    string
-	at      *atomic.Bool // whether it serves where it is
-	gone    bool         // for good
-	n       int          // records so far
-	records []*record
-	ads     []cid.Cid // its ads, the oldest first
-	blocks  []int     // how many blocks there were with each of them
-	lost    sync.Map  // blocks that are on no backup, as text
-	bound   string    // peer ID of the only indexer that may have it; "" for any
+	name     string
+	at       *atomic.Bool // whether it serves where it is
+	gone     bool         // for good
+	n        int          // records so far
+	records  []*record
+	ads      []cid.Cid // its ads, the oldest first
+	blocks   []int     // how many blocks there were with each of them
+	lost     sync.Map  // blocks that are on no backup, as text
+	bound    string    // peer ID of the only indexer that may have it; "" for any
+	stalled  atomic.Pointer[stall]
+	previous map[cid.Cid]cid.Cid // the world's
 }
 
-func newWorld(r *trial, dir string) *world {
+func newWorld(r *trial, dir string, pool shape) *world {
 	w := &world{
-		trial: r, pool: pool{dir: dir}, secret: filepath.Join(dir, "secret"),
-		members: make(map[string]*worldIndexer), frontends: make(map[string]*process), publishers: make(map[string]*worldPublisher),
-		calm: time.Now(),
+		trial: r, shape: pool, dir: dir, secret: filepath.Join(dir, "secret"), calm: time.Now(),
+		members: make(map[string]*worldIndexer), frontends: make(map[string]*worldFrontend),
+		publishers: make(map[string]*worldPublisher), previous: make(map[cid.Cid]cid.Cid), intents: make(map[intent]string),
 	}
-	for _, name := range historyIndexers {
-		w.startMember(name)
+	var listed []*indexer
+	for _, name := range pool.indexerNames() {
+		listed = append(listed, w.startMember(name).indexer)
 	}
-	w.file = writePool(r, dir, w.indexers...)
-	w.startAssigner(r, freeAddr(r), "--grace", historyGrace.String(), "--intents", filepath.Join(dir, "intents"), "--journal", filepath.Join(dir, "journal"))
+	w.file = writePool(r, dir, listed...)
+	for _, name := range historyAssigners[:pool.assigners] {
+		w.addAssigner(name)
+	}
 	for _, name := range historyFrontends {
 		w.startFrontend(name)
 	}
@@ -114,26 +140,72 @@ func (w *world) startIndexer(name string, flags ...string) *indexer {
 
 func (w *world) addMember(name string, started *indexer) *worldIndexer {
 	ix := &worldIndexer{indexer: started}
-	w.members[name], w.indexers = ix, append(w.indexers, ix.indexer)
+	w.members[name] = ix
 	return ix
 }
 
-// startFrontend starts one of three kinds: without key filters, with them in memory, and
-// with them on disk.
+// stopIndexers stops all indexers concurrently, because each of them may wait for frontends to notice.
+func (w *world) stopIndexers() {
+	var wg sync.WaitGroup
+	for _, ix := range w.members {
+		w.wake(ix)
+		wg.Go(ix.end)
+	}
+	wg.Wait()
+}
+
+// startFrontend starts one of three kinds of frontend: without the index secret, with fingerprints in memory, or with
+// fingerprints on disk. The one named "memory" is given the standby's URL if there is one, and the others the primary's.
 func (w *world) startFrontend(name string) {
-	args := []string{"frontend", "--listen", anyPort, "--assigner", w.announce}
+	f := &worldFrontend{listen: freeAddr(w.trial), assigner: w.assigners[0]}
+	if name == "memory" {
+		f.assigner = w.assigners[len(w.assigners)-1]
+	}
+	args := []string{"frontend", "--listen", f.listen, "--assigner", f.assigner.announce}
 	switch name[:1] {
 	case "m":
 		args = append(args, "--index-secret", w.secret)
 	case "d":
 		args = append(args, "--index-secret", w.secret, "--filter-dir", filepath.Join(w.dir, name+"-filters"), "--filter-memory", "1MiB")
 	}
-	w.frontends[name] = spawn(w.trial, w.dir, "frontend-"+name, args...)
-	w.frontends[name].ready()
+	f.process = spawn(w.trial, w.dir, "frontend-"+name, args...)
+	f.started = time.Now()
+	if old := w.frontends[name]; old != nil && name == "disk" {
+		f.knowsBoth = old.knowsBoth // from its --filter-dir
+	}
+	f.uninformed = !f.assigner.up() && !f.knowsBoth
+	if f.uninformed {
+		eventually(w.trial, "frontend "+name+" listens", func() error {
+			_, err := get(f.url()+"/health", "")
+			return err
+		})
+	} else {
+		f.ready()
+	}
+	w.frontends[name] = f
+}
+
+// informedFrontends returns the names of the frontends that have to know the pool.
+func (w *world) informedFrontends() (names []string) {
+	for _, name := range historyFrontends {
+		f := w.frontends[name]
+		if f.uninformed {
+			a, err := get(f.url()+"/health", "")
+			f.uninformed = err != nil || a.status != http.StatusOK
+		}
+		if len(w.assignersUp()) == 2 && len(w.responding()) > 0 && time.Since(latest(w.calm, f.started)) > followsWithin {
+			f.knowsBoth = true
+		}
+		if !f.uninformed || f.assigner.up() {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (w *world) startPublisher(name string) {
 	p := &worldPublisher{name: name, chain: &chain{t: w.trial, key: keyOf(w.trial, "history "+name), codec: schema.DagJSON}}
+	p.previous = w.previous
 	p.mem = ipnisync.NewMemory(p.key, announce.DefaultTopic)
 	p.id = p.mem.ID()
 	p.listen()
@@ -156,24 +228,29 @@ func (p *worldPublisher) listen() {
 			http.NotFound(rw, r)
 			return
 		}
+		p.stalled.Load().wait(r.Context(), path.Base(r.URL.Path))
 		h.ServeHTTP(rw, r)
 	}))
 }
 
 // link makes the ad the head, and returns its CID.
 func (p *worldPublisher) link(ad schema.Advertisement) cid.Cid {
+	before := p.head
 	p.ads, p.blocks = append(p.ads, p.push(ad)), append(p.blocks, len(p.made))
+	p.previous[p.head] = before
 	for _, block := range p.made {
 		p.lost.Delete(block.String())
 	}
 	return p.head
 }
 
-// tell announces the publisher's head to the assigner, as publishers do: again while the
-// assigner asks for that.
+// tell announces the publisher's head to all assigners that are up, and retries while they ask for that.
 func (w *world) tell(p *worldPublisher) {
-	if p.at.Load() && p.head.Defined() {
-		send(w.trial, w.pool.announce, p.announced())
+	if !p.at.Load() || !p.head.Defined() {
+		return
+	}
+	for _, a := range w.assignersUp() {
+		send(w.trial, a.announce, p.announced())
 	}
 }
 
@@ -235,7 +312,8 @@ func (w *world) restore(p *worldPublisher, less int) {
 // operator runs signpost pool and returns what it said. Its exit status tells whether
 // it succeeded.
 func (w *world) operator(args ...string) string {
-	r := w.pool.command(w.trial, args...)
+	r := w.operated().command(w.trial, args...)
+	w.noteCommand(args, r.code == 0)
 	text := strings.TrimSpace(r.stdout + " " + r.stderr)
 	if first, _, cut := strings.Cut(text, "\n"); cut {
 		text = first + " …"
@@ -298,12 +376,20 @@ func (w *world) ask() (open error) {
 			}
 		}
 	}()
-	for _, name := range historyFrontends {
-		p := w.frontends[name]
-		begun := time.Now()
-		answers, err := look(w.Context(), p.url(), w.records)
-		if err != nil {
-			late = append(late, fmt.Errorf("frontend %s: %w", name, err))
+	informed := w.informedFrontends()
+	for _, reply := range w.lookEverywhere() {
+		name, begun, answers := reply.frontend, reply.begun, reply.answers
+		if f := w.frontends[name]; !f.running() {
+			w.Fatalf("frontend %s has exited: %v\n%s", name, f.err, f.logTail())
+		}
+		mustFind := slices.Contains(informed, name)
+		for _, r := range reply.notFound {
+			w.checkAbsence(r, name, begun, "a single lookup is 404")
+		}
+		if reply.err != nil {
+			if mustFind {
+				late = append(late, fmt.Errorf("frontend %s: %w", name, reply.err))
+			}
 			continue
 		}
 		for _, r := range w.records {
@@ -332,8 +418,11 @@ func (w *world) ask() (open error) {
 				}
 			}
 			lacks := fmt.Errorf("frontend %s about %s, published %s ago: %s", name, r.name, time.Since(r.since).Round(time.Second), s)
-			if s.absent > 0 && r.mustBeFound(name, begun) && !w.excused(r, begun) && !(w.rolledBack && w.mayBeLost(r.by, r)) {
-				w.Errorf("a complete answer lacks what was found: %v", lacks)
+			if s.absent > 0 {
+				w.checkAbsence(r, name, begun, s.String())
+			}
+			if !mustFind {
+				continue
 			}
 			if w.mayBeLost(r.by, r) || r.orphan && r.found.IsZero() { // its publisher took it back before it was indexed
 				continue
@@ -343,6 +432,54 @@ func (w *world) ask() (open error) {
 		}
 	}
 	return errors.Join(late...)
+}
+
+// singleLookups is the number of the newest records that lookEverywhere also looks up outside a batch.
+const singleLookups = 3
+
+// A reply is what one frontend said about all records.
+type reply struct {
+	frontend string
+	begun    time.Time
+	answers  map[*record]*seen // of the batch
+	err      error
+	notFound []*record // whose single lookup was 404
+}
+
+// lookEverywhere queries all frontends concurrently.
+func (w *world) lookEverywhere() []reply {
+	replies := make([]reply, len(historyFrontends))
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for n, name := range historyFrontends {
+		out, base := &replies[n], w.frontends[name].url()
+		out.frontend, out.begun = name, time.Now()
+		wg.Go(func() { out.answers, out.err = look(w.Context(), base, w.records) })
+		for _, r := range w.records[max(0, len(w.records)-singleLookups):] {
+			wg.Go(func() {
+				if a, err := lookUp(w.Context(), base, r.mhs[0]); err == nil && a.status == http.StatusNotFound {
+					mu.Lock()
+					defer mu.Unlock()
+					out.notFound = append(out.notFound, r)
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return replies
+}
+
+// checkAbsence fails the trial if a frontend was wrong to give a complete answer without the record.
+func (w *world) checkAbsence(r *record, frontend string, begun time.Time, answer string) {
+	if r.unclear || !r.mustBeFound(frontend, begun) || w.excused(r, begun) || w.rolledBack && w.mayBeLost(r.by, r) {
+		return
+	}
+	promise := fmt.Sprintf("was first found %s before", begun.Sub(r.found).Round(time.Millisecond))
+	if r.reportedBy != "" {
+		promise = fmt.Sprintf("was reported as indexed %s before by %s", begun.Sub(r.reported).Round(time.Millisecond), r.reportedBy)
+	}
+	w.Errorf("at %s, a complete answer of frontend %s lacks %s, which %s: %s",
+		begun.UTC().Format("15:04:05.000"), frontend, r.name, promise, answer)
 }
 
 // mayBeLost says whether no publisher has the record, and perhaps no indexer.
@@ -372,14 +509,11 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-// url is where a frontend answers.
-func (p *process) url() string { return p.ready().HTTP }
-
 // check is what has to hold after each step: what the pool calls indexed is found from
 // then on, all of a publisher if the assigner says so, and no trouble is silent.
 func (w *world) check() {
-	_ = w.noteIndexed()
 	said := w.standings()
+	w.noteReports()
 	_ = w.ask()
 	if time.Since(w.calm) < noticedWithin {
 		return
@@ -395,7 +529,7 @@ func (w *world) check() {
 		}
 	}
 	if r := w.longestShort(); r != nil && time.Since(r.short) > noticedWithin {
-		if a, err := get(w.admin+"/signpost/v1/health", ""); err == nil && !strings.Contains(string(a.body), `"Code"`) {
+		if a, err := get(w.active().admin+"/signpost/v1/health", ""); err == nil && !strings.Contains(string(a.body), `"Code"`) {
 			w.Errorf("the assigner says that nothing is wrong, and for %s clients have not found %s: %s", time.Since(r.short).Round(time.Second), r.name, a.body)
 		}
 	}
@@ -437,10 +571,7 @@ type standing struct {
 
 // standings is what the assigner says of each publisher.
 func (w *world) standings() map[*worldPublisher]standing {
-	c, err := assigner.NewClient(w.admin, client, "")
-	if err != nil {
-		w.Fatal(err)
-	}
+	c := w.clientOf(w.active())
 	out := make(map[*worldPublisher]standing)
 	for _, p := range w.publishers {
 		if x, err := c.Explain(w.Context(), p.id); err == nil {
@@ -450,21 +581,19 @@ func (w *world) standings() map[*worldPublisher]standing {
 	return out
 }
 
-// noteIndexed asks a frontend which ads are indexed now, and returns an error that names
-// the heads that are not.
-func (w *world) noteIndexed() error {
-	base := w.frontends[historyFrontends[0]].url()
+// headsIndexed returns an error that names the heads which a frontend does not report as indexed.
+func (w *world) headsIndexed() error {
+	informed := w.informedFrontends()
+	if len(informed) == 0 {
+		return nil
+	}
+	base := w.frontends[informed[0]].url()
 	indexed := func(ad cid.Cid) error {
 		s, err := getAdStatus(base, ad)
 		if err == nil && !s.Indexed {
 			err = fmt.Errorf("ad %s is not indexed, but %q", ad, s.Verdict)
 		}
 		return err
-	}
-	for _, r := range w.records {
-		if r.found.IsZero() && !r.withdrawn && indexed(r.ad) == nil {
-			r.found = time.Now()
-		}
 	}
 	var errs []error
 	for _, name := range sortedNames(w.publishers) {
@@ -477,10 +606,16 @@ func (w *world) noteIndexed() error {
 	return errors.Join(errs...)
 }
 
-// settle has everything that is down come back, except what is lost, and waits until the
-// pool answers as the model says. If no indexer can take content, the operator adds one,
-// as the alarm says.
+// settle brings back everything that is down and not lost, and waits until the pool answers as the model says.
 func (w *world) settle() string {
+	for _, a := range w.assigners {
+		w.resumeAssigner(a)
+	}
+	return w.catchUp()
+}
+
+// catchUp is like settle, but leaves an assigner down. If no indexer can take content, the operator adds one, as the alarm says.
+func (w *world) catchUp() string {
 	for _, name := range sortedNames(w.members) {
 		if ix := w.members[name]; !ix.removed && !ix.lost && !ix.running() {
 			ix.comeBack()
@@ -511,8 +646,9 @@ func (w *world) settle() string {
 	}
 	began := time.Now()
 	var last error
-	within(w.trial, patience, "the pool answers as was published", func() error {
-		err := w.noteIndexed()
+	within(w.trial, patience+w.shape.grace, "the pool answers as was published", func() error {
+		w.noteReports()
+		err := w.headsIndexed()
 		if w.plain {
 			err = nil
 		}
@@ -525,6 +661,9 @@ func (w *world) settle() string {
 		}
 		return err
 	})
+	w.rescueStranded()
+	within(w.trial, agreeWithin, "the assigners have the members and intents that the operator asked for", w.assignersAgree)
+	w.unreplicatedIntents = false
 	took := time.Since(began).Round(100 * time.Millisecond)
 	if last != nil && took > slowToSettle {
 		return fmt.Sprintf("after %s; the last: %v", took, last)
