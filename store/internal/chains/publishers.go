@@ -47,7 +47,7 @@ func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 		at = time.Time{}
 	}
 	return c.changeInfo("note error of", publisher, func(info *rows.Publisher) {
-		info.LastError, info.LastErrorTime = text[:min(len(text), rows.MaxReasonBytes)], at
+		info.LastError, info.LastErrorTime = rows.CutReason(text), at
 	})
 }
 
