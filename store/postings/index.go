@@ -153,6 +153,24 @@ func Open(cfg Config) (_ *Index, err error) {
 	return x, nil
 }
 
+// CheckSecret returns ErrSecret if the index in dir was written with another secret. It does not modify the index,
+// which must not be open. It returns nil if the index is missing or unreadable, and leaves it to Open to handle that.
+func CheckSecret(fs vfs.FS, dir string, secret Secret) error {
+	x := &Index{cfg: Config{FS: fs, Dir: dir, MemoryBytes: minMemoryBytes}.withDefaults(), pace: newPacer(1)}
+	opts := x.pebbleOptions()
+	opts.ReadOnly = true
+	opts.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}} // the default is fatal
+	db, err := pebble.Open(x.dbDir(), opts)
+	if err != nil {
+		return nil
+	}
+	defer db.Close()
+	if m, _ := readMeta(db); m != nil && m.fingerprint != secret.fingerprint() {
+		return fmt.Errorf("%w: %s", ErrSecret, dir)
+	}
+	return nil
+}
+
 func (x *Index) dbDir() string     { return x.cfg.FS.PathJoin(x.cfg.Dir, "buckets") }
 func (x *Index) ingestDir() string { return x.cfg.FS.PathJoin(x.cfg.Dir, "ingest") }
 

@@ -171,7 +171,15 @@ func (s *DB) NewDisk() *Disk {
 // the failed state, and the store can still serve lookups.
 func (s *DB) openParts() (err error) {
 	fs, dir := s.Disk, s.Config.Dir
-	if err := raiseFormat(fs, dir); err != nil {
+	indexDir := fs.PathJoin(dir, "postings")
+	secret := postings.Secret(keyset.SecretOf(s.Config.Secret))
+	checkSecret := func() error {
+		if err := postings.CheckSecret(fs, indexDir, secret); err != nil {
+			return fmt.Errorf("%w: %w", ErrOtherSecret, err)
+		}
+		return nil
+	}
+	if err := raiseFormat(fs, dir, checkSecret); err != nil {
 		return err
 	}
 	opts := s.PebbleOptions()
@@ -192,7 +200,7 @@ func (s *DB) openParts() (err error) {
 		return inPart("rows", err)
 	}
 	s.Index, err = postings.Open(postings.Config{
-		FS: fs, Dir: fs.PathJoin(dir, "postings"), Secret: postings.Secret(keyset.SecretOf(s.Config.Secret)),
+		FS: fs, Dir: indexDir, Secret: secret,
 		MemoryBytes: memoryOf(s.Config.MemoryBytes).postings, Alive: s.Dead.alive,
 		BeforeIngest: func(uint64) error { return s.syncLogIfAble() }, Processors: s.Config.Processors,
 		Logger: s.Config.Logger, Registerer: s.Config.Registerer, LeaveDamage: s.Config.LeaveDamage,

@@ -90,10 +90,13 @@ func readFormat(fsys vfs.FS, dir string) (int, error) {
 }
 
 // raiseFormat updates the format file to FormatNumber, so that older versions cannot open a directory that this
-// version is about to modify.
-func raiseFormat(fsys vfs.FS, dir string) error {
+// version is about to modify. Because this prevents a rollback, it first calls check, and does nothing if that fails.
+func raiseFormat(fsys vfs.FS, dir string, check func() error) error {
 	number, err := readFormat(fsys, dir)
 	if err != nil || number == FormatNumber {
+		return err
+	}
+	if err := check(); err != nil {
 		return err
 	}
 	return WriteFormat(fsys, dir)

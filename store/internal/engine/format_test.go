@@ -3,6 +3,7 @@ package engine_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -131,4 +132,41 @@ func TestOpenJudgesItsConfig(t *testing.T) {
 	if _, err := open.Store(engine.Config{}); !errors.Is(err, rows.ErrInvalid) {
 		t.Errorf("open without directory: %v, want ErrInvalid", err)
 	}
+}
+
+// A start with the wrong secret must not prevent a rollback to the release that wrote the directory.
+func TestWrongSecretLeavesTheFormatUnchanged(t *testing.T) {
+	fs := vfs.NewMem()
+	cfg := storetest.Config(fs)
+	cfg.Secret = []byte("right")
+	s := storetest.OpenWith(t, cfg)
+	storetest.Write(t, s, storetest.NewChain("pub", "prov").Next("a", "m"), storetest.Content, storetest.MH(1))
+	storetest.Must(t, s.Close())
+	storetest.SetFormat(t, fs, engine.OldestFormat)
+	checkFormat := func(want int) {
+		t.Helper()
+		f, err := fs.Open("data/" + engine.FormatFile)
+		storetest.Must(t, err)
+		text, err := io.ReadAll(f)
+		storetest.Must(t, err, f.Close())
+		if string(text) != fmt.Sprintf("signpost-store %d\n", want) {
+			t.Errorf("the format file contains %q, want format %d", text, want)
+		}
+	}
+
+	wrong := cfg
+	wrong.Secret = []byte("wrong")
+	before := contents(t, fs, "data/rows")
+	if _, err := open.Store(wrong); !errors.Is(err, engine.ErrOtherSecret) {
+		t.Fatalf("open with the wrong secret: got %v, want ErrOtherSecret", err)
+	}
+	checkFormat(engine.OldestFormat)
+	if after := contents(t, fs, "data/rows"); !maps.Equal(before, after) {
+		t.Errorf("the files of the row database changed from %v to %v", before, after)
+	}
+
+	if got := storetest.Found(t, storetest.OpenWith(t, cfg), storetest.MH(1)); got["a"] != "m" {
+		t.Errorf("found %v with the right secret, want context a", got)
+	}
+	checkFormat(engine.FormatNumber)
 }
