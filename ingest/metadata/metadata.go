@@ -22,7 +22,6 @@
 package metadata
 
 import (
-	"bytes"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -72,6 +71,11 @@ type Record struct {
 // Parse splits md into records. It stops at the first record that it cannot parse, and returns the unparsed bytes as
 // rest. The concatenation of the records' bytes and rest is always equal to md.
 func Parse(md []byte) (records []Record, rest []byte) {
+	return parse(make([]Record, 0, 2), md) // Parse is inlined, so the slice can stay on the caller's stack
+}
+
+// parse implements Parse, using the capacity of an empty slice.
+func parse(records []Record, md []byte) (_ []Record, rest []byte) {
 	for len(md) > 0 {
 		code, n, err := varint.FromUvarint(md)
 		if err != nil {
@@ -84,6 +88,9 @@ func Parse(md []byte) (records []Record, rest []byte) {
 		end := n + size
 		records = append(records, Record{Code(code), md[:end:end]})
 		md = md[end:]
+	}
+	if len(records) == 0 {
+		return nil, md
 	}
 	return records, md
 }
@@ -185,15 +192,16 @@ func cborBytes(b []byte) (size int, ok bool) {
 	if len(b) == 0 || b[0]>>5 != cbg.MajMap {
 		return 0, false
 	}
-	r := bytes.NewReader(b)
+	rest := b
 	for left := uint64(1); left > 0; left-- { // values to read
-		major, n, err := cbg.CborReadHeader(r)
-		if err != nil || major >= cbg.MajByteString && major <= cbg.MajMap && n > uint64(r.Len()) {
+		major, n, headerBytes := cborHeader(rest)
+		rest = rest[headerBytes:]
+		if headerBytes == 0 || major >= cbg.MajByteString && major <= cbg.MajMap && n > uint64(len(rest)) {
 			return 0, false
 		}
 		switch major {
 		case cbg.MajByteString, cbg.MajTextString:
-			r = bytes.NewReader(b[len(b)-r.Len()+int(n):])
+			rest = rest[n:]
 		case cbg.MajArray:
 			left += n
 		case cbg.MajMap:
@@ -202,5 +210,29 @@ func cborBytes(b []byte) (size int, ok bool) {
 			left++
 		}
 	}
-	return len(b) - r.Len(), true
+	return len(b) - len(rest), true
+}
+
+// cborHeader decodes the header at the start of b. size is 0 if it is invalid or not in its shortest form. cborHeader
+// accepts the same input as cbg.CborReadHeader, but is several times faster. The lookup of a popular multihash parses the
+// metadata of each of its records.
+func cborHeader(b []byte) (major byte, argument uint64, size int) {
+	if len(b) == 0 {
+		return 0, 0, 0
+	}
+	major, low := b[0]>>5, b[0]&0x1f
+	if low < 24 {
+		return major, uint64(low), 1
+	}
+	width := 1 << (low - 24)
+	if width > 8 || width >= len(b) {
+		return 0, 0, 0
+	}
+	for _, c := range b[1 : 1+width] {
+		argument = argument<<8 | uint64(c)
+	}
+	if argument < 24 || argument>>(width/2*8) == 0 {
+		return 0, 0, 0
+	}
+	return major, argument, 1 + width
 }

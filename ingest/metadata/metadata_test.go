@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/multiformats/go-varint"
+	cbg "github.com/whyrusleeping/cbor-gen"
 )
 
 const graphsyncHex = "9012a3685069656365434944d82a5828000181e203922020fc66377f35b3780a65368d0da3fe1862eff9fb36db1d416ce7b94c2e1062e80e6c56657269666965644465616cf56d4661737452657472696576616cf4"
@@ -230,6 +231,26 @@ func TestProposedCodesHideNoOther(t *testing.T) {
 		md := append(varint.ToUvarint(code), varint.ToUvarint(uint64(Bitswap))...)
 		if diff := cmp.Diff([]string{Code(code).String(), "transport-bitswap"}, Protocols(md)); diff != "" {
 			t.Errorf("0x%x (-want +got):\n%s", code, diff)
+		}
+	}
+}
+
+func TestCBORHeaderAgreesWithTheLibrary(t *testing.T) {
+	for first := range 256 {
+		for length := 0; length <= 10; length++ {
+			for set := 1; set < 10; set++ {
+				for _, value := range []byte{0, 1, 23, 24, 255} {
+					full := [10]byte{byte(first)}
+					full[set] = value
+					b := full[:length]
+					r := bytes.NewReader(b)
+					wantMajor, want, err := cbg.CborReadHeader(r)
+					major, got, size := cborHeader(b)
+					if (err == nil) != (size > 0) || err == nil && (major != wantMajor || got != want || size != length-r.Len()) {
+						t.Fatalf("header %x: got type %d, argument %d, size %d; want %d, %d, error %v", b, major, got, size, wantMajor, want, err)
+					}
+				}
+			}
 		}
 	}
 }
