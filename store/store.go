@@ -51,6 +51,7 @@ func Open(cfg Config) (*Store, error) {
 
 func init() {
 	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
+	bulk.NewLookups = func(s any) any { return bulk.Lookups[Value](records.NewLookups(s.(*Store).state)) }
 	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }
 }
 

@@ -63,6 +63,9 @@ const relaySamples = 4
 // inflate the posting count. A small sample suffices, because a client repeats whole requests, either after a
 // lost response or when it reprocesses its ads.
 func newShare(s *state.State, id uint64, mhs []multihash.Multihash) float64 {
+	if id == 0 { // a new record; this also avoids reading the long posting lists of popular multihashes
+		return 1
+	}
 	n, missing := min(len(mhs), relaySamples), 0
 	for i := range n {
 		if has, err := s.Index.Has(s.Index.HashOf(mhs[i*len(mhs)/n]), id); err != nil || !has {

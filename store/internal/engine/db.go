@@ -45,6 +45,10 @@ type DB struct {
 	tail    *tail         // recently added keys, for followers
 	Changes atomic.Uint64 // incremented before and after each commit, so odd during a commit
 
+	RecordLog        RecordLog
+	ProviderVersions ProviderVersions
+	Watches          Watches
+
 	load  func() error // loads the in-memory state of the layers above, once per incarnation
 	tasks []*Task      // tasks of the layers above, and log truncation
 
@@ -80,6 +84,7 @@ type Store struct{ s *DB }
 func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
 	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
+	s.RecordLog.ring = make([]atomic.Uint64, cfg.MemoryBytes/memoryPerLogEntry)
 	s.Store, s.Space = Store{s}, newSpace(cfg, s.Metrics.noSpace)
 	s.Syncer = &syncer{s: s, kick: make(chan struct{}, 1), hasten: make(chan struct{}, 1), moved: make(chan struct{})}
 	return s

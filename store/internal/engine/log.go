@@ -86,7 +86,9 @@ func (s *DB) putLogged(id uint64, head []byte, hs []postings.Hash) error {
 	if err != nil {
 		return err
 	}
-	if err := s.Index.Put(uint64(pos), id, hs); err != nil {
+	err = s.Index.Put(uint64(pos), id, hs)
+	s.Watches.put(hs) // even a failed Put may have added some
+	if err != nil {
 		return err
 	}
 	s.tail.add(hs)
@@ -108,6 +110,7 @@ func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 	for i := range ps {
 		hs[i] = ps[i].Hash
 	}
+	s.Watches.put(hs)
 	s.tail.add(hs)
 	return number, s.Disk.Err()
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -108,3 +109,41 @@ func Has(r pebble.Reader, key []byte) (bool, error) {
 	_, ok, err := GetRow(r, key, func([]byte) (struct{}, error) { return struct{}{}, nil })
 	return ok, err
 }
+
+// Cursor reads many rows with the same prefix byte through one iterator. Keys and values that it returns are valid
+// until its next call.
+type Cursor struct{ it *pebble.Iterator }
+
+// NewCursor returns a cursor, which the caller must close.
+func NewCursor(r pebble.Reader, prefix byte) (*Cursor, error) {
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: []byte{prefix}, UpperBound: []byte{prefix + 1}})
+	return &Cursor{it}, err
+}
+
+// Get returns the value of a row, or nil if it does not exist. If near is true, key must not be less than the key of
+// the previous call, and Get steps forward to it instead of seeking.
+func (c *Cursor) Get(key []byte, near bool) ([]byte, error) {
+	if !near {
+		c.it.SeekGE(key)
+	}
+	for valid := c.it.Valid(); valid; valid = c.it.Next() {
+		switch order := bytes.Compare(c.it.Key(), key); {
+		case order == 0:
+			return c.it.ValueAndErr()
+		case order > 0:
+			return nil, nil
+		}
+	}
+	return nil, c.it.Error()
+}
+
+// KeyFrom returns the first key that is not less than key, or nil if there is none.
+func (c *Cursor) KeyFrom(key []byte) ([]byte, error) {
+	if !c.it.SeekGE(key) {
+		return nil, c.it.Error()
+	}
+	return c.it.Key(), nil
+}
+
+// Close releases the cursor.
+func (c *Cursor) Close() error { return c.it.Close() }

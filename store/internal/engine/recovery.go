@@ -160,6 +160,7 @@ func (s *DB) reopen(cause error) error {
 	s.down = nil
 	s.Lives++
 	s.Changes.Add(2) // invalidate cached reads, because commits may have been lost
+	s.ProviderVersions.changeAll()
 	close(s.recovered)
 	s.recovered = make(chan struct{})
 	s.Metrics.failed.Set(0)

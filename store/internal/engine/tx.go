@@ -21,6 +21,8 @@ type Tx struct {
 	applied []func() // in-memory updates to run after the batch is applied
 	Dead    []uint64 // record IDs that the transaction removes
 	Records []uint64 // IDs of the record rows that the transaction modifies
+
+	providers []peer.ID // providers whose registry entry or extended providers the transaction modifies
 }
 
 // Batch holds uncommitted writes. Reads see these writes on top of the database.
@@ -61,7 +63,14 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	}
 	s.Changes.Add(1)
 	defer s.Changes.Add(1)
-	if err := s.apply(t.Batch.Batch); err != nil {
+	s.RecordLog.add(t.Records)
+	err = s.apply(t.Batch.Batch)
+	// A batch may have been applied even if the disk has failed.
+	s.RecordLog.applied.Store(s.RecordLog.started.Load())
+	for _, id := range t.providers {
+		s.ProviderVersions.change(id)
+	}
+	if err != nil {
 		return 0, err
 	}
 	s.View.Lock()
@@ -97,15 +106,20 @@ func (t *Tx) Delete(key []byte) error {
 	return t.Batch.Delete(key, nil)
 }
 
+// note remembers the record or provider that a modified key belongs to, so that Commit can invalidate caches.
 func (t *Tx) note(key []byte) {
-	if key[0] == rows.PrefixRecord {
+	switch key[0] {
+	case rows.PrefixRecord:
 		id, _ := rows.ParseIDKey(rows.PrefixRecord, key)
 		t.Records = append(t.Records, id)
+	case rows.PrefixProvider, rows.PrefixExtended:
+		t.providers = append(t.providers, rows.PeerOfKey(key))
 	}
 }
 
 // DeletePrefix deletes all rows whose keys have the given prefix.
 func (t *Tx) DeletePrefix(prefix []byte) error {
+	t.note(prefix)
 	return t.Batch.DeleteRange(prefix, rows.KeyEnd(prefix), nil)
 }
 

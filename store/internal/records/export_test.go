@@ -13,13 +13,13 @@ type Lookup = lookup
 
 // FindInRows is Find without the records in memory.
 func FindInRows(s *state.State, mh multihash.Multihash) (values []Value, err error) {
-	err = atOneMoment(s, func(l *lookup, _ int) (bool, error) {
+	err = atOneMoment(s, func(l *lookup) error {
 		l.fix()
 		ids, err := s.Index.Find(s.Index.HashOf(mh))
 		if err == nil {
 			values, err = l.values(nil, ids)
 		}
-		return false, err
+		return err
 	})
 	return values, err
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -18,8 +20,11 @@ type Store struct{ s *state.State }
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Find returns the records that contain a multihash, oldest first. If there are more than 16,384, it returns
-// the oldest 16,384. The result reflects a single point in time during the call. Find never writes.
+// Find returns the records that contain a multihash, oldest first. The result reflects a single point in time
+// during the call. Find never writes. Its cost is linear in the number of records of the multihash.
+//
+// If there are more than 16,384 records, Find returns 16,384 of them. It takes one record from each provider in
+// turn. Within a provider, it takes one for each set of retrieval protocols in turn, starting with the newest.
 func (c *Store) Find(mh multihash.Multihash) ([]Value, error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
@@ -34,28 +39,32 @@ func find(s *state.State, mh multihash.Multihash) ([]Value, error) {
 	}
 	h := s.Index.HashOf(mh)
 	var values []Value
-	err := atOneMoment(s, func(l *lookup, limit int) (more bool, err error) {
-		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, limit); err != nil {
-			return false, err
+	err := atOneMoment(s, func(l *lookup) (err error) {
+		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, 0); err == nil {
+			values, err = l.limitedValues(l.ids)
 		}
-		values, err = l.values(values[:0], l.ids)
-		return limit > 0 && len(l.ids) == limit && len(values) < limit, err
+		return err
 	})
 	if err != nil {
-		s.Metrics.FindErrors.Inc()
-		return nil, fmt.Errorf("find %s: %w", mh, err)
+		return nil, findError(s, mh, err)
 	}
-	return answer(s, values), nil
+	countLookup(s, len(values))
+	return values, nil
 }
 
-// answer updates the hit and miss metrics, and truncates the results to the limit.
-func answer(s *state.State, values []Value) []Value {
-	if len(values) == 0 {
+// findError counts a failed lookup and adds the multihash to its error.
+func findError(s *state.State, mh multihash.Multihash, err error) error {
+	s.Metrics.FindErrors.Inc()
+	return fmt.Errorf("find %s: %w", mh, err)
+}
+
+// countLookup counts a lookup with the given number of results as a hit or a miss.
+func countLookup(s *state.State, results int) {
+	if results == 0 {
 		s.Metrics.Misses.Inc()
 	} else {
 		s.Metrics.Hits.Inc()
 	}
-	return values[:min(len(values), maxFound(s))]
 }
 
 // MaxBatch is the maximum number of multihashes in a call to FindBatch.
@@ -87,17 +96,16 @@ func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	}
 	defer c.s.Exit()
 	answers, hs := make([][]Value, len(mhs)), c.s.Index.HashAll(nil, mhs)
-	err := atOneMoment(c.s, func(l *lookup, limit int) (more bool, err error) {
-		found, err := c.s.Index.FindBatch(hs, limit)
+	err := atOneMoment(c.s, func(l *lookup) error {
+		found, err := c.s.Index.FindBatch(hs, 0)
 		for i := 0; i < len(found) && err == nil; i++ {
-			answers[i], err = l.values(answers[i][:0], found[i])
-			more = more || limit > 0 && len(found[i]) == limit && len(answers[i]) < limit
+			answers[i], err = l.limitedValues(found[i])
 		}
-		return more, err
+		return err
 	})
 	if err == nil {
-		for i := range answers {
-			answers[i] = answer(c.s, answers[i])
+		for _, values := range answers {
+			countLookup(c.s, len(values))
 		}
 		return answers, nil
 	}
@@ -124,8 +132,7 @@ func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxF
 // lookup succeeds.
 const maxFindTries = 4
 
-// atOneMoment calls find, and retries until it has seen a consistent point-in-time view. It passes find the
-// maximum number of records to return, or 0 for no limit.
+// atOneMoment calls find, and retries until it has seen a consistent point-in-time view.
 //
 // The point in time is that of a snapshot of the rows, taken before the index is read. Postings added later are
 // harmless, because either the snapshot does not contain their record ID or their ad is uncommitted. But if an
@@ -134,11 +141,7 @@ const maxFindTries = 4
 //
 // The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid
 // if no row changed between its start and the snapshot, or its end if it needed no snapshot.
-//
-// The index applies the limit to IDs, including those whose removal is not durable yet. If such IDs may have
-// displaced live records, find sets more, and is called again without a limit.
-func atOneMoment(s *state.State, find func(l *lookup, limit int) (more bool, err error)) error {
-	limit := maxFound(s)
+func atOneMoment(s *state.State, find func(l *lookup) error) error {
 	for try := 1; ; try++ {
 		if try == maxFindTries {
 			s.Dead.Hold.RLock()
@@ -149,15 +152,12 @@ func atOneMoment(s *state.State, find func(l *lookup, limit int) (more bool, err
 		if try > 1 {
 			l.fix()
 		}
-		more, err := find(l, limit)
+		err := find(l)
 		whole := l.whole()
 		if err = errors.Join(err, l.close()); err != nil {
 			return err
 		}
-		switch {
-		case more && limit > 0:
-			limit = 0
-		case whole && s.Dead.Epoch.Load() == epoch:
+		if whole && s.Dead.Epoch.Load() == epoch {
 			return nil
 		}
 	}
@@ -210,6 +210,15 @@ func (l *lookup) close() error {
 	return l.snap.Close()
 }
 
+// limitedValues returns the records for the postings of a multihash, up to the limit of Find.
+func (l *lookup) limitedValues(ids []uint64) ([]Value, error) {
+	limit := maxFound(l.s)
+	if len(ids) > min(bulk.MaxFew, limit) {
+		return l.fairValues(ids, limit)
+	}
+	return l.values(nil, ids)
+}
+
 // values resolves record IDs and appends the records to dst, in the order of ids. It skips the IDs of removed
 // records, and appends a record only once even if several IDs refer to it.
 func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
@@ -228,13 +237,28 @@ func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
 		if seen != nil {
 			seen[rec.ID] = true
 		}
-		if p, ok := rows.CutRelayed(rec.ProviderID); ok {
-			dst = append(dst, Value{Provider: p, ContextID: rec.ContextID, Metadata: rec.Metadata, Relayed: true})
-			continue
-		}
-		dst = append(dst, Value{Provider: rec.ProviderID, ContextID: rec.ContextID, Metadata: rec.Metadata, Publisher: rec.Publisher, Pos: rec.Pos})
+		dst = append(dst, valueOf(rec.ProviderID, rec.Publisher, rec.Pos, rec.ContextID, rec.Metadata))
 	}
 	return dst, nil
+}
+
+// valueOf returns the lookup result for a record. provider may be the pseudo peer ID of relayed records.
+func valueOf(provider, publisher peer.ID, pos rows.Position, contextID, metadata []byte) Value {
+	if p, ok := rows.CutRelayed(provider); ok {
+		return Value{Provider: p, ContextID: contextID, Metadata: metadata, Relayed: true}
+	}
+	return Value{Provider: provider, ContextID: contextID, Metadata: metadata, Publisher: publisher, Pos: pos}
+}
+
+// peersOf resolves the peer numbers of a record's provider and publisher. A relayed record has no publisher.
+func peersOf(s *state.State, r engine.Reader, providerNumber, publisherNumber uint32) (provider, publisher peer.ID, err error) {
+	if provider, err = s.Peers.Name(r, providerNumber); err != nil {
+		return "", "", err
+	}
+	if _, relayed := rows.CutRelayed(provider); !relayed {
+		publisher, err = s.Peers.Name(r, publisherNumber)
+	}
+	return provider, publisher, err
 }
 
 // held resolves a posting's ID to its record. It returns nil if the record has been removed or has no metadata.
@@ -254,13 +278,8 @@ func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 		return nil, err
 	}
 	rec := &state.CachedRecord{ID: recID, Record: row}
-	if rec.ProviderID, err = l.s.Peers.Name(l.rows(), row.Provider); err != nil {
+	if rec.ProviderID, rec.Publisher, err = peersOf(l.s, l.rows(), row.Provider, row.Writer); err != nil {
 		return nil, err
-	}
-	if _, relayed := rows.CutRelayed(rec.ProviderID); !relayed {
-		if rec.Publisher, err = l.s.Peers.Name(l.rows(), row.Writer); err != nil {
-			return nil, err
-		}
 	}
 	if recID == id {
 		l.s.Keep(rec, l.changes)

@@ -137,15 +137,15 @@ func TestFindFollowsABoundedNumberOfRecords(t *testing.T) {
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), "m"), storetest.Content, storetest.MH(1))
 	}
 	values, err := records.On(s).Find(storetest.MH(1))
-	if err != nil || len(values) != maxFound || string(values[0].ContextID) != "0" {
-		t.Fatalf("found %d records, %v; want the %d oldest", len(values), err, maxFound)
+	if err != nil || len(values) != maxFound || string(values[0].ContextID) != fmt.Sprint(over) {
+		t.Fatalf("found %d records, %v; want the %d newest", len(values), err, maxFound)
 	}
 	for i := range over {
-		storetest.Write(t, s, c.Next(fmt.Sprint(i), ""), storetest.Removal)
+		storetest.Write(t, s, c.Next(fmt.Sprint(maxFound+i), ""), storetest.Removal)
 	}
 	storetest.Must(t, s.Sync())
 	values, err = records.On(s).Find(storetest.MH(1))
-	if err != nil || len(values) != maxFound || string(values[maxFound-1].ContextID) != fmt.Sprint(maxFound+over-1) {
+	if err != nil || len(values) != maxFound || string(values[0].ContextID) != "0" {
 		t.Fatalf("found %d records after removals, %v", len(values), err)
 	}
 }
@@ -253,13 +253,13 @@ func TestFindBatchAnswersAsFind(t *testing.T) {
 func TestFindUnderEndlessRemovals(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	tries := 0
-	err := records.AtOneMoment(s, func(*records.Lookup, int) (bool, error) {
+	err := records.AtOneMoment(s, func(*records.Lookup) error {
 		if tries++; tries < records.MaxFindTries {
 			s.Dead.Epoch.Add(1) // as if one had become dead
 		} else if s.Dead.Hold.TryLock() {
 			t.Error("the last try does not hold up what it depends on")
 		}
-		return false, nil
+		return nil
 	})
 	if err != nil || tries != records.MaxFindTries {
 		t.Errorf("%d tries, %v", tries, err)

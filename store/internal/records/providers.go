@@ -3,6 +3,7 @@ package records
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -18,10 +19,11 @@ func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
 		u.Time = now
 	}
 	pub, pos := c.Ad.Publisher, c.Ad.Pos
-	w, _, err := engine.Get[rows.Provider](c.Batch, c.Ad.Provider)
+	w, known, err := engine.Get[rows.Provider](c.Batch, c.Ad.Provider)
 	if err != nil {
 		return err
 	}
+	oldPublisher, oldAddrs := w.Last.Publisher, w.Addrs
 	if w.Last.Accepts(pub, pos, c.Again) {
 		w.Last.Publisher, w.Last.Pos = pub, pos
 		w.LastAd, w.LastAdTime = c.Ad.Ad, u.Time
@@ -36,7 +38,13 @@ func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
 		w.AddrsFrom.Note(pub, pos)
 	}
 	w.AddrsFrom.Prune(c.Passed)
-	if err := c.Put(c.Ad.Provider, &w); err != nil {
+	if known && w.Last.Publisher == oldPublisher && slices.Equal(w.Addrs, oldAddrs) {
+		// Most ads do not change the ProviderView. Writing to the batch directly keeps cached views valid.
+		err = c.Batch.Set(rows.Key(&w, c.Ad.Provider), rows.Encode(&w), nil)
+	} else {
+		err = c.Put(c.Ad.Provider, &w)
+	}
+	if err != nil {
 		return err
 	}
 	if len(u.PublisherAddrs) > 0 {
@@ -149,6 +157,14 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 		}
 		if err := t.Set(key, rows.Encode(&row)); err != nil {
 			return err
+		}
+		// Summaries depend on a context's extended providers, but only notice modified records.
+		id, err := recordID(t, p.ID, set.ContextID)
+		if err != nil {
+			return err
+		}
+		if id != 0 {
+			t.Records = append(t.Records, id)
 		}
 	}
 	return nil

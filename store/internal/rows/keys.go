@@ -147,6 +147,9 @@ func ParsePeerKey(prefix byte, k []byte) (peer.ID, error) {
 	return p, c.keyEnd()
 }
 
+// PeerOfKey returns the peer ID that follows the prefix of a key. It ignores the remaining components.
+func PeerOfKey(k []byte) peer.ID { return keyReader(k[0], k).peerPart() }
+
 func ParsePeerPosKey(prefix byte, k []byte) (peer.ID, Position, error) {
 	c := keyReader(prefix, k)
 	p, pos := c.peerPart(), Position(c.uintPart(8))

@@ -68,6 +68,35 @@ func DecodeRecord(id uint64, b []byte) (w Record, err error) {
 	return w, err
 }
 
+// RecordHead holds the leading fields of a record row, which are all that lookups need. Writer, Pos and Metadata are
+// zero if the record has no metadata.
+type RecordHead struct {
+	Provider, Writer    uint32
+	Pos                 Position
+	ContextID, Metadata []byte
+	HasOwn              bool // Record.Own is present
+}
+
+// DecodeRecordHead is a faster DecodeRecord for scans. The result aliases b, and the rest of the row is not validated.
+func DecodeRecordHead(b []byte) (w RecordHead, err error) {
+	c := codec{b: b, reading: true}
+	var f byte
+	c.byte(&f)
+	c.need(f&recordFlag != 0)
+	c.number(&w.Provider)
+	w.ContextID = c.take(c.length(0, MaxContextIDBytes))
+	if f&recordHeld != 0 {
+		c.number(&w.Writer)
+		c.pos(&w.Pos)
+		w.Metadata = c.take(c.length(0, MaxMetadataBytes))
+	}
+	w.HasOwn = f&recordOwn != 0
+	if c.bad {
+		return RecordHead{}, fmt.Errorf("decode record: %w", ErrCorrupt)
+	}
+	return w, nil
+}
+
 func (w *Record) fields(c *codec) {
 	f := w.flags()
 	c.byte(&f)

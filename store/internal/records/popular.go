@@ -1,0 +1,294 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/state"
+	"github.com/signpost-index/signpost/store/postings"
+)
+
+// Lookups implements bulk.Lookups. It caches a summary for each recently requested popular multihash.
+//
+// Writers never update a summary. They count the postings of cached multihashes (engine.Watches), and log the IDs of
+// all modified records (engine.RecordLog). Each lookup checks both, and updates the summary if necessary. Writing an
+// ad therefore costs the same whether or not it contains a popular multihash, and takes effect immediately.
+type Lookups struct {
+	s *state.State
+
+	mu      sync.Mutex
+	entries *simplelru.LRU[postings.Hash, *popularEntry]
+	bytes   int64 // sum of the entries' bytes
+}
+
+const (
+	// popularMemoryShare limits the cache to this fraction of Config.MemoryBytes. With the default, that is half a
+	// million records. A single larger summary is still cached, until another multihash is looked up.
+	popularMemoryShare = 16
+	// entryBytes is charged for each entry in addition to its summary. It also bounds the number of watched hashes.
+	entryBytes = 4 << 10
+)
+
+// popularEntry is the cache entry of one multihash.
+type popularEntry struct {
+	watch    engine.Watch
+	evicted  atomic.Bool
+	bytes    int64         // guarded by Lookups.mu
+	updating chan struct{} // holds a value while a lookup updates the entry
+	updates  atomic.Uint64 // number of updates started
+	cached   atomic.Pointer[cachedSummary]
+}
+
+// cachedSummary is a summary with the information needed to check that it is still valid.
+type cachedSummary struct {
+	*summary
+	update  uint64        // value of popularEntry.updates for the update that made it
+	life    uint64        // value of DB.Lives
+	puts    uint64        // value of Watch.Puts before the postings were read
+	checked atomic.Uint64 // position in the record log below which all modifications are reflected
+}
+
+// NewLookups returns a Lookups with an empty cache.
+func NewLookups(s *state.State) *Lookups {
+	c := &Lookups{s: s}
+	c.entries, _ = simplelru.NewLRU(math.MaxInt, func(_ postings.Hash, e *popularEntry) { // fails only for a size below 1
+		e.evicted.Store(true)
+		s.Watches.Remove(&e.watch)
+		c.bytes -= e.bytes
+	})
+	return c
+}
+
+// ProviderVersion implements bulk.Lookups.
+func (c *Lookups) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
+
+// ProviderChanged implements bulk.Lookups.
+func (c *Lookups) ProviderChanged(id peer.ID, version uint64) bool {
+	return c.s.ProviderVersions.ChangedSince(id, version)
+}
+
+// FindFew implements bulk.Lookups.
+func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool, err error) {
+	s := c.s
+	if err := s.Enter(); err != nil {
+		return nil, false, err
+	}
+	defer s.Exit()
+	if CheckMultihash(mh) != nil {
+		return nil, false, nil
+	}
+	h := s.Index.HashOf(mh)
+	if s.Watches.Has(&h) {
+		return nil, true, nil
+	}
+	err = atOneMoment(s, func(l *lookup) (err error) {
+		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, bulk.MaxFew+1); err != nil {
+			return err
+		}
+		if popular = len(l.ids) > bulk.MaxFew; !popular {
+			values, err = l.values(values[:0], l.ids)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, false, findError(s, mh, err)
+	}
+	if popular {
+		c.entry(h) // makes the next call cheaper
+		return nil, true, nil
+	}
+	countLookup(s, len(values))
+	return values, false, nil
+}
+
+// FindPopular implements bulk.Lookups.
+func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (bulk.Popular[Value], error) {
+	s := c.s
+	if err := s.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.Exit()
+	// A provider leaves this set after its records have been deleted, so it must be loaded before the summary.
+	removed := *s.Peers.Removed.Load()
+	m, err := c.summaryOf(ctx, c.entry(s.Index.HashOf(mh)))
+	if err != nil && ctx.Err() != nil {
+		return nil, err
+	}
+	if err != nil {
+		return nil, findError(s, mh, err)
+	}
+	groups := m.groups
+	if len(removed) > 0 {
+		groups = nil
+		for i, key := range m.keys {
+			if !removed[key.provider] {
+				groups = append(groups, m.groups[i])
+			}
+		}
+	}
+	countLookup(s, len(groups))
+	return popularRecords{s, groups}, nil
+}
+
+// entry returns the cache entry for h, adding an empty one if necessary.
+func (c *Lookups) entry(h postings.Hash) *popularEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e, ok := c.entries.Get(h)
+	if !ok {
+		e = &popularEntry{watch: engine.Watch{Hash: h}, updating: make(chan struct{}, 1)}
+		c.s.Watches.Add(&e.watch)
+		c.entries.Add(h, e)
+		c.charge(e, entryBytes)
+	}
+	return e
+}
+
+// charge sets the size of an entry, and evicts the least recently used entries if the cache is too large. The caller
+// must hold c.mu.
+func (c *Lookups) charge(e *popularEntry, bytes int64) {
+	c.bytes += bytes - e.bytes
+	e.bytes = bytes
+	for c.bytes > c.s.Config.MemoryBytes/popularMemoryShare && c.entries.Len() > 1 {
+		c.entries.RemoveOldest()
+	}
+}
+
+// summaryOf returns a summary that reflects all changes that completed before the call.
+func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, error) {
+	updatesBefore := e.updates.Load()
+	if m := e.cached.Load(); c.isCurrent(e, m) {
+		return m.summary, nil
+	}
+	select {
+	case e.updating <- struct{}{}:
+		defer func() { <-e.updating }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	old := e.cached.Load()
+	if old != nil && old.update > updatesBefore || c.isCurrent(e, old) {
+		return old.summary, nil
+	}
+	m, err := c.update(e, old)
+	e.cached.Store(m)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case e.evicted.Load():
+	case err != nil || len(m.ids) <= bulk.MaxFew:
+		c.entries.Remove(e.watch.Hash)
+	default:
+		c.entries.Get(e.watch.Hash) // marks it as recently used
+		c.charge(e, entryBytes+m.bytes())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.summary, nil
+}
+
+// isCurrent reports whether nothing that m depends on has changed.
+func (c *Lookups) isCurrent(e *popularEntry, m *cachedSummary) bool {
+	if m == nil || m.life != c.s.Lives || m.puts != e.watch.Puts.Load() || e.evicted.Load() {
+		return false
+	}
+	applied := c.s.RecordLog.Applied()
+	modified, complete := c.modifiedSince(m)
+	if len(modified) > 0 || !complete {
+		return false
+	}
+	m.checked.Store(applied) // if concurrent calls move it backward, some IDs are merely checked twice
+	return true
+}
+
+// modifiedSince returns the modified rows that m depends on. complete is false if the log has dropped some.
+func (c *Lookups) modifiedSince(m *cachedSummary) (ids []uint64, complete bool) {
+	complete = c.s.RecordLog.Since(m.checked.Load(), func(id uint64) {
+		if m.dependsOn(id) {
+			ids = append(ids, id)
+		}
+	})
+	return ids, complete
+}
+
+// update makes a new summary, reusing what is still valid of old, which may be nil.
+func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary, err error) {
+	s := c.s
+	next := &cachedSummary{update: e.updates.Add(1), life: s.Lives}
+	// The snapshot contains all modifications below this position, and possibly later ones, which the next update reads
+	// again.
+	next.checked.Store(s.RecordLog.Applied())
+	snap, ids, err := c.snapshotAndPostings(e, next)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, snap.Close()) }()
+
+	base := new(summary)
+	var modified []uint64
+	if old != nil && old.life == s.Lives {
+		var complete bool
+		if modified, complete = c.modifiedSince(old); complete {
+			base = old.summary
+		}
+	}
+	if next.summary, err = base.update(s, snap, ids, modified); err != nil {
+		return nil, err
+	}
+	return next, nil
+}
+
+// snapshotAndPostings takes a snapshot of the rows, and then reads the postings. It sets next.puts. Like atOneMoment, it
+// starts over if IDs become dead in between.
+func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (*engine.Snapshot, []uint64, error) {
+	s := c.s
+	for try := 1; ; try++ {
+		if try == maxFindTries {
+			s.Dead.Hold.RLock()
+			defer s.Dead.Hold.RUnlock()
+		}
+		epoch := s.Dead.Epoch.Load()
+		snap := s.Rows.NewSnapshot()
+		next.puts = e.watch.Puts.Load()
+		ids, err := s.Index.Find(e.watch.Hash)
+		if err == nil && s.Dead.Epoch.Load() == epoch {
+			return snap, ids, nil
+		}
+		if err = errors.Join(err, snap.Close()); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// popularRecords implements bulk.Popular.
+type popularRecords struct {
+	s      *state.State
+	groups []bulk.Group[Value]
+}
+
+func (p popularRecords) Groups() []bulk.Group[Value] { return p.groups }
+
+func (p popularRecords) Read(refs []bulk.Ref) ([]*Value, error) {
+	if err := p.s.Enter(); err != nil {
+		return nil, err
+	}
+	defer p.s.Exit()
+	values, err := readRefs(p.s, p.s.Rows, refs)
+	if err != nil {
+		p.s.Metrics.FindErrors.Inc()
+		return nil, fmt.Errorf("read %d records: %w", len(refs), err)
+	}
+	return values, nil
+}

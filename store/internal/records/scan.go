@@ -1,0 +1,272 @@
+package records
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+	"github.com/signpost-index/signpost/store/postings"
+)
+
+// recordCursor reads record rows in ascending order of ID. With many rows, this is about ten times faster than point
+// reads. A long scan shares the CPUs with ingest and compactions, so that it does not delay other lookups.
+type recordCursor struct {
+	rows *engine.Cursor
+	turn postings.Turn
+	read int
+	last uint64
+	key  [9]byte
+}
+
+const (
+	// rowsPerTurn is the number of rows that a cursor reads per unit of work. Shorter scans never wait for a turn.
+	rowsPerTurn = 1024
+	// nearIDs is the largest distance between IDs at which stepping is faster than seeking.
+	nearIDs = 3
+)
+
+func newRecordCursor(s *state.State, r engine.Reader) (*recordCursor, error) {
+	cursor, err := engine.NewCursor(r, rows.PrefixRecord)
+	return &recordCursor{rows: cursor, turn: s.Index.Turn(), key: [9]byte{rows.PrefixRecord}}, err
+}
+
+// row returns the row with a record ID, or nil if there is none. The result is valid until the next call.
+func (c *recordCursor) row(id uint64) ([]byte, error) {
+	c.read++
+	if c.read%rowsPerTurn == 0 {
+		c.turn.Take()
+	}
+	near := c.last != 0 && id-c.last <= nearIDs
+	c.last = id
+	binary.BigEndian.PutUint64(c.key[1:], id)
+	return c.rows.Get(c.key[:], near)
+}
+
+// head returns the leading fields of a record, or the zero RecordHead if there is no such record.
+func (c *recordCursor) head(id uint64) (rows.RecordHead, error) {
+	row, err := c.row(id)
+	if err != nil || row == nil {
+		return rows.RecordHead{}, err
+	}
+	return rows.DecodeRecordHead(row)
+}
+
+func (c *recordCursor) close() error {
+	c.turn.End()
+	return c.rows.Close()
+}
+
+// scan resolves postings to records, and divides the records into groups.
+type scan struct {
+	s        *state.State
+	r        engine.Reader
+	extended *engine.Cursor
+
+	forwards []forward
+	keys     []groupKey // in order of discovery
+	refs     map[groupKey]*[]bulk.Ref
+
+	contextual map[uint32]peer.ID // by provider number: its ID if it has contextual extended providers, otherwise empty
+	left       int                // number of rows that remain to be read, including the current one
+	protocols  []byte
+	lastKey    groupKey // consecutive records usually belong to the same group
+	lastRefs   *[]bulk.Ref
+	lastPeer   peer.ID // contextual[lastKey.provider]
+}
+
+// scanRecords reads the records that the postings with the given ascending IDs refer to. Like lookup.held, it skips
+// removed generations and records without metadata.
+func scanRecords(s *state.State, r engine.Reader, ids []uint64) (*scan, error) {
+	sc := &scan{s: s, r: r, refs: make(map[groupKey]*[]bulk.Ref), contextual: make(map[uint32]peer.ID)}
+	var err error
+	if sc.extended, err = engine.NewCursor(r, rows.PrefixExtended); err != nil {
+		return nil, err
+	}
+	if err = sc.each(ids, sc.addPosting); err == nil && len(sc.forwards) > 0 {
+		targets := make([]uint64, len(sc.forwards))
+		for i, f := range sc.forwards {
+			targets[i] = f.record
+		}
+		err = sc.each(sortedSet(targets), sc.addTarget)
+	}
+	return sc, errors.Join(err, sc.extended.Close())
+}
+
+// each calls fn with the row of each ID, which is nil if it does not exist.
+func (sc *scan) each(ids []uint64, fn func(id uint64, row []byte) error) error {
+	cursor, err := newRecordCursor(sc.s, sc.r)
+	if err != nil {
+		return err
+	}
+	for i, id := range ids {
+		sc.left = len(ids) - i
+		row, err := cursor.row(id)
+		if err == nil {
+			err = fn(id, row)
+		}
+		if err != nil {
+			return errors.Join(fmt.Errorf("record %d: %w", id, err), cursor.close())
+		}
+	}
+	return cursor.close()
+}
+
+func (sc *scan) addPosting(id uint64, row []byte) error {
+	if row == nil {
+		return nil
+	}
+	if rows.IsForward(row) {
+		record, err := rows.DecodeForward(row)
+		sc.forwards = append(sc.forwards, forward{id, record})
+		return err
+	}
+	head, err := rows.DecodeRecordHead(row)
+	if err != nil || !head.HasOwn { // the row can outlive the generation that used the record's own ID
+		return err
+	}
+	return sc.add(id, &head)
+}
+
+func (sc *scan) addTarget(id uint64, row []byte) error {
+	head, err := rows.DecodeRecordHead(row) // fails for a missing row
+	if err != nil {
+		return err
+	}
+	return sc.add(id, &head)
+}
+
+// add adds a record to its group, unless it has no metadata.
+func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
+	if head.Pos == 0 {
+		return nil
+	}
+	key := groupKey{provider: head.Provider, publisher: head.Writer, protocols: sc.lastKey.protocols}
+	sc.protocols = appendProtocols(sc.protocols[:0], head.Metadata)
+	if string(sc.protocols) != key.protocols {
+		key.protocols = string(sc.protocols)
+	}
+	if key.provider != sc.lastKey.provider {
+		if sc.lastPeer, err = sc.withContextual(key.provider); err != nil {
+			return err
+		}
+	}
+	if sc.lastPeer != "" && len(head.ContextID) > 0 {
+		if key.extended, err = sc.hashExtended(sc.lastPeer, head.ContextID); err != nil {
+			return err
+		}
+	}
+	if key != sc.lastKey {
+		sc.lastKey = key
+		sc.lastRefs = sc.refs[key]
+		if sc.lastRefs == nil {
+			sc.lastRefs = new([]bulk.Ref)
+			sc.refs[key] = sc.lastRefs
+			sc.keys = append(sc.keys, key)
+		}
+	}
+	if refs := *sc.lastRefs; len(refs) == cap(refs) {
+		// Grow much faster than append would, because copying takes a significant part of a long scan.
+		*sc.lastRefs = slices.Grow(refs, min(3*len(refs), sc.left))
+	}
+	*sc.lastRefs = append(*sc.lastRefs, bulk.Ref{
+		ID:       id,
+		Pos:      uint64(head.Pos),
+		Context:  bulk.Fingerprint(head.ContextID),
+		Metadata: bulk.Fingerprint(head.Metadata),
+	})
+	return nil
+}
+
+// take removes a group from the scan, and returns its records sorted by newestFirst.
+func (sc *scan) take(key groupKey) []bulk.Ref {
+	found := sc.refs[key]
+	if found == nil {
+		return nil
+	}
+	delete(sc.refs, key)
+	slices.Reverse(*found)
+	sortNearlySorted(*found)
+	refs := slices.Compact(*found)
+	if cap(refs) > len(refs)+len(refs)/4 {
+		return slices.Clone(refs)
+	}
+	return refs
+}
+
+// sortNearlySorted sorts refs by newestFirst. Record IDs are allocated almost in the order of the ads, so an insertion
+// sort is usually several times faster than a general one. It falls back to the latter if there is more disorder.
+func sortNearlySorted(refs []bulk.Ref) {
+	movesLeft := 32 * len(refs)
+	for i := 1; i < len(refs); i++ {
+		ref := refs[i]
+		j := i
+		for ; j > 0 && newestFirst(ref, refs[j-1]) < 0; j-- {
+			refs[j] = refs[j-1]
+		}
+		refs[j] = ref
+		movesLeft -= i - j
+		if movesLeft < 0 {
+			slices.SortFunc(refs, newestFirst)
+			return
+		}
+	}
+}
+
+// withContextual returns the ID of a provider if any of its contexts has extended providers, and otherwise "".
+func (sc *scan) withContextual(number uint32) (peer.ID, error) {
+	id, ok := sc.contextual[number]
+	if ok {
+		return id, nil
+	}
+	id, err := sc.s.Peers.Name(sc.r, number)
+	if err != nil {
+		return "", err
+	}
+	prefix := rows.PeerKey(rows.PrefixExtended, id)
+	key, err := sc.extended.KeyFrom(append(prefix, 1)) // skips the chain-level set, whose context ID has length 0
+	if !bytes.HasPrefix(key, prefix) {
+		id = ""
+	}
+	sc.contextual[number] = id
+	return id, err
+}
+
+var extendedSeed = maphash.MakeSeed()
+
+// hashExtended returns a hash of the extended providers of a context, or 0 if it has none. Of their metadata, the hash
+// covers only the protocols.
+func (sc *scan) hashExtended(provider peer.ID, contextID []byte) (uint64, error) {
+	row, err := sc.extended.Get(rows.ContextKey(rows.PrefixExtended, provider, contextID), false)
+	if err != nil || row == nil {
+		return 0, err
+	}
+	w, err := rows.Decode[rows.Extended](row)
+	if err != nil || !w.Held() {
+		return 0, err
+	}
+	for i := range w.Set.Providers {
+		if x := &w.Set.Providers[i]; len(x.Metadata) > 0 {
+			x.Metadata = appendProtocols([]byte{0}, x.Metadata) // never empty, which would mean the record's metadata
+		}
+	}
+	return maphash.Bytes(extendedSeed, rows.Encode(&rows.Extended{Set: w.Set})) | 1, nil
+}
+
+// appendProtocols appends the codes of the protocols in md to dst.
+func appendProtocols(dst, md []byte) []byte {
+	protocols, _ := metadata.Parse(md)
+	for _, p := range protocols {
+		dst = binary.AppendUvarint(dst, uint64(p.Code))
+	}
+	return dst
+}
