@@ -1,7 +1,6 @@
 package indexer
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -18,148 +17,88 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/store"
 )
 
 // localFinder answers from this node's store. It never writes.
-type localFinder struct{ ix *Indexer }
+type localFinder struct {
+	ix *Indexer
+	// forRelay restricts lookups to relayed records. The policy does not apply to them, because storetheindex has its own.
+	forRelay bool
+}
 
-// Finder is the node as a find.Finder.
-func (ix *Indexer) Finder() find.Finder { return localFinder{ix} }
+// Finder returns the node as a find.Finder.
+func (ix *Indexer) Finder() find.Finder { return localFinder{ix: ix} }
 
-// Find yields for each record that has mh its provider, then its extended providers.
-// Records of providers that are unknown, not allowed or inactive are left out. The relay's
-// are of providers that are unknown here, and of these only those not allowed are left out.
-// Nothing found is an error where postings were lost, and everywhere until a restored indexer has
-// caught up.
-func (f localFinder) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
-	return func(yield func(find.ProviderResult, error) bool) {
-		found := false
-		values, err := f.ix.store.Find(mh)
-		if errors.Is(err, store.ErrLost) {
-			err = undecided("postings lost to damage")
+// Find yields the results of Select for a query without restrictions.
+func (f localFinder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+	return selection.All(ctx, f, mh)
+}
+
+// Selects implements selection.Source.
+func (f localFinder) Selects(other any) bool { return other == any(f) }
+
+// Select implements selection.Source. For each visible record that contains mh, it yields the record's provider and then
+// its extended providers. It uses q only if the multihash is popular.
+//
+// Finding nothing is an error where postings were lost, and everywhere until a restored indexer has caught up.
+func (f localFinder) Select(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
+) (omitted selection.Omitted, err error) {
+	found := false
+	values, popular, err := f.ix.records.FindFew(mh)
+	switch {
+	case err != nil:
+	case !popular:
+		found, err = f.yieldAll(values, yield)
+	case q.AllOrNothing:
+		return selection.Truncated, nil
+	default:
+		var results []find.ProviderResult
+		results, omitted, err = f.selectPopular(ctx, mh, q)
+		found = len(results) > 0 || omitted != selection.Nothing
+		for _, r := range results {
+			if !yield(r) {
+				break
+			}
 		}
+	}
+	if errors.Is(err, store.ErrLost) {
+		err = undecided("postings lost to damage")
+	}
+	if err == nil && !found && !f.forRelay {
+		err = f.ix.restored.miss()
+	}
+	return omitted, err
+}
+
+// yieldAll yields the results of all visible records, and reports whether there were any.
+func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResult) bool) (found bool, err error) {
+	var origin recordOrigin
+	var buffer [4]find.ProviderResult
+	for i := range values {
+		v := &values[i]
+		if i == 0 || v.Provider != values[i-1].Provider || v.Relayed != values[i-1].Relayed {
+			if origin, err = f.originOf(v); err != nil {
+				return found, err
+			}
+		}
+		if !origin.visible {
+			continue
+		}
+		found = true
+		results, err := f.appendResults(buffer[:0], v, origin)
 		if err != nil {
-			yield(find.ProviderResult{}, err)
-			return
+			return found, err
 		}
-		var by seenProvider
-		for n, v := range values {
-			if n == 0 || v.Provider != values[n-1].Provider {
-				if by, err = f.provider(v.Provider); err != nil {
-					yield(find.ProviderResult{}, err)
-					return
-				}
-			}
-			shown, chain := by.view.Known && !f.ix.hidden(v.Provider, by.view.Publisher), by.view.Chain
-			if v.Relayed {
-				// Which extended providers there are, only storetheindex knows.
-				shown, chain = f.ix.policy.Load().allowed(v.Provider), nil
-			}
-			if !shown {
-				continue
-			}
-			found = true
-			var contextual *store.ExtendedSet
-			if len(v.ContextID) > 0 && by.view.Contextual && !v.Relayed {
-				if _, contextual, err = f.ix.store.Extended(v.Provider, v.ContextID); err != nil {
-					yield(find.ProviderResult{}, err)
-					return
-				}
-			}
-			for _, r := range expand(v, by.info, chain, contextual, f.ix.store.PlaceOf, f.ix.shown) {
-				if !yield(r, nil) {
-					return
-				}
-			}
-		}
-		if !found {
-			if err := f.ix.restored.miss(); err != nil {
-				yield(find.ProviderResult{}, err)
+		for _, r := range results {
+			if !yield(r) {
+				return found, nil
 			}
 		}
 	}
-}
-
-// maxSeenProviders is of how many providers it is remembered what answers say of
-// them.
-const maxSeenProviders = 4096
-
-// seenProvider is what answers say of a provider, as long as the store does not change.
-type seenProvider struct {
-	changes uint64
-	view    store.ProviderView
-	info    *peer.AddrInfo // not to be changed
-}
-
-// provider returns what the registry says of a provider. While nothing changes it is read once.
-func (f localFinder) provider(id peer.ID) (seenProvider, error) {
-	changes := f.ix.store.Changes() // before it is read
-	if seen, ok := f.ix.seenProviders.Get(id); ok && seen.changes == changes {
-		return seen, nil
-	}
-	view, err := f.ix.store.ProviderView(id)
-	if err != nil {
-		return seenProvider{}, err
-	}
-	seen := seenProvider{changes, view, &peer.AddrInfo{ID: id, Addrs: f.ix.shown(view.Addrs)}}
-	f.ix.seenProviders.Add(id, seen)
-	return seen, nil
-}
-
-// expand turns one index value into results: the provider itself, then the
-// extended providers of the context, then, unless the context overrides them,
-// those of the chain. An entry for the provider itself is shown only if it
-// brings other metadata.
-func expand(v store.Value, info *peer.AddrInfo, chain, contextual *store.ExtendedSet,
-	placeOf func(peer.ID, store.Position) store.Place, shown func([]string) []multiaddr.Multiaddr) []find.ProviderResult {
-	at := placeOf(v.Publisher, v.Pos)
-	results := []find.ProviderResult{{
-		ContextID: v.ContextID, Metadata: v.Metadata, Position: positionOf(at, false),
-		Provider: info,
-	}}
-	add := func(set *store.ExtendedSet) {
-		// All that is newer than what a node knows of a chain is above all of that: so
-		// the newer of both ads tells which node knows more.
-		newer := placeOf(set.Publisher, set.Pos)
-		switch {
-		case newer.Chain != at.Chain || newer.Height == 0:
-			newer = store.Place{}
-		case newer.Height < at.Height:
-			newer = at
-		}
-		for _, x := range set.Providers {
-			if x.ID == v.Provider && (len(x.Metadata) == 0 || bytes.Equal(x.Metadata, v.Metadata)) {
-				continue
-			}
-			md := x.Metadata
-			if len(md) == 0 {
-				md = v.Metadata
-			}
-			at := &peer.AddrInfo{ID: x.ID, Addrs: shown(x.Addrs)}
-			if x.ID == v.Provider && len(x.Addrs) == 0 {
-				at = info // those of its own advertisement
-			}
-			results = append(results, find.ProviderResult{ContextID: v.ContextID, Metadata: md, Position: positionOf(newer, true), Provider: at})
-		}
-	}
-	if contextual != nil {
-		add(contextual)
-		if contextual.Override {
-			return results
-		}
-	}
-	if chain != nil {
-		add(chain)
-	}
-	return results
-}
-
-func positionOf(at store.Place, extended bool) find.Position {
-	if at.Height == 0 {
-		return find.Position{}
-	}
-	return find.Position{Chain: at.Chain, Height: at.Height, Extended: extended}
+	return found, nil
 }
 
 // shown are the addresses of a provider that clients can dial, maybe none.

@@ -55,6 +55,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -190,8 +191,10 @@ type Indexer struct {
 	inventory *inventory
 	covered   memo.Last[struct{}, covered]
 	reported  checkpointHistory
-	// seenProviders are those that lookups met lately.
-	seenProviders *lru.Cache[peer.ID, seenProvider]
+	// records finds the records of multihashes in the store.
+	records bulk.Lookups[store.Value]
+	// seenProviders caches the registry entries that lookups have read recently.
+	seenProviders *lru.Cache[peer.ID, *seenProvider]
 	extendedPeers memo.Last[struct{}, extendedPeers]
 	jobs          *storeJobs
 	checkpoints   *checkpoints
@@ -231,7 +234,7 @@ func Open(cfg Config) (*Indexer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
 	}
-	seenProviders, _ := lru.New[peer.ID, seenProvider](maxSeenProviders) // fails for sizes below 1 only
+	seenProviders, _ := lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails for sizes below 1 only
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
 		seenProviders: seenProviders,
@@ -267,6 +270,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.store = st
+	ix.records = bulk.NewLookups(st).(bulk.Lookups[store.Value])
 	ix.jobs = newStoreJobs(st, ix.log)
 	ix.checkpoints = openCheckpoints(ix)
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.close)

@@ -554,7 +554,9 @@ func TestExpansionFollowsTheContract(t *testing.T) {
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) {
 			var got []string
-			for _, r := range expand(v, &peer.AddrInfo{ID: v.Provider}, tc.chain, tc.contextual, func(peer.ID, store.Position) store.Place { return store.Place{} }, httpath.Parse) {
+			info := &peer.AddrInfo{ID: v.Provider}
+			noPlace := func(peer.ID, store.Position) store.Place { return store.Place{} }
+			for _, r := range expand(nil, &v, info, parseExtended(tc.chain, httpath.Parse), parseExtended(tc.contextual, httpath.Parse), noPlace) {
 				got = append(got, string(r.Provider.ID)+"/"+string(r.Metadata))
 			}
 			if diff := cmp.Diff(tc.want, got); diff != "" {

@@ -226,6 +226,7 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 	if returned { // while it was being removed
 		e.st.Phase, e.st.Contact, e.st.Silent, b.changed[id] = store.PhaseReturning, contact, 0, true
 	}
+	b.showFailing(id, e)
 	b.showPhases()
 	b.mu.Unlock()
 	if !returned {

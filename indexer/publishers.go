@@ -60,6 +60,8 @@ type publisherBook struct {
 	wake    chan struct{} // capacity 1: look again
 
 	inactive atomic.Pointer[map[peer.ID]bool] // never nil once opened
+	// failing is the set of publishers that did not respond to the last attempt. Lookups read it without mu.
+	failing sync.Map
 
 	mu      sync.Mutex
 	entries map[peer.ID]*publisherEntry
@@ -106,8 +108,10 @@ func (b *publisherBook) load() error {
 	defer b.mu.Unlock()
 	now := b.now()
 	b.entries = make(map[peer.ID]*publisherEntry, len(states))
+	b.failing.Clear()
 	for id, st := range states {
 		b.entries[id] = &publisherEntry{st: resumed(st, now)}
+		b.showFailing(id, b.entries[id])
 	}
 	for _, a := range announces {
 		if e := b.entries[a.Publisher]; e != nil {
@@ -146,6 +150,7 @@ func (b *publisherBook) reached(id peer.ID, err error) {
 		e.failures++
 		e.st = unreached(e.st, b.cfg.of(e.st), b.well, now)
 		b.changed[id] = true
+		b.showFailing(id, e)
 	}
 	b.mu.Unlock()
 	wait.Wake(b.wake)
@@ -158,6 +163,7 @@ func (b *publisherBook) heard(id peer.ID, e *publisherEntry, now time.Time) {
 	e.announcedAt = time.Time{}
 	e.st.Contact, e.st.Silent = now, 0
 	b.changed[id] = true
+	b.showFailing(id, e)
 	switch e.st.Phase {
 	case store.PhaseInactive:
 		e.st.Phase = store.PhaseActive
@@ -206,6 +212,21 @@ func (b *publisherBook) showPhases() {
 	}
 	b.inactive.Store(&inactive)
 	b.metrics.show(phases)
+}
+
+// showFailing updates b.failing after the time of a publisher's last contact or failure has changed. The caller holds mu.
+func (b *publisherBook) showFailing(id peer.ID, e *publisherEntry) {
+	if unanswered(e.st) {
+		b.failing.Store(id, true)
+	} else {
+		b.failing.Delete(id)
+	}
+}
+
+// isFailing reports whether the last attempt to reach a publisher failed.
+func (b *publisherBook) isFailing(publisher peer.ID) bool {
+	_, failing := b.failing.Load(publisher)
+	return failing
 }
 
 // isInactive says whether what a publisher published is hidden.
@@ -257,6 +278,7 @@ func (b *publisherBook) assigned(id peer.ID) {
 	defer b.mu.Unlock()
 	e := b.entry(id, b.now())
 	e.st.Contact, e.st.Silent, b.changed[id] = b.now(), 0, true
+	b.showFailing(id, e)
 	wait.Wake(b.wake)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
@@ -20,7 +19,7 @@ type relayStore struct{ ix *Indexer }
 
 // Find leaves out what the denylist denies.
 func (r relayStore) Find(ctx context.Context, mh multihash.Multihash) (values []relay.Value, err error) {
-	for p, err := range r.ix.cfg.Denylist.Finder(relayedFinder{localFinder(r)}, false).Find(ctx, mh) {
+	for p, err := range r.ix.cfg.Denylist.Finder(localFinder{ix: r.ix, forRelay: true}, false).Find(ctx, mh) {
 		if _, denied := errors.AsType[*find.DeniedError](err); denied {
 			return nil, nil
 		}
@@ -55,22 +54,4 @@ func (r relayStore) durable(ctx context.Context, seq store.Seq, err error) error
 	}
 	r.ix.store.SyncSoon()
 	return r.ix.store.WaitDurable(ctx, seq)
-}
-
-// relayedFinder finds only what was relayed.
-type relayedFinder struct{ localFinder }
-
-func (f relayedFinder) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
-	return func(yield func(find.ProviderResult, error) bool) {
-		values, err := f.ix.store.Find(mh)
-		if err != nil {
-			yield(find.ProviderResult{}, err)
-			return
-		}
-		for _, v := range values {
-			if v.Relayed && !yield(find.ProviderResult{ContextID: v.ContextID, Metadata: v.Metadata, Provider: &peer.AddrInfo{ID: v.Provider}}, nil) {
-				return
-			}
-		}
-	}
 }

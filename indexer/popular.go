@@ -1,0 +1,310 @@
+package indexer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/store"
+)
+
+// This file answers lookups of popular multihashes without reading all of their records.
+//
+// The store divides the records into groups. All records of a group lead to the same providers and protocols, so the
+// newest one, which the store keeps in memory, decides whether the group is visible and wanted. A lookup:
+//
+//  1. applies the policy and the filters of the query to each group;
+//  2. ranks the providers, including extended ones, and drops those that do not fit in the answer;
+//  3. computes the depth, which is the number of records per provider that fills the answer;
+//  4. reads the newest records of each group down to that depth.
+//
+// The outcome contains what selection.Choose would pick from all records. Among records whose heights are equal or
+// unknown, it prefers those that this indexer received last. Nothing is cached here, so changes to the policy and to
+// publishers take effect immediately.
+
+const (
+	// maxPopularReads limits the depth if providers have very many groups. The newest record of each group is always used.
+	maxPopularReads = 2 * selection.MaxLimit
+	// maxPopularTries limits the attempts of a lookup whose records are modified while it reads them. The last attempt
+	// omits those records and reports truncation.
+	maxPopularTries = 3
+)
+
+// selectPopular returns the results of a popular multihash that q may select.
+func (f localFinder) selectPopular(
+	ctx context.Context, mh multihash.Multihash, q selection.Query,
+) ([]find.ProviderResult, selection.Omitted, error) {
+	for try := 1; ; try++ {
+		records, err := f.ix.records.FindPopular(ctx, mh)
+		if err != nil {
+			return nil, selection.Nothing, err
+		}
+		l := &popularLookup{finder: f, query: &q, records: records}
+		if err := l.filterGroups(); err != nil {
+			return nil, selection.Nothing, err
+		}
+		l.chooseProviders()
+		results, complete, err := l.read(l.depth())
+		if err != nil {
+			return nil, selection.Nothing, err
+		}
+		if !complete && try < maxPopularTries {
+			continue
+		}
+		if !complete {
+			l.omit(selection.Truncated)
+		}
+		if len(results) > 2*q.Max() {
+			var omitted selection.Omitted
+			results, omitted = selection.Choose(results, q)
+			l.omit(omitted)
+		}
+		return results, l.omitted, nil
+	}
+}
+
+// popularLookup is one attempt to select results of a popular multihash.
+type popularLookup struct {
+	finder  localFinder
+	query   *selection.Query
+	records bulk.Popular[store.Value]
+	omitted selection.Omitted
+
+	groups    []wantedGroup
+	providers []wantedProvider
+	indexOf   map[peer.ID]int // into providers
+	sources   []resultSource
+}
+
+// wantedGroup is a visible group that has at least one wanted result.
+type wantedGroup struct {
+	*bulk.Group[store.Value]
+	origin recordOrigin
+	refs   []bulk.Ref // the records that the query may want, newest first
+	needed int        // how many of refs can contribute results to the chosen providers
+}
+
+// wantedProvider is a provider, possibly an extended one, that has at least one wanted result.
+type wantedProvider struct {
+	rank    int
+	tie     uint64
+	chosen  bool
+	results int // a lower bound on the number of its results
+}
+
+// resultSource states that each record of a group has a result for a provider.
+type resultSource struct {
+	group, provider int
+	// sameMetadata is true if these results all have the metadata of an extended provider instead of their record's.
+	sameMetadata bool
+}
+
+func (l *popularLookup) omit(o selection.Omitted) { l.omitted = max(l.omitted, o) }
+
+// filterGroups finds the wanted groups and providers.
+func (l *popularLookup) filterGroups() error {
+	groups := l.records.Groups()
+	l.groups = make([]wantedGroup, 0, len(groups))
+	l.providers = make([]wantedProvider, 0, len(groups))
+	l.sources = make([]resultSource, 0, len(groups))
+	l.indexOf = make(map[peer.ID]int, len(groups))
+	anyContext := *l.query // the newest record does not represent the context IDs of its group
+	anyContext.Contexts = nil
+	contexts := contextFingerprints(l.query)
+
+	var results []find.ProviderResult
+	for i := range groups {
+		g := wantedGroup{Group: &groups[i]}
+		var err error
+		if g.origin, err = l.finder.originOf(&g.Newest); err != nil {
+			return err
+		}
+		if !g.origin.visible {
+			continue
+		}
+		g.origin.contextual = g.Extended
+		if results, err = l.finder.appendResults(results[:0], &g.Newest, g.origin); err != nil {
+			return err
+		}
+		all := len(results)
+		results = slices.DeleteFunc(results, func(r find.ProviderResult) bool { return !anyContext.Wants(r.Item()) })
+		if len(results) > 0 {
+			g.refs = wantedRefs(g.Refs, contexts, l.query)
+		}
+		if len(results) < all || len(g.refs) < len(g.Refs) {
+			l.omit(selection.Unwanted)
+		}
+		if len(g.refs) > 0 {
+			l.addGroup(g, results)
+		}
+	}
+	return nil
+}
+
+// addGroup adds a group, given the wanted results of its newest record.
+func (l *popularLookup) addGroup(g wantedGroup, results []find.ProviderResult) {
+	for i := range results {
+		r := &results[i]
+		rank := r.Item().Rank()
+		n, ok := l.indexOf[r.Provider.ID]
+		if !ok {
+			n = len(l.providers)
+			l.indexOf[r.Provider.ID] = n
+			l.providers = append(l.providers, wantedProvider{rank: rank, tie: uint64(n), chosen: true})
+			if l.query.Seed != 0 {
+				l.providers[n].tie = selection.Tie(l.query.Seed, r.Provider.ID)
+			}
+		}
+		l.providers[n].rank = min(l.providers[n].rank, rank)
+		l.sources = append(l.sources, resultSource{len(l.groups), n, !bytes.Equal(r.Metadata, g.Newest.Metadata)})
+	}
+	l.groups = append(l.groups, g)
+}
+
+// contextFingerprints returns the set of fingerprints of q.Contexts.
+func contextFingerprints(q *selection.Query) map[uint32]bool {
+	set := make(map[uint32]bool, len(q.Contexts))
+	for _, id := range q.Contexts {
+		set[bulk.Fingerprint(id)] = true
+	}
+	return set
+}
+
+// wantedRefs applies q.Contexts and q.Distinct to the records of a group. It may stop once it has more than q.Max()
+// records. It does not modify refs, but may return it.
+func wantedRefs(refs []bulk.Ref, contexts map[uint32]bool, q *selection.Query) []bulk.Ref {
+	if len(contexts) == 0 && (!q.Distinct || len(refs) == 1) {
+		return refs
+	}
+	var wanted []bulk.Ref
+	seen := make(map[uint32]bool)
+	for i := 0; i < len(refs) && len(wanted) <= q.Max(); i++ {
+		ref := &refs[i]
+		if len(contexts) > 0 {
+			if contexts[ref.Context] { // may be a false positive, so it must not hide records with the same metadata
+				wanted = append(wanted, *ref)
+			}
+		} else if i == 0 || ref.Metadata != refs[i-1].Metadata && !seen[ref.Metadata] {
+			seen[ref.Metadata] = true
+			wanted = append(wanted, *ref)
+		}
+	}
+	return wanted
+}
+
+// chooseProviders drops the providers that do not fit in the answer, and counts the results of the others.
+func (l *popularLookup) chooseProviders() {
+	q := l.query
+	if room := min(cmp.Or(q.MaxProviders, q.Max()), q.Max()); len(l.providers) > room {
+		l.omit(selection.Truncated)
+		order := make([]*wantedProvider, len(l.providers))
+		for i := range order {
+			order[i] = &l.providers[i]
+		}
+		slices.SortFunc(order, func(a, b *wantedProvider) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.tie, b.tie)) })
+		for _, p := range order[room:] {
+			p.chosen = false
+		}
+	}
+	for _, s := range l.sources {
+		g, p := &l.groups[s.group], &l.providers[s.provider]
+		if !p.chosen {
+			continue
+		}
+		n := len(g.refs)
+		switch {
+		case !q.Distinct:
+			p.results += n
+		case len(q.Contexts) > 0: // refs may contain equal metadata
+			p.results = 1
+		case s.sameMetadata:
+			n = 1
+			fallthrough
+		default: // different groups may contain equal metadata
+			p.results = max(p.results, n)
+		}
+		g.needed = max(g.needed, n)
+		if g.needed < len(g.refs) {
+			l.omit(selection.Unwanted)
+		}
+	}
+	l.groups = slices.DeleteFunc(l.groups, func(g wantedGroup) bool { return g.needed == 0 })
+}
+
+// depth returns the smallest number of records per group that fills the answer, or q.Max() if there are too few.
+func (l *popularLookup) depth() int {
+	limit := l.query.Max()
+	return 1 + sort.Search(limit-1, func(i int) bool {
+		depth := i + 1
+		results, reads := 0, 0
+		for j := range l.providers {
+			results += min(l.providers[j].results, depth)
+		}
+		for j := range l.groups {
+			reads += min(l.groups[j].needed, depth)
+		}
+		return results >= limit || reads >= maxPopularReads
+	})
+}
+
+// read returns the wanted results of the newest depth records of each group. complete is false if some of these records
+// have been modified since the store made the groups.
+func (l *popularLookup) read(depth int) (results []find.ProviderResult, complete bool, err error) {
+	var unread []bulk.Ref
+	for i := range l.groups {
+		g := &l.groups[i]
+		if g.needed > depth {
+			l.omit(selection.Truncated)
+		}
+		g.refs = g.refs[:min(g.needed, depth)]
+		for _, ref := range g.refs {
+			if ref != g.Refs[0] {
+				unread = append(unread, ref)
+			}
+		}
+	}
+	values, err := l.records.Read(unread)
+	if err != nil {
+		return nil, false, err
+	}
+	complete = !slices.Contains(values, nil)
+	results = make([]find.ProviderResult, 0, len(l.groups)+len(values))
+	for i := range l.groups {
+		g := &l.groups[i]
+		for _, ref := range g.refs {
+			v := &g.Newest
+			if ref != g.Refs[0] {
+				v, values = values[0], values[1:]
+			}
+			if v == nil {
+				continue
+			}
+			first := len(results)
+			if results, err = l.finder.appendResults(results, v, g.origin); err != nil {
+				return nil, false, err
+			}
+			results = results[:first+len(slices.DeleteFunc(results[first:], l.unwanted))]
+		}
+	}
+	return results, complete, nil
+}
+
+// unwanted reports whether a result fails the filters or belongs to a provider that was dropped.
+func (l *popularLookup) unwanted(r find.ProviderResult) bool {
+	if n, ok := l.indexOf[r.Provider.ID]; ok && !l.providers[n].chosen {
+		return true
+	}
+	if l.query.Wants(r.Item()) {
+		return false
+	}
+	l.omit(selection.Unwanted)
+	return true
+}

@@ -1,0 +1,172 @@
+package indexer
+
+import (
+	"bytes"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/store"
+)
+
+// This file turns the records of the store into lookup results.
+
+// maxSeenProviders is the number of providers whose registry entries are cached for lookups.
+const maxSeenProviders = 1 << 14
+
+// seenProvider is a provider's registry entry in the form that results need. It is immutable.
+type seenProvider struct {
+	version    uint64 // of the store's providers, from before the entry was read
+	known      bool
+	publisher  peer.ID
+	info       *peer.AddrInfo
+	chain      *parsedSet
+	contextual bool // some of its contexts have extended providers
+}
+
+// parsedSet is a set of extended providers with parsed addresses.
+type parsedSet struct {
+	*store.ExtendedSet
+	infos []peer.AddrInfo // infos[i] belongs to Providers[i]
+}
+
+// parseExtended converts the addresses of a set with shown. It returns nil if set is nil.
+func parseExtended(set *store.ExtendedSet, shown func([]string) []multiaddr.Multiaddr) *parsedSet {
+	if set == nil {
+		return nil
+	}
+	infos := make([]peer.AddrInfo, len(set.Providers))
+	for i, x := range set.Providers {
+		infos[i] = peer.AddrInfo{ID: x.ID, Addrs: shown(x.Addrs)}
+	}
+	return &parsedSet{set, infos}
+}
+
+// provider returns a provider's registry entry. It reads the store only if the entry is not cached or has changed.
+func (f localFinder) provider(id peer.ID) (*seenProvider, error) {
+	if seen, ok := f.ix.seenProviders.Get(id); ok && !f.ix.records.ProviderChanged(id, seen.version) {
+		return seen, nil
+	}
+	version := f.ix.records.ProviderVersion()
+	view, err := f.ix.store.ProviderView(id)
+	if err != nil {
+		return nil, err
+	}
+	seen := &seenProvider{
+		version:    version,
+		known:      view.Known,
+		publisher:  view.Publisher,
+		info:       &peer.AddrInfo{ID: id, Addrs: f.ix.shown(view.Addrs)},
+		chain:      parseExtended(view.Chain, f.ix.shown),
+		contextual: view.Contextual,
+	}
+	f.ix.seenProviders.Add(id, seen)
+	return seen, nil
+}
+
+// recordOrigin holds what the results of a record inherit from its provider and publisher.
+type recordOrigin struct {
+	visible     bool
+	unreachable bool
+	info        *peer.AddrInfo
+	chain       *parsedSet
+	contextual  bool // the record's context may have extended providers
+}
+
+// originOf returns the origin of a record, which depends only on v.Provider and v.Relayed. A record is not visible if
+// its provider is unknown, not allowed or inactive. Providers of relayed records are usually unknown here, so only the
+// policy applies to them, and only storetheindex knows their extended providers.
+func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
+	if f.forRelay {
+		return recordOrigin{visible: v.Relayed, info: &peer.AddrInfo{ID: v.Provider}}, nil
+	}
+	p, err := f.provider(v.Provider)
+	if err != nil {
+		return recordOrigin{}, err
+	}
+	if v.Relayed {
+		return recordOrigin{visible: f.ix.policy.Load().allowed(v.Provider), info: p.info}, nil
+	}
+	return recordOrigin{
+		visible:     p.known && !f.ix.hidden(v.Provider, p.publisher),
+		unreachable: f.ix.book.isFailing(p.publisher),
+		info:        p.info,
+		chain:       p.chain,
+		contextual:  p.contextual,
+	}, nil
+}
+
+// appendResults appends the results of a visible record to dst.
+func (f localFinder) appendResults(dst []find.ProviderResult, v *store.Value, origin recordOrigin) ([]find.ProviderResult, error) {
+	var contextual *parsedSet
+	if origin.contextual && len(v.ContextID) > 0 {
+		_, set, err := f.ix.store.Extended(v.Provider, v.ContextID)
+		if err != nil {
+			return dst, err
+		}
+		contextual = parseExtended(set, f.ix.shown)
+	}
+	first := len(dst)
+	dst = expand(dst, v, origin.info, origin.chain, contextual, f.ix.store.PlaceOf)
+	for i := first; i < len(dst); i++ {
+		dst[i].Unreachable = origin.unreachable
+	}
+	return dst, nil
+}
+
+// expand appends the results of a record to dst: the provider itself, then the extended providers of the context, and
+// then those of the chain, unless the context overrides them. The sets may be nil.
+func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chain, contextual *parsedSet,
+	placeOf func(peer.ID, store.Position) store.Place) []find.ProviderResult {
+	at := placeOf(v.Publisher, v.Pos)
+	dst = append(dst, find.ProviderResult{ContextID: v.ContextID, Metadata: v.Metadata, Position: positionOf(at, false), Provider: info})
+	if contextual != nil {
+		dst = contextual.appendResults(dst, v, info, newerPlace(at, placeOf(contextual.Publisher, contextual.Pos)))
+		if contextual.Override {
+			return dst
+		}
+	}
+	if chain != nil {
+		dst = chain.appendResults(dst, v, info, newerPlace(at, placeOf(chain.Publisher, chain.Pos)))
+	}
+	return dst
+}
+
+// appendResults appends a result for each extended provider of a record. An entry for the record's own provider is
+// included only if it has different metadata, and uses the addresses in own if it has none.
+func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, own *peer.AddrInfo, at store.Place) []find.ProviderResult {
+	for i, x := range set.Providers {
+		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: positionOf(at, true), Provider: &set.infos[i]}
+		if len(x.Metadata) == 0 {
+			r.Metadata = v.Metadata
+		}
+		if x.ID == v.Provider && bytes.Equal(r.Metadata, v.Metadata) {
+			continue
+		}
+		if x.ID == v.Provider && len(x.Addrs) == 0 {
+			r.Provider = own
+		}
+		dst = append(dst, r)
+	}
+	return dst
+}
+
+// newerPlace returns the place of the newer of the ads that wrote a record and its extended providers, or the zero Place
+// if they are not comparable. Any ad that a node has not seen is above both, so this place tells which node knows more.
+func newerPlace(record, set store.Place) store.Place {
+	switch {
+	case set.Chain != record.Chain || set.Height == 0:
+		return store.Place{}
+	case set.Height < record.Height:
+		return record
+	}
+	return set
+}
+
+func positionOf(at store.Place, extended bool) find.Position {
+	if at.Height == 0 {
+		return find.Position{}
+	}
+	return find.Position{Chain: at.Chain, Height: at.Height, Extended: extended}
+}
