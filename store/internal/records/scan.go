@@ -53,12 +53,12 @@ func (c *recordCursor) row(id uint64) ([]byte, error) {
 }
 
 // head returns the leading fields of a record, or the zero RecordHead if there is no such record.
-func (c *recordCursor) head(id uint64) (rows.RecordHead, error) {
+func (c *recordCursor) head(id uint64) (head rows.RecordHead, err error) {
 	row, err := c.row(id)
-	if err != nil || row == nil {
-		return rows.RecordHead{}, err
+	if err == nil && row != nil {
+		err = head.Decode(row)
 	}
-	return rows.DecodeRecordHead(row)
+	return head, err
 }
 
 func (c *recordCursor) close() error {
@@ -77,7 +77,7 @@ type scan struct {
 	refs     map[groupKey]*[]bulk.Ref
 
 	contextual map[uint32]peer.ID // by provider number: its ID if it has contextual extended providers, otherwise empty
-	left       int                // number of rows that remain to be read, including the current one
+	done, left int                // number of rows that each has read, and has yet to read
 	protocols  []byte
 	lastKey    groupKey // consecutive records usually belong to the same group
 	lastRefs   *[]bulk.Ref
@@ -109,6 +109,7 @@ func (sc *scan) each(ids []uint64, fn func(id uint64, row []byte) error) error {
 		return err
 	}
 	for i, id := range ids {
+		sc.done = i
 		sc.left = len(ids) - i
 		row, err := cursor.row(id)
 		if err == nil {
@@ -130,16 +131,16 @@ func (sc *scan) addPosting(id uint64, row []byte) error {
 		sc.forwards = append(sc.forwards, forward{id, record})
 		return err
 	}
-	head, err := rows.DecodeRecordHead(row)
-	if err != nil || !head.HasOwn { // the row can outlive the generation that used the record's own ID
+	var head rows.RecordHead
+	if err := head.Decode(row); err != nil || !head.HasOwn { // the row can outlive the generation that used the record's own ID
 		return err
 	}
 	return sc.add(id, &head)
 }
 
 func (sc *scan) addTarget(id uint64, row []byte) error {
-	head, err := rows.DecodeRecordHead(row) // fails for a missing row
-	if err != nil {
+	var head rows.RecordHead
+	if err := head.Decode(row); err != nil { // also if the row is missing
 		return err
 	}
 	return sc.add(id, &head)
@@ -174,9 +175,10 @@ func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
 			sc.keys = append(sc.keys, key)
 		}
 	}
-	if refs := *sc.lastRefs; len(refs) == cap(refs) {
-		// Grow much faster than append would, because copying takes a significant part of a long scan.
-		*sc.lastRefs = slices.Grow(refs, min(3*len(refs), sc.left))
+	if refs := *sc.lastRefs; len(refs) == cap(refs) && len(refs) >= bulk.MaxFew {
+		// Growing in the small steps of append would take much of the time, so extrapolate the final size of the group.
+		expected := int(float64(sc.left) * float64(len(refs)) / float64(max(sc.done, len(refs))))
+		*sc.lastRefs = slices.Grow(refs, expected+len(refs))
 	}
 	*sc.lastRefs = append(*sc.lastRefs, bulk.Ref{
 		ID:       id,

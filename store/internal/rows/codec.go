@@ -114,6 +114,10 @@ func (c *codec) uvarint(v *uint64) {
 		c.b = binary.AppendUvarint(c.b, *v)
 		return
 	}
+	if len(c.b) > 0 && c.b[0] < 0x80 { // most values have one byte
+		*v, c.b = uint64(c.b[0]), c.b[1:]
+		return
+	}
 	u, n := binary.Uvarint(c.b)
 	c.need(n > 0 && (n == 1 || c.b[n-1] != 0)) // reject missing, overflowing and padded varints
 	if *v = 0; !c.bad {

@@ -77,8 +77,10 @@ type RecordHead struct {
 	HasOwn              bool // Record.Own is present
 }
 
-// DecodeRecordHead is a faster DecodeRecord for scans. The result aliases b, and the rest of the row is not validated.
-func DecodeRecordHead(b []byte) (w RecordHead, err error) {
+// Decode sets w to the head of a record row. It is a faster DecodeRecord for scans: the byte slices alias b, and the rest
+// of the row is not validated.
+func (w *RecordHead) Decode(b []byte) error {
+	*w = RecordHead{}
 	c := codec{b: b, reading: true}
 	var f byte
 	c.byte(&f)
@@ -92,9 +94,9 @@ func DecodeRecordHead(b []byte) (w RecordHead, err error) {
 	}
 	w.HasOwn = f&recordOwn != 0
 	if c.bad {
-		return RecordHead{}, fmt.Errorf("decode record: %w", ErrCorrupt)
+		return fmt.Errorf("decode record: %w", ErrCorrupt)
 	}
-	return w, nil
+	return nil
 }
 
 func (w *Record) fields(c *codec) {
