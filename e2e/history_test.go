@@ -141,6 +141,10 @@ func newHistory(seed uint64, pool shape, n int, without []string) (h history) {
 			h = append(h, "settle")
 		}
 	}
+	// Whatever has happened before, a replicated pool has to hide one more crash.
+	if pool.replicas > 1 && !slices.Contains(without, "crash") {
+		h = append(h, step("crash "+s.crash()))
+	}
 	if h[len(h)-1] != "settle" {
 		h = append(h, "settle")
 	}
