@@ -384,7 +384,7 @@ func (w *world) ask() (open error) {
 		}
 		mustFind := slices.Contains(informed, name)
 		for _, r := range reply.notFound {
-			w.checkAbsence(r, name, begun, "a single lookup is 404")
+			w.checkAbsence(r, name, reply.singlesBegun, "a single lookup is 404")
 		}
 		if reply.err != nil {
 			if mustFind {
@@ -440,21 +440,26 @@ const singleLookups = 3
 // A reply is what one frontend said about all records.
 type reply struct {
 	frontend string
-	begun    time.Time
-	answers  map[*record]*seen // of the batch
-	err      error
-	notFound []*record // whose single lookup was 404
+
+	// The batch lookup of all records.
+	begun   time.Time
+	answers map[*record]*seen
+	err     error
+
+	// The single lookups, and the records for which they were 404.
+	singlesBegun time.Time
+	notFound     []*record
 }
 
-// lookEverywhere queries all frontends concurrently.
+// lookEverywhere queries all frontends. The single lookups start immediately. The batches run one after the other, because
+// together they overload the indexers of a small machine.
 func (w *world) lookEverywhere() []reply {
 	replies := make([]reply, len(historyFrontends))
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for n, name := range historyFrontends {
 		out, base := &replies[n], w.frontends[name].url()
-		out.frontend, out.begun = name, time.Now()
-		wg.Go(func() { out.answers, out.err = look(w.Context(), base, w.records) })
+		out.frontend, out.singlesBegun = name, time.Now()
 		for _, r := range w.records[max(0, len(w.records)-singleLookups):] {
 			wg.Go(func() {
 				if a, err := lookUp(w.Context(), base, r.mhs[0]); err == nil && a.status == http.StatusNotFound {
@@ -464,6 +469,11 @@ func (w *world) lookEverywhere() []reply {
 				}
 			})
 		}
+	}
+	for n := range replies {
+		out := &replies[n]
+		out.begun = time.Now()
+		out.answers, out.err = look(w.Context(), w.frontends[out.frontend].url(), w.records)
 	}
 	wg.Wait()
 	return replies
@@ -519,6 +529,10 @@ func (w *world) check() {
 		return
 	}
 	for _, r := range w.records {
+		// The batch of all records can time out on a loaded machine, so confirm a suspicion with a small one.
+		if !r.short.IsZero() && time.Since(r.short) > noticedWithin && w.foundEverywhere(r) {
+			r.short = time.Time{}
+		}
 		if said[r.by].found && !r.short.IsZero() && time.Since(r.short) > noticedWithin {
 			w.Errorf("the assigner calls %s %q, and for %s clients have not found %s", r.by.name, said[r.by].state, time.Since(r.short).Round(time.Second), r.name)
 		}
@@ -533,6 +547,17 @@ func (w *world) check() {
 			w.Errorf("the assigner says that nothing is wrong, and for %s clients have not found %s: %s", time.Since(r.short).Round(time.Second), r.name, a.body)
 		}
 	}
+}
+
+// foundEverywhere reports whether all informed frontends find all of one record.
+func (w *world) foundEverywhere(r *record) bool {
+	for _, name := range w.informedFrontends() {
+		answers, err := look(w.Context(), w.frontends[name].url(), []*record{r})
+		if err != nil || answers[r].found < len(r.mhs) {
+			return false
+		}
+	}
+	return true
 }
 
 // foundFor is for how long clients have found all that the publisher has published, as far
