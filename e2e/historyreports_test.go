@@ -114,6 +114,10 @@ func providerReports(ctx context.Context, name, base, provider string) (reports 
 		return nil
 	}
 	for _, info := range infos {
+		// A frozen indexer passes advertisements without storing their content, and its record says so.
+		if !info.FrozenAtTime.IsZero() && info.FrozenAt != info.LastAdvertisement {
+			continue
+		}
 		reports = append(reports, report{ad: info.LastAdvertisement, older: true, by: name + " at /providers" + provider})
 	}
 	return reports
