@@ -75,6 +75,13 @@ func TestAFailedReplicaIsInvisible(t *testing.T) {
 			untilIndexed(t, observer.HTTP, b.head)
 			load.stop()
 			b.want.mustFind(t, observer.HTTP, "content that was published after the failure")
+			eventually(t, "a warning about the failed indexer, and no critical condition", func() error {
+				a, err := get(observer.Metrics+"/signpost/v1/health", asJSON)
+				if body := string(a.body); err == nil && (!strings.Contains(body, "backend-down") || strings.Contains(body, "no-quorum")) {
+					err = fmt.Errorf("got %s", body)
+				}
+				return err
+			})
 			if !load.good() {
 				t.Errorf("after the first 5 s: %s", load)
 			}

@@ -105,6 +105,19 @@ func (f *Finder) SetHoldings(all []Holdings) {
 	f.cover()
 }
 
+// Complete reports whether the Finder has backends, and those that respond have all the content of those that Silent names.
+func (f *Finder) Complete() bool {
+	var unresponsive []string
+	links := f.links.Load().all
+	for _, l := range links {
+		if !l.isUp() {
+			unresponsive = append(unresponsive, l.Name)
+		}
+	}
+	slices.Sort(unresponsive)
+	return len(unresponsive) < len(links) && f.coverage.Load().dispensable(unresponsive, time.Now())
+}
+
 // cover computes the coverage of the current backends. The caller must hold f.setting.
 func (f *Finder) cover() {
 	links, now := f.links.Load().all, time.Now()

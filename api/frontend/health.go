@@ -37,7 +37,7 @@ func (f *Frontend) newBoard() *health.Board {
 			return silent(now, func(n, _ int) bool { return n > 0 })
 		}},
 		{Code: health.NoQuorum, Look: func(now time.Time) string {
-			return silent(now, func(n, all int) bool { return 2*n >= all })
+			return silent(now, func(n, all int) bool { return 2*n >= all && !f.finder.Complete() })
 		}},
 	}
 	if f.filters != nil {

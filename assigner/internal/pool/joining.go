@@ -7,9 +7,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// introduction is how long frontends can take to learn of a new member: they poll the assigner every 3 seconds, a
-// polling round can take 2, and the assigner caches its answer for 1.
-const introduction = 7 * time.Second
+// introduction is how long frontends can take to learn of a new member: they poll the assigners every second, and read
+// their pool file every 2 seconds. The rest is a margin for slow answers.
+const introduction = 4 * time.Second
 
 // untilIntroduced returns how long the steps of a member must still wait. A frontend that does not ask a new member yet
 // would answer "not found" for whatever that member indexes.
