@@ -71,6 +71,10 @@ func (h Holdings) baseline() Holdings {
 // holdings.ReportedAfter.
 func (h Holdings) after(previous Holdings) Holdings {
 	recent := h.AsOf.Sub(previous.AsOf) <= holdingsEvery+time.Second
+	if h.Rough {
+		// The assigner reads the backend at its own pace, so consecutive relayed reports are unevenly spaced.
+		recent = time.Since(previous.AsOf) <= ConfirmedFor
+	}
 	if recent && previous.Coverage.Replicas > 1 && previous.Coverage.ID == h.Coverage.ID {
 		previous.previous, previous.known = nil, nil
 		h.previous = &previous

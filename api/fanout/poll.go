@@ -38,11 +38,13 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 	var own, previous map[string]Holdings
 	for {
 		began := time.Now()
-		own = f.askHoldings(ctx, own)
+		// The relayed reports are read first. An unresponsive backend prolongs the round, and a report from its end would be
+		// ahead of those that the replicas gave at its start.
 		var relayed []Holdings
 		if more != nil {
 			relayed = more(ctx)
 		}
+		own = f.askHoldings(ctx, own)
 		previous = f.apply(ctx, combine(own, relayed, previous, began), previous)
 		// Answers are noted only now, because a frontend is ready once it knows which backends it can do without.
 		for _, l := range f.links.Load().all {

@@ -160,6 +160,21 @@ func TestTheAssignerRelaysTheProgressOfAnUnreachableReplica(t *testing.T) {
 	})
 }
 
+func TestUnevenlyRelayedReportsGiveReplicasTimeToCatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, b, relayed := followTwo(t)
+		a.down.Store(true)
+		for round := range uint64(6) {
+			h := a.report(round + 1)
+			h.Rough, h.AsOf = true, h.AsOf.Add(-time.Duration(round%2)*2*time.Second)
+			relayed.Store(&h)
+			b.height.Store(round)
+			time.Sleep(holdingsEvery)
+			wantDispensable(t, f, true, fmt.Sprint("round ", round))
+		}
+	})
+}
+
 func TestABackendThatAnswersLookupsButNotPollsIsNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, _, _ := followTwo(t)
