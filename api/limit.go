@@ -30,6 +30,8 @@ const (
 	// clientBits is the length of the IPv6 prefix that identifies a client. A single host usually controls an entire
 	// /64.
 	clientBits = 64
+	// bytesPerLookup is the size of a response that costs a client one more lookup.
+	bytesPerLookup = 32 << 10
 )
 
 // LimitConfig configures a per-client rate limit. The zero value means no limit.
@@ -125,6 +127,20 @@ func (l *clientLimit) serve(w http.ResponseWriter, r *http.Request, next http.Ha
 func Charge(w http.ResponseWriter, r *http.Request, n int) bool {
 	a, limited := r.Context().Value(accountKey{}).(*account)
 	return !limited || a.take(w, min(n, a.limit.burst)-1, 1)
+}
+
+// ChargeBytes charges the client of r one lookup for each full 32 KiB of a response. It never refuses the response,
+// whose cost has already been incurred. Instead the client may go into debt, and its next requests are refused until
+// that is paid.
+func ChargeBytes(r *http.Request, size int) {
+	a, limited := r.Context().Value(accountKey{}).(*account)
+	if !limited {
+		return
+	}
+	now := time.Now()
+	for n := size / bytesPerLookup; n > 0; n -= a.limit.burst {
+		a.bucket.ReserveN(now, min(n, a.limit.burst))
+	}
 }
 
 // take consumes n tokens, or responds with 429 and returns false. again is the number of tokens that the request has

@@ -212,7 +212,6 @@ func TestIndexerAnswersAsRecorded(t *testing.T) {
 	}
 	noPrivacy := "double-hashed finds are served nowhere here; the text says so"
 	replay(t, exchanges(t, "storetheindex-find"), serve, append([]departure{
-		{"*", "GET 200", ":multihash:*", "Cache-Control", "no-store", "a stream is never cached"},
 		{"*", "GET 404", ":metadata:*", "body", "any", noPrivacy},
 		{"*", "GET 404", ":encrypted:*", "body", "any", noPrivacy},
 		{"*", "GET 404", ":metadata:*", "Access-Control-Allow-Origin", "*", noPrivacy},
@@ -265,7 +264,6 @@ func TestFrontendAnswersAsRecorded(t *testing.T) {
 		{"*", "GET *", "*", "Access-Control-Allow-Origin", "*", "web pages may read every answer"},
 		{"*", "GET 200", "*", "Cache-Control", "public, max-age=60", "found answers may be kept a minute"},
 		{"*", "GET 404", "*", "Cache-Control", "public, max-age=5", "content may be announced any moment"},
-		{"*", "GET 200", "*", "Cache-Control", "no-store", "a stream is never cached"},
 		{"*", "GET *", "*", "Vary", "Accept", "JSON may be cached, and NDJSON has the same URL"},
 		{"*", "GET 200", ":health", "Cache-Control", "no-cache", "as an indexer's"},
 		{"*", "GET 200", ":providers", "body", "[]", "no provider is an empty list, not null"},
@@ -310,7 +308,6 @@ func TestRoutingAnswersAsRecorded(t *testing.T) {
 	)
 	replay(t, exchanges(t, "indexstar-delegated-routing"), serve, []departure{
 		{"*", "GET 200", providers, "Cache-Control", "public, max-age=60, stale-while-revalidate=60, stale-if-error=120", "found answers may be kept a minute"},
-		{"*", "GET 200", providers, "Cache-Control", "no-store", "a stream is never cached"},
 		{"*", "GET *", providers, "Cache-Control", "public, max-age=5", "content may be announced any moment"},
 		{"*", "GET 200", providers, "Last-Modified", "any", "the specification wants it"},
 		{"*", "GET 404", providers, "status", "200", empty},

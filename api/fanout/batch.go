@@ -36,10 +36,12 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 		return find.Batch{}, context.Cause(ctx)
 	}
 	found, silent, denials := make([][]find.ProviderResult, len(keys)), make([][]string, len(keys)), make([]denial, len(keys))
+	var truncated []multihash.Multihash
 	for i, b := range answers {
 		if b == nil {
 			b = &find.Batch{Unknown: parts[asked[i]]}
 		}
+		truncated = append(truncated, b.Truncated...)
 		for _, r := range b.Results {
 			n := place[string(r.Multihash)]
 			found[n] = append(found[n], r.ProviderResults...)
@@ -63,7 +65,9 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	if !slices.Contains(open, true) {
 		missing = nil
 	}
-	return find.NewBatch(keys, found, open, denied, missing), nil
+	all := find.NewBatch(keys, found, open, denied, missing)
+	all.Truncated = truncated
+	return all, nil
 }
 
 // askParts asks each link about its keys. The answer of one that failed is nil.

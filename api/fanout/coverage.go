@@ -44,8 +44,8 @@ type coverage struct {
 
 // requirement is the content of one backend that others must have.
 type requirement struct {
-	content  []holding
-	until    time.Time // after which the backend cannot be replaced
+	content []holding
+	until   time.Time // after which the backend cannot be replaced
 	// replicas is the pool's number of replicas if the backend may have newer content than its report, and otherwise 0.
 	replicas int
 }

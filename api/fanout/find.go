@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // queueLen is how many results may wait for the consumer of a find before the
@@ -24,7 +25,8 @@ type event struct {
 	backend int
 	result  find.ProviderResult
 	ended   bool
-	err     error // of the end
+	omitted selection.Omitted // set if ended
+	err     error             // set if ended
 }
 
 // Find yields the results of all backends in the order of arrival, without
@@ -33,42 +35,68 @@ type event struct {
 // or if the backends deny all results. The results may come from an earlier complete
 // answer (Config.CacheFor).
 func (f *Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
-	return func(yield func(find.ProviderResult, error) bool) {
-		answers := f.answers.Load()
-		if known := answers.get(mh); known != nil {
-			f.metrics.again.WithLabelValues("kept").Inc()
-			giveAll(known, nil, yield)
-			return
-		}
-		if whole := f.find(ctx, mh, yield); len(whole) > 0 {
-			answers.keep(mh, whole)
-		}
-	}
+	return selection.All(ctx, f, mh)
 }
 
-func giveAll(results []find.ProviderResult, err error, yield func(find.ProviderResult, error) bool) {
+// Select is like Find, but passes a query to the backends and reports what they omitted. Signpost's own components use
+// it.
+func (f *Finder) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
+	answers := f.answers.Load()
+	if known := answers.get(mh); known != nil && !q.Fresh {
+		f.metrics.again.WithLabelValues("kept").Inc()
+		giveAll(known, yield)
+		return selection.Nothing, nil
+	}
+	whole, omitted, err := f.find(ctx, mh, q, yield)
+	if len(whole) > 0 && len(whole) <= keptResults && omitted == selection.Nothing && err == nil {
+		answers.keep(mh, whole)
+	}
+	return omitted, err
+}
+
+// Selects reports whether other is f.
+func (f *Finder) Selects(other any) bool { return other == any(f) }
+
+// CacheState tells Signpost's HTTP handlers for how long they may reuse answers that are too large for the Finder's own
+// cache.
+func (f *Finder) CacheState() selection.CacheState {
+	answers := f.answers.Load()
+	return selection.CacheState{For: answers.keepFor, Pool: answers}
+}
+
+// giveAll yields results until yield returns false, and reports whether it never did.
+func giveAll(results []find.ProviderResult, yield func(find.ProviderResult) bool) bool {
 	for _, r := range results {
-		if !yield(r, nil) {
-			return
+		if !yield(r) {
+			return false
 		}
 	}
-	if err != nil {
-		yield(find.ProviderResult{}, err)
-	}
+	return true
 }
 
-// find asks the backends. It returns the answer if that is complete and short.
-func (f *Finder) find(ctx context.Context, mh multihash.Multihash, yield func(find.ProviderResult, error) bool) (whole []find.ProviderResult) {
+// find asks the backends. Unless yield stops it, it also returns the first results, up to one more than keptResults.
+func (f *Finder) find(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
+) (whole []find.ProviderResult, omitted selection.Omitted, err error) {
 	known := f.links.Load()
 	if len(known.all) == 0 {
-		yield(find.ProviderResult{}, &find.PartialError{Missing: []string{noBackends}})
-		return nil
+		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
 	asked := f.mayHave(known, mh)
-	g := &gathering{f: f, ctx: ctx, backends: asked, coverage: f.coverage.Load(), wait: f.wait(), errs: slices.Repeat([]error{errAsked}, len(asked))}
+	g := &gathering{
+		f:        f,
+		ctx:      ctx,
+		query:    q,
+		backends: asked,
+		coverage: f.coverage.Load(),
+		wait:     f.wait(),
+		errs:     slices.Repeat([]error{errAsked}, len(asked)),
+		omitted:  make([]selection.Omitted, len(asked)),
+	}
 	var seen map[fingerprint]struct{} // nil: one backend alone does not repeat itself
 	if len(asked) > 1 {
 		seen = make(map[fingerprint]struct{})
+		g.got = make([][]find.ProviderResult, len(asked))
 	}
 	give := func(r find.ProviderResult) bool {
 		if g.denial.whole() {
@@ -84,31 +112,25 @@ func (f *Finder) find(ctx context.Context, mh multihash.Multihash, yield func(fi
 		if len(whole) <= keptResults {
 			whole = append(whole, r)
 		}
-		return yield(r, nil)
+		return yield(r)
 	}
-	if !g.each(mh, give) {
-		return nil
+	if !g.each(mh, give) || !giveAll(g.newerVersions(ctx, mh), give) {
+		return nil, selection.Nothing, nil
 	}
-	var err error
+	for _, o := range g.omitted {
+		omitted = max(omitted, o)
+	}
 	switch decided := g.decided(); {
-	case g.denial.whole(), decided && g.denial.err != nil && len(whole) == 0:
+	case g.denial.whole(), decided && g.denial.err != nil && len(whole) == 0 && omitted != selection.Truncated:
 		err = g.denial.err
 	case !decided:
 		err = partial(ctx, missingOf(asked, g.errs))
-	case len(whole) == 0:
-		for _, r := range f.doubt(ctx, mh) {
-			if !give(r) {
-				return nil
-			}
+	case len(whole) == 0 && omitted == selection.Nothing:
+		if !giveAll(f.doubt(ctx, mh), give) {
+			return nil, selection.Nothing, nil
 		}
 	}
-	if err != nil {
-		yield(find.ProviderResult{}, err)
-	}
-	if err != nil || len(whole) > keptResults {
-		return nil
-	}
-	return whole
+	return whole, omitted, err
 }
 
 // gathering is one find under way. It is used by one goroutine.
@@ -122,6 +144,10 @@ type gathering struct {
 	arrived  atomic.Int32  // results and ends that came
 	errs     []error       // by backend; a denial is none
 	denial   denial
+
+	query   selection.Query
+	omitted []selection.Omitted     // by backend
+	got     [][]find.ProviderResult // the first checkedResults of each backend; nil if there is only one
 }
 
 // errAsked stands for a backend that has not ended its part of a find.
@@ -136,10 +162,11 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 	}
 	if len(g.backends) == 1 && g.backends[0].prompt {
 		left := false
-		g.ended(0, g.ask(0, mh, func(r find.ProviderResult) bool {
+		omitted, err := g.ask(0, mh, func(r find.ProviderResult) bool {
 			left = !give(r)
 			return !left
-		}))
+		})
+		g.ended(0, omitted, err)
 		return !left
 	}
 	var cancel context.CancelFunc
@@ -148,8 +175,8 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 	g.events = make(chan event, queueLen)
 	for i := range g.backends {
 		go func() {
-			err := g.ask(i, mh, func(r find.ProviderResult) bool { return g.tell(event{backend: i, result: r}) })
-			g.tell(event{backend: i, ended: true, err: err})
+			omitted, err := g.ask(i, mh, func(r find.ProviderResult) bool { return g.tell(event{backend: i, result: r}) })
+			g.tell(event{backend: i, ended: true, omitted: omitted, err: err})
 		}()
 	}
 	// A find waits for a backend also if others have its holdings: the backend may have indexed
@@ -164,10 +191,12 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 		switch {
 		case g.errs[e.backend] != errAsked: // it was given up
 		case e.ended:
-			g.ended(e.backend, e.err)
+			g.ended(e.backend, e.omitted, e.err)
 			open--
 		case !give(e.result):
 			return false
+		case g.got != nil && len(g.got[e.backend]) < checkedResults:
+			g.got[e.backend] = append(g.got[e.backend], e.result)
 		}
 	}
 	return true
@@ -222,23 +251,25 @@ func (f *Finder) look(links *links, key uint64) (asked []*link, ok bool) {
 	return asked, true
 }
 
-// ask puts the question to one backend and returns its error.
-func (g *gathering) ask(i int, mh multihash.Multihash, give func(find.ProviderResult) bool) error {
+// ask queries one backend through its circuit breaker.
+func (g *gathering) ask(i int, mh multihash.Multihash, give func(find.ProviderResult) bool) (omitted selection.Omitted, err error) {
 	l := g.backends[i]
 	var took time.Duration
-	err := l.ask(func() (err error) {
-		took, err = g.pass(i, mh, give)
+	err = l.ask(func() (err error) {
+		took, omitted, err = g.pass(i, mh, give)
 		return err
 	})
 	g.f.observe(l.Name, took, err)
-	return err
+	return omitted, err
 }
 
 // pass gives the results of one backend to give until give returns false. It returns how long
 // the backend took, and its error. The first result must come within g.wait, each further one
 // within a second, and the whole answer within the timeout. The time that the consumer takes does
 // not count.
-func (g *gathering) pass(i int, mh multihash.Multihash, give func(find.ProviderResult) bool) (took time.Duration, err error) {
+func (g *gathering) pass(
+	i int, mh multihash.Multihash, give func(find.ProviderResult) bool,
+) (took time.Duration, omitted selection.Omitted, err error) {
 	defer recovered(&err)
 	l, began, first := g.backends[i], time.Now(), true
 	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
@@ -252,34 +283,37 @@ func (g *gathering) pass(i int, mh multihash.Multihash, give func(find.ProviderR
 		took += time.Since(began)
 		if inTime && !failed(err) {
 			g.arrived.Add(1)
-			if first {
+			if first && !w.large.Load() { // a large answer says nothing about the usual pace
 				g.f.pace.took(l.took(took))
 			}
 		}
 		first = false
 		return inTime
 	}
-	for r, err := range l.Finder.Find(w, mh) {
-		if !came(err) {
-			return took, errLate
+	late, left := false, false
+	omitted, err = selection.From(w, l.Finder, mh, g.query, func(r find.ProviderResult) bool {
+		if late = !came(nil); late {
+			return false
 		}
-		if err != nil {
-			return took, err
-		}
-		if r.Provider != nil && r.Provider.ID != "" && !give(r) {
-			return took, nil
+		if left = r.Provider != nil && r.Provider.ID != "" && !give(r); left {
+			return false
 		}
 		began = time.Now()
 		w.until(began.Add(min(max(g.wait, firstPatience), g.f.timeout-took)))
+		return true
+	})
+	switch {
+	case left:
+		return took, omitted, nil
+	case late || !came(err):
+		return took, omitted, errLate
 	}
-	if !came(nil) {
-		return took, errLate
-	}
-	return took, nil
+	return took, omitted, err
 }
 
-// ended notes how a backend's part ended.
-func (g *gathering) ended(i int, err error) {
+// ended records the outcome of a backend's answer.
+func (g *gathering) ended(i int, omitted selection.Omitted, err error) {
+	g.omitted[i] = omitted
 	if denied := deniedBy(err); denied != nil {
 		g.denial.add(g.backends[i].Name, denied)
 		err = nil
@@ -312,6 +346,9 @@ func fingerprintOf(r *find.ProviderResult) (f fingerprint) {
 	b = append(append(append(b, r.Provider.ID...), r.ContextID...), r.Metadata...)
 	for _, a := range r.Provider.Addrs {
 		b = append(append(b, a.Bytes()...), 0) // no component of an address begins with 0
+	}
+	if r.Unreachable {
+		b = append(b, 0)
 	}
 	for n, seed := range fingerprintSeeds {
 		f[n] = maphash.Bytes(seed, b) ^ maphash.Comparable(seed, r.Position)

@@ -12,6 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // keyRegions are the parts of all keys that frontends share among them: the first byte of a
@@ -78,34 +79,39 @@ func (s *Shared) ownerOf(mh multihash.Multihash) *link {
 // Find asks the frontend that keeps the key's region. If that is this one, or if the other
 // frontend fails, it asks the backends.
 func (s *Shared) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+	return selection.All(ctx, s, mh)
+}
+
+// Select is like Find, but passes a query on and reports what was omitted. Signpost's own components use it.
+func (s *Shared) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
 	owner := s.ownerOf(mh)
 	if owner == nil {
-		return s.Finder.Find(ctx, mh)
+		return s.Finder.Select(ctx, mh, q, yield)
 	}
-	return func(yield func(find.ProviderResult, error) bool) {
-		var results []find.ProviderResult
-		err := owner.ask(func() (err error) {
-			defer recovered(&err)
-			ctx, cancel := context.WithTimeoutCause(ctx, shareWithin, errLate)
-			defer cancel()
-			for r, err := range owner.Finder.Find(ctx, mh) {
-				if err != nil && errors.Is(context.Cause(ctx), errLate) {
-					return errLate
-				}
-				if err != nil {
-					return err
-				}
-				results = append(results, r)
-			}
-			return nil
+	var results []find.ProviderResult
+	var omitted selection.Omitted
+	err := owner.ask(func() (err error) {
+		defer recovered(&err)
+		ctx, cancel := context.WithTimeoutCause(ctx, shareWithin, errLate)
+		defer cancel()
+		omitted, err = selection.From(ctx, owner.Finder, mh, q, func(r find.ProviderResult) bool {
+			results = append(results, r)
+			return true
 		})
-		if failed(err) {
-			s.Finder.Find(ctx, mh)(yield)
-			return
+		if err != nil && errors.Is(context.Cause(ctx), errLate) {
+			return errLate
 		}
-		giveAll(results, err, yield)
+		return err
+	})
+	if failed(err) {
+		return s.Finder.Select(ctx, mh, q, yield)
 	}
+	giveAll(results, yield)
+	return omitted, err
 }
+
+// Selects reports whether other is s.
+func (s *Shared) Selects(other any) bool { return other == any(s) }
 
 // FindBatch asks each other frontend about the keys that it keeps. Then it asks the backends about
 // its own, and about those of frontends that failed.
@@ -130,6 +136,7 @@ func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (all
 		if b != nil {
 			all.Results, all.Unknown = append(all.Results, b.Results...), append(all.Unknown, b.Unknown...)
 			all.Denied, all.Missing = append(all.Denied, b.Denied...), append(all.Missing, b.Missing...)
+			all.Truncated = append(all.Truncated, b.Truncated...)
 		}
 	}
 	return all, err

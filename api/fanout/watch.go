@@ -3,6 +3,7 @@ package fanout
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,7 @@ type watch struct {
 	g               *gathering
 	backend         int
 	asked           time.Time
+	large           atomic.Bool // ExpectLarge was called
 
 	mu     sync.Mutex
 	due    time.Time // zero while the consumer has its turn
@@ -54,6 +56,15 @@ func (w *watch) until(due time.Time) bool {
 		w.timer.Reset(time.Until(due))
 	}
 	return !w.late
+}
+
+// largePatience is how long a backend may take to start a large answer.
+const largePatience = 2 * time.Second
+
+// ExpectLarge implements selection.Patient.
+func (w *watch) ExpectLarge() {
+	w.large.Store(true)
+	w.until(w.asked.Add(min(max(w.g.wait, largePatience), w.g.f.timeout)))
 }
 
 // ring gives the backend up if its time is over. While no backend has answered, the first result may

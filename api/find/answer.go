@@ -9,81 +9,87 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // maxLine is the maximum length of an NDJSON line, including the newline. Both indexstar and Lassie read with a 64 KiB
 // scanner, and lose the rest of the stream after a longer line.
 const maxLine = 64 << 10
 
-// answerFind collects all results before it responds, in JSON or NDJSON. If the results exceed the size limit, it
-// truncates them and sets HeaderLeftOut.
+// HeaderLeftOut is set on a response that was truncated. Its value is the number of omitted items, or LeftUncounted. In
+// a stream, it is sent as a trailer.
+const HeaderLeftOut = "X-Signpost-Left-Out"
+
+// LeftUncounted is the value of HeaderLeftOut if the number of omitted items is unknown.
+const LeftUncounted = "uncounted"
+
+// headerFiltered tells a frontend that the multihash has records that its query does not want. One of them may be a
+// newer version of a record that another indexer returned.
+const headerFiltered = "X-Signpost-Filtered"
+
+// answerFind looks up mh and writes the response, in JSON or NDJSON.
 func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, ndjson bool) {
-	var partial *PartialError
-	results, full, err := answer.Gather(h.finder.Find(r.Context(), mh), new(Budget).Take)
-	// After any error other than a PartialError, discard the results, because the client could not tell that they are
-	// incomplete.
-	if err != nil && (!errors.As(err, &partial) || len(results) == 0) {
-		h.fail(w, r, err)
+	q, ok := h.parseQuery(w, r)
+	if !ok {
 		return
 	}
-	if len(results) == 0 {
+	header := w.Header()
+	encoding := h.jsonEncoding()
+	if ndjson {
+		encoding = answer.NDJSON
+	}
+	a := h.answers.Lookup(w, r, answer.Request[ProviderResult]{
+		Multihash: mh,
+		Query:     q,
+		Format:    format{h, ndjson, wantsPosition(r)},
+		// HTTP/1.0 lacks the trailers that a stream may need, and a frontend gains nothing from a stream.
+		Stream: ndjson && r.ProtoAtLeast(1, 1) && q.Seed == 0,
+	})
+	h.metrics.results.Add(float64(a.Count))
+	if a.Streamed {
+		return
+	}
+	if a.Filtered && q.Seed != 0 {
+		header.Set(headerFiltered, "1")
+	}
+	partial, _ := errors.AsType[*PartialError](a.Err)
+	switch {
+	case a.Count == 0 && a.Err != nil:
+		h.fail(w, r, a.Err)
+		return
+	case a.Count == 0 && a.Body == nil:
 		h.missed(w)
 		return
-	}
-	if h.cfg.Frontend {
-		results = Merge(results)
-	}
-	switch {
 	case partial != nil:
 		h.markPartial(w, partial)
-	case full:
-		w.Header().Set(HeaderLeftOut, LeftUncounted)
-		w.Header().Set("Access-Control-Expose-Headers", HeaderLeftOut)
-		w.Header().Set("Cache-Control", "no-store")
 	case h.cfg.Frontend:
-		w.Header().Set("Cache-Control", h.cfg.CachePolicy.Hit())
+		header.Set("Cache-Control", h.cfg.CachePolicy.Hit())
 	}
-	h.metrics.results.Add(float64(len(results)))
-	if !ndjson {
-		sent := onWire(results, wantsPosition(r))
-		if !h.cfg.Frontend || len(sent) < answer.Many {
-			sendJSON(w, mh, sent)
-			return
-		}
-		answer.Compressed(w, r, func(w http.ResponseWriter, _ *http.Request) { sendJSON(w, mh, sent) })
-		return
+	// Do not overwrite the "Connection: close" that a draining server sets.
+	if ndjson && !h.cfg.Frontend && header.Get("Connection") == "" {
+		header.Set("Connection", "Keep-Alive")
 	}
-	s := h.newStream(w, r)
-	s.begin(false)
-	for i := range results {
-		if !s.send(&results[i]) {
-			return // the client has disconnected
-		}
-	}
+	a.Send(w, r, encoding)
 }
 
-// pieceBytes is the approximate size of each write of a JSON response. Encoding a large response in one buffer would
-// double the memory that its results use.
-const pieceBytes = 256 << 10
-
-// sendJSON writes results as a JSON response.
-func sendJSON(w http.ResponseWriter, mh multihash.Multihash, results []ProviderResult) {
-	api.JSONBytes(w, http.StatusOK, nil)
-	b := appendBase64(append(answer.Buffer(w), `{"MultihashResults":[{"Multihash":`...), mh)
-	b = append(b, `,"ProviderResults":[`...)
-	for i := range results {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		if b = appendResult(b, &results[i]); len(b) < pieceBytes {
-			continue
-		}
-		if _, err := w.Write(b); err != nil {
-			return // the client has disconnected
-		}
-		b = b[:0]
+// parseQuery reads the request's query parameters. If they are invalid, it responds with 400 and returns false.
+func (h *handler) parseQuery(w http.ResponseWriter, r *http.Request) (selection.Query, bool) {
+	if r.URL.RawQuery == "" {
+		return selection.Query{}, true
 	}
-	_, _ = w.Write(append(b, "]}]}"...))
+	q, err := selection.Parse(r.URL.Query())
+	if err != nil {
+		api.Error(w, http.StatusBadRequest, err.Error())
+	}
+	return q, err == nil
+}
+
+// jsonEncoding returns the encoding of JSON bodies, which only a frontend compresses.
+func (h *handler) jsonEncoding() answer.Encoding {
+	if h.cfg.Frontend {
+		return answer.CompressedJSON
+	}
+	return answer.JSON
 }
 
 // missed responds with 404, which means that every node that could have the key reported a miss.
@@ -95,115 +101,47 @@ func (h *handler) missed(w http.ResponseWriter) {
 	api.Error(w, http.StatusNotFound, "no results for query")
 }
 
-// streamFind streams results as NDJSON as they arrive. It delays the status line until the first result arrives or the
-// lookup ends.
-func (h *handler) streamFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash) {
-	s := h.newStream(w, r)
-	var end error
-	for result, err := range h.finder.Find(r.Context(), mh) {
-		if end = err; err != nil {
-			break
-		}
-		s.begin(h.cfg.Frontend)
-		if !s.send(&result) {
-			return // the client has disconnected
-		}
-	}
-	if !s.Begun && end == nil {
-		h.missed(w)
-		return
-	}
-	h.metrics.results.Add(float64(s.sent))
-	s.End(end)
+// format implements answer.Format for /cid and /multihash.
+type format struct {
+	h         *handler
+	ndjson    bool
+	positions bool // the client requested positions
 }
 
-// stream writes the results of one NDJSON response.
-type stream struct {
-	*answer.Lines
-	h    *handler
-	line []byte
-	sent int
-	seen map[string]struct{} // identities of the results already sent; nil on an indexer
-
-	newest    Newest // detects outdated results; nil on an indexer
-	positions bool   // the client requested positions
+func (f format) Encode(mh multihash.Multihash, results []ProviderResult, _ selection.Filter) (body []byte, sent, leftOut int) {
+	if f.ndjson {
+		body, sent, _ = answer.EncodeLines(results, f.appendLine)
+		return body, sent, len(results) - sent
+	}
+	body = append(make([]byte, 0, 192+256*len(results)), `{"MultihashResults":[`...)
+	body = appendMultihashResult(body, mh, results, f.positions)
+	return append(body, "]}"...), len(results), 0
 }
 
-func (h *handler) newStream(w http.ResponseWriter, r *http.Request) *stream {
-	note := func(outcome string, err error) { h.note(r, outcome, err) }
-	s := &stream{Lines: answer.NewLines(w, note), h: h, positions: wantsPosition(r)}
-	if h.cfg.Frontend {
-		s.seen, s.newest = make(map[string]struct{}), make(Newest)
-	}
-	return s
+func (f format) NewEncoder(selection.Filter) func([]byte, *ProviderResult) ([]byte, bool) {
+	return f.appendLine
 }
 
-func (s *stream) begin(trailers bool) {
-	// Do not overwrite the "Connection: close" that a draining server sets.
-	if header := s.Header(); !s.Begun && !s.h.cfg.Frontend && header.Get("Connection") == "" {
-		header.Set("Connection", "Keep-Alive")
-	}
-	s.Begin("no-store", trailers)
-}
-
-// send writes one result. A frontend skips the result if it has already sent the same record or a newer version of it.
-// send returns false if the client has disconnected.
-func (s *stream) send(r *ProviderResult) bool {
-	if s.seen != nil {
-		if s.newest.Outdated(r) {
-			return true
-		}
-		id := identity(r)
-		if _, dup := s.seen[id]; dup {
-			return true
-		}
-		s.seen[id] = struct{}{}
-	}
-	sent := *r
-	if !s.positions {
-		sent.Position = Position{}
-	}
-	line, fits := appendLine(s.line[:0], &sent, maxLine)
-	s.line = line[:0]
+// appendLine appends the NDJSON line for r. It skips a result that is too long for a line.
+func (f format) appendLine(b []byte, r *ProviderResult) ([]byte, bool) {
+	sent := onWire(*r, f.positions)
+	b, fits := appendLine(b, &sent, maxLine)
 	if !fits {
-		s.h.metrics.oversized.Inc()
-		s.h.log.Warn("result too long for a line of NDJSON left out", "provider", r.Provider.ID,
+		f.h.metrics.oversized.Inc()
+		f.h.log.Warn("result too long for a line of NDJSON left out", "provider", r.Provider.ID,
 			"bytes", len(r.ContextID)+len(r.Metadata))
-		return true
 	}
-	s.sent++
-	return s.Send(line)
+	return b, true
 }
 
-// maxAnswerBytes limits the estimated size of a buffered response. It allows 2 KiB for each of the 16,384 records that
-// a store returns at most. Without a limit, a publisher could force every indexer to build a response of several
-// gigabytes, by listing one multihash under thousands of context IDs with thousands of extended providers. Streamed
-// responses are not limited, because they are not buffered.
-const maxAnswerBytes = 32 << 20
+// maxAnswerBytes limits the estimated size of a response.
+const maxAnswerBytes = answer.MaxBytes
 
-// HeaderLeftOut is set on a non-streamed response that was truncated. Its value is the number of omitted items, or
-// LeftUncounted.
-const HeaderLeftOut = "X-Signpost-Left-Out"
-
-// LeftUncounted is the value of HeaderLeftOut if the number of omitted items is unknown.
-const LeftUncounted = "uncounted"
-
-// Budget limits the total size of the results in a non-streamed response. The zero value is an unused budget. It is
-// safe for concurrent use.
+// Budget limits the total size of the results in a response. The zero value is an unused budget. It is safe for
+// concurrent use.
 type Budget struct{ used atomic.Int64 }
 
 // Take charges r to the budget and reports whether it fits. Once Take has returned false, all later calls return false.
 func (b *Budget) Take(r *ProviderResult) bool {
-	return b.used.Add(int64(sizeOf(r))) <= maxAnswerBytes
-}
-
-// sizeOf estimates the size of r as JSON. The estimate is at least the size of r in memory.
-func sizeOf(r *ProviderResult) int {
-	size := 128 + 4*(len(r.ContextID)+len(r.Metadata))/3
-	if r.Provider != nil {
-		for _, addr := range r.Provider.Addrs {
-			size += 16 + 3*len(addr.Bytes())
-		}
-	}
-	return size
+	return b.used.Add(int64(answer.SizeOf(r.Item()))) <= maxAnswerBytes
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // MaxBatch is the maximum number of keys in a batch.
@@ -38,6 +39,8 @@ type Batch struct {
 	// Missing is the sorted list of backends that did not respond. If it is not empty, Results may be incomplete even
 	// if Unknown is empty.
 	Missing []string
+	// Truncated lists, in request order, the keys that have more results than Results holds.
+	Truncated []multihash.Multihash
 }
 
 // Denied is a key that a denylist blocks, with the reason.
@@ -61,6 +64,9 @@ func FindBatch(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch
 	if !ok {
 		return oneByOne(ctx, f, keys)
 	}
+	if !selection.IsSource(f) {
+		ctx = selection.WithBatchQuery(ctx, selection.Query{}) // f may not pass on Batch.Truncated
+	}
 	answer, err := b.FindBatch(ctx, keys)
 	return answer.inOrder(keys), err
 }
@@ -82,12 +88,21 @@ func unique(keys []multihash.Multihash) []multihash.Multihash {
 func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
 	found, open, denied := make([][]ProviderResult, len(keys)), make([]bool, len(keys)), make([]*DeniedError, len(keys))
 	missing := make([][]string, len(keys))
+	truncated := make([]bool, len(keys))
+	q := selection.BatchQuery(ctx)
 	var budget Budget
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(batchAtOnce)
 	for n, mh := range keys {
 		g.Go(func() error {
-			results, full, err := answer.Gather(f.Find(ctx, mh), budget.Take)
+			var results []ProviderResult
+			full := false
+			omitted, err := selection.From(ctx, f, mh, q, func(r ProviderResult) bool {
+				results = append(results, r)
+				full = !budget.Take(&r)
+				return !full
+			})
+			truncated[n] = omitted == selection.Truncated
 			var partial *PartialError
 			switch {
 			case full:
@@ -104,7 +119,13 @@ func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch,
 	if err := g.Wait(); err != nil {
 		return Batch{}, err
 	}
-	return NewBatch(keys, found, open, denied, slices.Concat(missing...)), nil
+	b := NewBatch(keys, found, open, denied, slices.Concat(missing...))
+	for n, mh := range keys {
+		if truncated[n] {
+			b.Truncated = append(b.Truncated, mh)
+		}
+	}
+	return b, nil
 }
 
 // inOrder returns b with at most one entry per key, in the order of keys. The keys must be distinct.
@@ -129,7 +150,20 @@ func (b Batch) inOrder(keys []multihash.Multihash) Batch {
 			denied[n] = d.Err
 		}
 	}
-	return NewBatch(keys, found, open, denied, b.Missing)
+	ordered := NewBatch(keys, found, open, denied, b.Missing)
+	if len(b.Truncated) > 0 {
+		truncated := keySet(b.Truncated)
+		ordered.Truncated = slices.DeleteFunc(slices.Clone(keys), func(mh multihash.Multihash) bool { return !truncated[string(mh)] })
+	}
+	return ordered
+}
+
+func keySet(keys []multihash.Multihash) map[string]bool {
+	set := make(map[string]bool, len(keys))
+	for _, mh := range keys {
+		set[string(mh)] = true
+	}
+	return set
 }
 
 // NewBatch assembles a Batch from slices that are parallel to keys. found holds each key's results, open is true if a
@@ -232,7 +266,8 @@ func (h *handler) answerBatch(w http.ResponseWriter, r *http.Request, n int, key
 		api.Error(w, http.StatusBadRequest, fmt.Sprintf("%d keys: want 1 to %d", n, MaxBatch))
 		return
 	}
-	if !api.Charge(w, r, n) {
+	q, ok := h.parseQuery(w, r)
+	if !ok || !api.Charge(w, r, n) {
 		return
 	}
 	keys, texts := make([]multihash.Multihash, 0, n), make(map[string][]string, n)
@@ -253,27 +288,29 @@ func (h *handler) answerBatch(w http.ResponseWriter, r *http.Request, n int, key
 		api.Error(w, http.StatusBadRequest, why.Error())
 		return
 	}
-	b, err := FindBatch(r.Context(), h.finder, keys)
+	b, err := h.selectBatch(r.Context(), keys, q)
 	if err != nil {
 		h.fail(w, r, err)
 		return
 	}
-	unknown := []string{}
-	for _, mh := range b.Unknown {
-		unknown = append(unknown, texts[string(mh)]...)
-	}
 	h.metrics.denied.Add(float64(len(b.Denied)))
 	switch {
-	case len(b.Denied)+len(invalid) > 0:
-		h.sendBatch(w, r, b, unknown, invalid, deniedKeys(b.Denied, texts))
-	case len(b.Results) == 0 && len(unknown) > 0:
+	case len(b.Results)+len(b.Denied)+len(invalid) > 0:
+		h.sendBatch(w, r, b, texts, invalid)
+	case len(b.Unknown) > 0:
 		h.fail(w, r, &PartialError{Missing: b.Missing})
-	case len(b.Results) == 0:
+	default:
 		h.metrics.missed.Inc()
 		api.Error(w, http.StatusNotFound, "no results for query")
-	default:
-		h.sendBatch(w, r, b, unknown, nil, nil)
 	}
+}
+
+// textsOf returns keys as they were spelled in the request.
+func textsOf(keys []multihash.Multihash, texts map[string][]string) (list []string) {
+	for _, mh := range keys {
+		list = append(list, texts[string(mh)]...)
+	}
+	return list
 }
 
 // deniedKey is the JSON form of a denied key in a batch response. Key is spelled as in the request: a CID, or a
@@ -293,7 +330,7 @@ func deniedKeys(denied []Denied, texts map[string][]string) (keys []deniedKey[st
 	return keys
 }
 
-func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, unknown, invalid []string, denied []deniedKey[string]) {
+func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, texts map[string][]string, invalid []string) {
 	if len(b.Missing) > 0 {
 		h.markPartial(w, &PartialError{Missing: b.Missing})
 	}
@@ -302,23 +339,19 @@ func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, u
 		if n > 0 {
 			body = append(body, ',')
 		}
-		if h.cfg.Frontend {
-			r.ProviderResults = Merge(r.ProviderResults)
-		}
 		h.metrics.results.Add(float64(len(r.ProviderResults)))
-		body = appendMultihashResult(body, r.Multihash, onWire(r.ProviderResults, wantsPosition(req)))
+		body = appendMultihashResult(body, r.Multihash, r.ProviderResults, wantsPosition(req))
 	}
 	body = append(body, ']')
-	body = appendField(body, "Unknown", unknown)
+	body = appendField(body, "Unknown", textsOf(b.Unknown, texts))
 	body = appendField(body, "Invalid", invalid)
-	body = appendField(body, "Denied", denied)
-	body = append(body, '}')
-	send := func(w http.ResponseWriter, _ *http.Request) { api.JSONBytes(w, http.StatusOK, body) }
-	if h.cfg.Frontend {
-		answer.Compressed(w, req, send)
-		return
+	body = appendField(body, "Denied", deniedKeys(b.Denied, texts))
+	body = appendField(body, "Truncated", textsOf(b.Truncated, texts))
+	a := answer.Answer{Body: append(body, '}')}
+	if len(b.Truncated) > 0 {
+		a.LeftOut = LeftUncounted
 	}
-	send(w, req)
+	a.Send(w, req, h.jsonEncoding())
 }
 
 // appendField appends list as a JSON field, unless it is empty. The lists contain only strings, so marshaling cannot
@@ -355,6 +388,7 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	var answer struct {
 		MultihashResults []MultihashResult
 		Unknown          [][]byte
+		Truncated        [][]byte
 		Denied           []deniedKey[[]byte]
 	}
 	if err := readJSON(resp.Body, maxFindBytes, &answer); err != nil {
@@ -371,6 +405,9 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	}
 	for _, mh := range answer.Unknown {
 		all.Unknown = append(all.Unknown, mh)
+	}
+	for _, mh := range answer.Truncated {
+		all.Truncated = append(all.Truncated, mh)
 	}
 	for _, d := range answer.Denied {
 		all.Denied = append(all.Denied, Denied{d.Key, &DeniedError{Kind: cmp.Or(d.Kind, DenyMultihash), Reason: api.PlainText(d.Reason, maxReason)}})
@@ -394,7 +431,12 @@ func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Re
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.do(ctx, http.MethodPost, api.MediaJSON, body, "multihash")
+	req, err := c.newRequest(ctx, http.MethodPost, api.MediaJSON, body, "multihash")
+	if err != nil {
+		return nil, err
+	}
+	addQuery(req, new(selection.BatchQuery(ctx)))
+	resp, err := c.send(req)
 	if err != nil {
 		return nil, err
 	}

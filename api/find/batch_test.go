@@ -206,6 +206,9 @@ func TestClientAsksInOneRequest(t *testing.T) {
 		if err != nil || requests.Load() != 1 {
 			t.Fatalf("%v, %d requests", err, requests.Load())
 		}
+		for _, r := range got.Results {
+			Merge(r.ProviderResults) // sorts them
+		}
 		a, _ := json.Marshal(got)
 		b, _ := json.Marshal(tc.want)
 		if !bytes.Equal(a, b) {

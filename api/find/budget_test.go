@@ -45,7 +45,7 @@ func TestAnAnswerInOnePieceIsBoundedAndSaysSo(t *testing.T) {
 		if n := len(answer.MultihashResults[0].ProviderResults); resp.StatusCode != 200 || n < 16_384 || len(body) > maxAnswerBytes {
 			t.Errorf("frontend %v: %d, %d results in %d bytes", frontend, resp.StatusCode, n, len(body))
 		}
-		if resp.Header.Get(HeaderLeftOut) != LeftUncounted || resp.Header.Get("Cache-Control") != "no-store" {
+		if resp.Header.Get(HeaderLeftOut) != LeftUncounted {
 			t.Errorf("frontend %v: it does not say that it is not all: %v", frontend, resp.Header)
 		}
 		if resp, body := get(t, srv, "/?q="+testKey(1).B58String(), ""); resp.StatusCode != 200 || !strings.Contains(body, "There are more results than fit on a page") {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // Limits on responses. A result is at most about 2 KiB without its addresses, and a provider record is typically a few
@@ -84,51 +85,94 @@ func (c *Client) String() string { return c.base.Redacted() }
 // or have no provider ID. If a line is malformed, Find yields the preceding results and then ErrMalformed.
 func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
 	return func(yield func(ProviderResult, error) bool) {
-		if err := c.find(ctx, mh, func(r ProviderResult) bool { return yield(r, nil) }); err != nil && !errors.Is(err, errStopped) {
+		sent := 0
+		_, err := c.find(ctx, mh, selection.Query{}, func(r ProviderResult) bool {
+			sent++
+			return sent <= maxResults && yield(r, nil)
+		})
+		if sent > maxResults {
+			yield(ProviderResult{}, fmt.Errorf("find at %s: %w: more than %d results", c, ErrMalformed, maxResults))
+		} else if err != nil && !errors.Is(err, errStopped) {
 			yield(ProviderResult{}, err)
 		}
 	}
 }
 
+// Select is like Find, but sends a query and reports what the server omitted. Signpost's own components use it.
+func (c *Client) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool) (selection.Omitted, error) {
+	omitted, err := c.find(ctx, mh, q, yield)
+	switch {
+	case errors.Is(err, errStopped):
+		return omitted, nil
+	case errors.Is(err, errTooLong): // the server ignored the query
+		return selection.Truncated, nil
+	}
+	return omitted, err
+}
+
+// Selects reports whether f is c.
+func (c *Client) Selects(f any) bool { return f == any(c) }
+
+// errTooLong reports that an NDJSON response exceeds maxFindBytes.
+var errTooLong = fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)
+
 // errStopped aborts the reading of a response when the consumer stops iterating.
 var errStopped = errors.New("consumer stopped")
 
 // find calls emit for each result, until emit returns false.
-func (c *Client) find(ctx context.Context, mh multihash.Multihash, emit func(ProviderResult) bool) error {
+func (c *Client) find(ctx context.Context, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool) (selection.Omitted, error) {
+	var l *line
 	if c.line != nil && (c.byHTTP == nil || !c.byHTTP(ctx)) {
-		if l := c.line.get(); l != nil {
-			results, err := l.find(ctx, mh)
-			if err == nil {
-				for _, r := range results {
-					if !emit(r) {
-						return errStopped
-					}
-				}
-				return nil
-			}
-			if ctx.Err() != nil {
-				return &requestError{kind: ErrUnavailable, err: context.Cause(ctx)}
-			}
-			// Retry over HTTP, which supports large responses and reports errors in detail.
-		}
+		l = c.line.get()
 	}
-	resp, err := c.get(ctx, api.MediaNDJSON+", "+api.MediaJSON, "multihash", mh.B58String())
-	if err != nil {
-		if errors.Is(err, ErrNotFound) {
-			return c.nothingKnown(ctx)
+	if l != nil {
+		results, err := l.find(ctx, mh)
+		if err == nil {
+			for _, r := range results {
+				if !emit(r) {
+					return selection.Nothing, errStopped
+				}
+			}
+			return selection.Nothing, nil
 		}
-		return err
+		if ctx.Err() != nil {
+			return selection.Nothing, &requestError{kind: ErrUnavailable, err: context.Cause(ctx)}
+		}
+		// Retry over HTTP, which supports queries and large responses, and reports errors in detail.
+	}
+	req, err := c.newRequest(ctx, http.MethodGet, api.MediaNDJSON+", "+api.MediaJSON, nil, "multihash", mh.B58String())
+	if err != nil {
+		return selection.Nothing, err
+	}
+	addQuery(req, &q)
+	resp, err := c.send(req)
+	if err != nil {
+		return selection.Nothing, err
 	}
 	defer resp.Body.Close()
-	sent := 0
+	if resp.StatusCode == http.StatusOK {
+		err = c.readResults(resp, mh, emit)
+	} else if err = refusal(resp); errors.Is(err, ErrNotFound) {
+		err = c.nothingKnown(ctx)
+	}
+	switch {
+	case resp.Header.Get(HeaderLeftOut) != "", resp.Trailer.Get(HeaderLeftOut) != "":
+		return selection.Truncated, err
+	case resp.Header.Get(headerFiltered) != "":
+		return selection.Unwanted, err
+	}
+	return selection.Nothing, err
+}
+
+// addQuery adds the parameters of q to those of the base URL.
+func addQuery(req *http.Request, q *selection.Query) {
+	req.URL.RawQuery = strings.Trim(req.URL.RawQuery+"&"+q.Encode(), "&")
+}
+
+// readResults calls emit for each result in a successful response, and returns the error that ends the lookup.
+func (c *Client) readResults(resp *http.Response, mh multihash.Multihash, emit func(ProviderResult) bool) (err error) {
 	take := func(r ProviderResult) error {
-		if r.Provider == nil {
-			return nil
-		}
-		if sent++; sent > maxResults {
-			return fmt.Errorf("%w: more than %d results", ErrMalformed, maxResults)
-		}
-		if !emit(r) {
+		if r.Provider != nil && !emit(r) {
 			return errStopped
 		}
 		return nil
@@ -155,13 +199,17 @@ func readLines(body io.Reader, take func(ProviderResult) error) error {
 	limited := &io.LimitedReader{R: body, N: maxFindBytes}
 	lines := bufio.NewScanner(limited)
 	lines.Buffer(make([]byte, 0, 4<<10), maxLineRead+1)
+	providers := make(map[string]*peer.AddrInfo)
 	for lines.Scan() {
 		line := bytes.TrimSpace(lines.Bytes())
 		if len(line) == 0 {
 			continue
 		}
 		var r ProviderResult
-		if err := r.UnmarshalJSON(line); err != nil {
+		if err := r.decode(line, providers); err != nil {
+			if limited.N == 0 {
+				return errTooLong
+			}
 			return cutOff(lines.Err(), fmt.Errorf("%w: %w", ErrMalformed, err))
 		}
 		if err := take(r); err != nil {
@@ -169,7 +217,7 @@ func readLines(body io.Reader, take func(ProviderResult) error) error {
 		}
 	}
 	if limited.N == 0 {
-		return fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)
+		return errTooLong
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		return fmt.Errorf("%w: %w", ErrMalformed, lines.Err())
@@ -248,11 +296,12 @@ func readJSON(body io.Reader, limit int64, v any) error {
 // get sends a GET request. If it returns a response, the status is 200 and the caller must close the body. The error
 // for a 404 matches ErrNotFound.
 func (c *Client) get(ctx context.Context, accept string, path ...string) (*http.Response, error) {
-	resp, err := c.do(ctx, http.MethodGet, accept, nil, path...)
+	req, err := c.newRequest(ctx, http.MethodGet, accept, nil, path...)
 	if err != nil {
-		if ctx.Err() == nil {
-			c.lookups.Store(false)
-		}
+		return nil, err
+	}
+	resp, err := c.send(req)
+	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode == http.StatusOK {
@@ -262,8 +311,8 @@ func (c *Client) get(ctx context.Context, accept string, path ...string) (*http.
 	return nil, refusal(resp)
 }
 
-// do sends a request. A non-nil body is sent as JSON.
-func (c *Client) do(ctx context.Context, method, accept string, body []byte, path ...string) (*http.Response, error) {
+// newRequest returns a request for a path below the base URL. A non-nil body is sent as JSON.
+func (c *Client) newRequest(ctx context.Context, method, accept string, body []byte, path ...string) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base.JoinPath(path...).String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -274,8 +323,16 @@ func (c *Client) do(ctx context.Context, method, accept string, body []byte, pat
 	req.Header.Set("Accept", accept)
 	req.Header.Set("User-Agent", "signpost")
 	req.Header.Set(HeaderPosition, "1")
+	return req, nil
+}
+
+// send sends a request. If it returns a response, the caller must close the body.
+func (c *Client) send(req *http.Request) (*http.Response, error) {
 	resp, err := c.http.Do(req)
 	if err != nil {
+		if req.Context().Err() == nil {
+			c.lookups.Store(false)
+		}
 		return nil, &requestError{kind: ErrUnavailable, err: err}
 	}
 	return resp, nil

@@ -208,7 +208,7 @@ func TestPartialAnswersStayPartialAcrossTheWire(t *testing.T) {
 	}
 	results, err := collect(t, client)
 	check("find", err)
-	if diff := cmp.Diff(extendedResults, results, compare); diff != "" {
+	if diff := cmp.Diff(Merge(append([]ProviderResult(nil), extendedResults...)), Merge(results), compare); diff != "" {
 		t.Errorf("-want +got\n%s", diff)
 	}
 	infos, err := client.Providers(t.Context())

@@ -62,21 +62,28 @@ func TestDeniedIsGoneWithTheReason(t *testing.T) {
 	}
 }
 
-// TestAStreamThatIsDeniedLateSaysSo in its trailer, and our client takes none of it for
-// an answer.
+// TestAStreamThatIsDeniedLateSaysSo checks that the client reports a denial that arrives in a trailer.
 func TestAStreamThatIsDeniedLateSaysSo(t *testing.T) {
+	streaming := make(chan struct{})
 	f := &static{results: extendedResults, err: &DeniedError{Kind: DenyDoubleHash, Reason: "für\r\nalle"}}
+	f.between = func(sent int) {
+		if sent == len(f.results) {
+			<-streaming
+		}
+	}
 	srv := httptest.NewServer(NewHandler(f, Config{Frontend: true}))
 	defer srv.Close()
-	resp, body := get(t, srv, "/multihash/"+exampleMultihash, api.MediaNDJSON)
-	if got := resp.Trailer.Get(HeaderDenied); resp.StatusCode != 200 || got != "double-hash f?r??alle" || strings.Count(body, "\n") != len(extendedResults) {
-		t.Errorf("%d %q, %d lines", resp.StatusCode, got, strings.Count(body, "\n"))
-	}
 	client, err := NewClient(srv.URL, srv.Client())
 	if err != nil {
 		t.Fatal(err)
 	}
-	results, err := collect(t, client)
+	var results []ProviderResult
+	var r ProviderResult
+	for r, err = range client.Find(t.Context(), mhA) {
+		if results = append(results, r); len(results) == 1 {
+			close(streaming)
+		}
+	}
 	var denied *DeniedError
 	if !errors.As(err, &denied) || denied.Kind != DenyDoubleHash || denied.Reason != "f?r??alle" || !denied.Whole() {
 		t.Errorf("%d results, %#v", len(results), err)

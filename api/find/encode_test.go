@@ -67,7 +67,7 @@ func TestEncoderWritesWhatEncodingJSONDoes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := appendMultihashResult(nil, mh, results); string(got) != string(wantJSON) {
+		if got := appendMultihashResult(nil, mh, results, true); string(got) != string(wantJSON) {
 			t.Fatalf("got  %s\nwant %s", got, wantJSON)
 		}
 	}
@@ -209,7 +209,7 @@ func BenchmarkAppendMultihashResult(b *testing.B) {
 	b.ReportAllocs()
 	buf := make([]byte, 0, 4096)
 	for b.Loop() {
-		buf = appendMultihashResult(buf[:0], mhA, extendedResults)
+		buf = appendMultihashResult(buf[:0], mhA, extendedResults, true)
 	}
 }
 

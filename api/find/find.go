@@ -80,6 +80,8 @@ type Finder interface {
 	//  4. The order is unspecified. The same provider, context ID and metadata may appear more than once, with the same
 	//     or different addresses. [Merge] turns such results into a canonical list.
 	//  5. The caller may stop iterating early, and must not iterate more than once.
+	//  6. An indexer returns at most 16,384 records of a multihash, shared fairly among its providers. Find does not
+	//     report such a truncation; [FindBatch] does.
 	Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error]
 	// Providers returns all known providers. If the error is a *PartialError, the list covers the backends that
 	// responded.

@@ -37,8 +37,7 @@ const HeaderPartial = answer.HeaderPartial
 type Config struct {
 	// Frontend makes the handler behave like indexstar, the frontend of the reference implementation. It then supports
 	// CORS preflights, rejects unsupported Accept headers with 400, reports health as JSON, sets cache headers, and
-	// merges and sorts results. Otherwise the handler behaves like an indexer and returns results in the Finder's
-	// order.
+	// merges results. Otherwise the handler behaves like an indexer.
 	Frontend bool
 	// CachePolicy sets how long HTTP caches may keep a frontend's responses. If it is nil, the default lifetimes apply.
 	CachePolicy *api.CachePolicy
@@ -63,6 +62,7 @@ type handler struct {
 	mux     http.Handler
 	size    memo.Last[struct{}, *pageSize]
 	finder  Finder
+	answers answer.Server[ProviderResult, *ProviderResult]
 	cfg     Config
 	log     *slog.Logger
 	metrics *figures
@@ -73,6 +73,12 @@ type handler struct {
 // /health, the OpenAPI document and the search page. It responds with 404 to other paths.
 func NewHandler(f Finder, cfg Config) http.Handler {
 	h := &handler{finder: f, cfg: cfg, size: memo.Last[struct{}, *pageSize]{Age: sizeFor}, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), metrics: newFigures(cfg.Registerer), lines: make(chan struct{}, maxLines)}
+	h.answers.Finder = f
+	h.answers.Inconclusive = &PartialError{Missing: []string{tooMuch}}
+	h.answers.Note = h.note
+	if cfg.Frontend {
+		h.answers.Merge = Merge
+	}
 	mux := http.NewServeMux()
 	route := func(pattern, endpoint string, serve http.HandlerFunc) {
 		mux.Handle(pattern, http.MaxBytesHandler(h.metrics.measured(endpoint, serve), maxRequestBody))
@@ -195,9 +201,7 @@ func (h *handler) serveFind(w http.ResponseWriter, r *http.Request, mh multihash
 		api.Error(w, http.StatusNotAcceptable, "accept: application/x-ndjson, application/json, */*")
 	case h.cfg.Frontend && zeroLength(mh):
 		api.Error(w, http.StatusBadRequest, "bad multihash: zero-length digest")
-	case ndjson && r.ProtoAtLeast(1, 1):
-		h.streamFind(w, r, mh)
-	default: // JSON, or NDJSON over HTTP/1.0, which does not support the trailers that a stream may need
+	default:
 		h.answerFind(w, r, mh, ndjson)
 	}
 }

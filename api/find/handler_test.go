@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -28,6 +27,12 @@ import (
 
 // exampleMultihash is that of exampleCID.
 const exampleMultihash = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn"
+
+// The default Cache-Control values of a frontend.
+const (
+	cacheFound  = "public, max-age=60"
+	cacheMissed = "public, max-age=5"
+)
 
 // static is a Finder with given answers. err ends every one of them.
 type static struct {
@@ -109,8 +114,8 @@ func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 		{"broken", true, find, "", static{err: errBroken}, 500, "", "no-store", "", "\n"},
 		{"broken after results", true, find, "", static{results: found, err: errBroken}, 500, "", "no-store", "", "\n"},
 
-		{"stream", true, find, "application/x-ndjson", static{results: found}, 200, "", "no-store", "", `{"ContextID"`},
-		{"stream in part", true, find, "application/x-ndjson", static{results: found, err: missingB}, 200, "", "no-store", "b, c", `{"ContextID"`},
+		{"stream", true, find, "application/x-ndjson", static{results: found}, 200, "", cacheFound, "", `{"ContextID"`},
+		{"stream in part", true, find, "application/x-ndjson", static{results: found, err: missingB}, 200, "b, c", "no-store", "", `{"ContextID"`},
 		{"stream of nothing", true, find, "application/x-ndjson", static{}, 404, "", cacheMissed, "", "no results for query\n"},
 		{"stream undecided", true, find, "application/x-ndjson", static{err: missingB}, 503, "b, c", "no-store", "", "undecided"},
 		{"stream broken at once", true, find, "application/x-ndjson", static{err: errBroken}, 500, "", "no-store", "", "\n"},
@@ -179,23 +184,6 @@ func get(t *testing.T, srv *httptest.Server, path, accept string) (*http.Respons
 	return resp, string(body)
 }
 
-// TestAStreamThatBreaksIsCutOff shows that no client can take what was sent
-// before this node failed for all there is.
-func TestAStreamThatBreaksIsCutOff(t *testing.T) {
-	srv := httptest.NewUnstartedServer(NewHandler(&static{results: extendedResults, err: errBroken}, Config{}))
-	srv.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelInfo)
-	srv.Start()
-	defer srv.Close()
-	client, err := NewClient(srv.URL, srv.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
-	results, err := collect(t, client)
-	if len(results) != 3 || !errors.Is(err, ErrUnavailable) {
-		t.Errorf("got %d results and %v", len(results), err)
-	}
-}
-
 // collect finds mhA.
 func collect(t *testing.T, f Finder) (results []ProviderResult, err error) {
 	t.Helper()
@@ -258,31 +246,27 @@ signpost_find_oversized_total 1
 	}
 }
 
-// TestFrontendMergesAndSorts gives one answer for the same results in any
-// order, where an indexer keeps its own.
-func TestFrontendMergesAndSorts(t *testing.T) {
+// TestFrontendMergesResults checks that a frontend returns each result once, in whatever order they arrive, and that an
+// indexer keeps the order of its providers.
+func TestFrontendMergesResults(t *testing.T) {
 	e := extendedResults
-	orders := [][]ProviderResult{{e[0], e[1], e[2]}, {e[2], e[0], e[1], e[0]}, {e[1], e[1], e[2], e[0]}}
-	var first string
-	for _, results := range orders {
+	for _, results := range [][]ProviderResult{{e[0], e[1], e[2]}, {e[2], e[0], e[1], e[0]}, {e[1], e[1], e[2], e[0]}} {
 		srv := httptest.NewServer(NewHandler(&static{results: results}, Config{Frontend: true}))
-		_, body := get(t, srv, "/multihash/"+mhA.B58String(), "")
-		_, lines := get(t, srv, "/multihash/"+mhA.B58String(), "application/x-ndjson")
+		for _, accept := range []string{"", api.MediaNDJSON} {
+			_, body := get(t, srv, "/multihash/"+mhA.B58String(), accept)
+			for _, r := range e {
+				if line, _ := r.MarshalJSON(); strings.Count(body, string(line)) != 1 {
+					t.Errorf("Accept %q: got %s, want %s once", accept, body, line)
+				}
+			}
+		}
 		srv.Close()
-		if first == "" {
-			first = body
-		}
-		if diff := cmp.Diff(first, body); diff != "" {
-			t.Errorf("-first +this\n%s", diff)
-		}
-		if n := strings.Count(lines, "\n"); n != 3 {
-			t.Errorf("%d lines, want 3", n)
-		}
 	}
-	srv := httptest.NewServer(NewHandler(&static{results: orders[1]}, Config{}))
+	stored := []ProviderResult{e[2], e[0], e[1]}
+	srv := httptest.NewServer(NewHandler(&static{results: stored}, Config{}))
 	defer srv.Close()
 	_, body := get(t, srv, "/multihash/"+mhA.B58String(), "")
-	want, _ := Response{[]MultihashResult{{mhA, orders[1]}}}.MarshalJSON()
+	want, _ := Response{[]MultihashResult{{mhA, stored}}}.MarshalJSON()
 	if diff := cmp.Diff(string(want), body); diff != "" {
 		t.Errorf("indexer: -want +got\n%s", diff)
 	}

@@ -26,7 +26,8 @@ import (
 //
 //   - kindResults carries the number of results, followed by the results. Each consists of the provider ID, the context
 //     ID, the metadata, the number of addresses, the addresses, and the position (see appendBinaryPosition). Counts are
-//     uvarints, and each byte string is prefixed with its length as a uvarint.
+//     uvarints, and each byte string is prefixed with its length as a uvarint. An empty address marks a result as
+//     Unreachable; clients that do not know this skip it as invalid.
 //   - kindByHTTP has no payload. It tells the client to repeat the lookup over HTTP, because the lookup failed or its
 //     results are too large.
 //
@@ -44,6 +45,9 @@ const (
 	// maxLineAnswer is the maximum size of an answer's payload. It fits about 30 results of the maximum size, or
 	// several hundred typical ones.
 	maxLineAnswer = 64 << 10
+	// maxLineResults is the number of records above which a server may answer with kindByHTTP without reading them. The
+	// HTTP request has the query, which lets the server omit most of them.
+	maxLineResults = 256
 )
 
 func appendBytes[T ~string | []byte](b []byte, v T) []byte {
@@ -53,7 +57,11 @@ func appendBytes[T ~string | []byte](b []byte, v T) []byte {
 // appendBinary appends r in the binary format of multiplexed connections.
 func (r *ProviderResult) appendBinary(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(b, r.Provider.ID), r.ContextID), r.Metadata)
-	b = binary.AppendUvarint(b, uint64(len(r.Provider.Addrs)))
+	if r.Unreachable {
+		b = append(binary.AppendUvarint(b, uint64(len(r.Provider.Addrs)+1)), 0)
+	} else {
+		b = binary.AppendUvarint(b, uint64(len(r.Provider.Addrs)))
+	}
 	for _, a := range r.Provider.Addrs {
 		b = appendBytes(b, a.Bytes())
 	}
@@ -97,7 +105,9 @@ func readBinary(b []byte) ([]ProviderResult, error) {
 		p := ProviderResult{ContextID: r.bytes(), Metadata: r.bytes()}
 		addrs := r.b
 		for range r.number() {
-			r.bytes()
+			if r.bytes() == nil {
+				p.Unreachable = true
+			}
 		}
 		var err error
 		if p.Provider, err = readProvider(id, addrs[:len(addrs)-len(r.b)]); err != nil {

@@ -85,12 +85,13 @@ func TestALineAnswersAsHTTPDoes(t *testing.T) {
 		f      Finder
 		byHTTP int
 	}{
-		"results": {&static{results: extendedResults}, 0},
-		"none":    {&static{}, 0},
-		"many":    {&static{results: many}, 1},
-		"denied":  {&static{err: &DeniedError{Kind: "multihash", Reason: "court order"}}, 1},
-		"failing": {&static{err: errors.New("disk")}, 1},
-		"panics":  {&panics{}, 1},
+		"results":     {&static{results: extendedResults}, 0},
+		"none":        {&static{}, 0},
+		"unreachable": {&static{results: []ProviderResult{{Metadata: bitswap, Provider: &provider, Unreachable: true}}}, 0},
+		"many":        {&static{results: many}, 1},
+		"denied":      {&static{err: &DeniedError{Kind: "multihash", Reason: "court order"}}, 1},
+		"failing":     {&static{err: errors.New("disk")}, 1},
+		"panics":      {&panics{}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			reg := prometheus.NewRegistry()

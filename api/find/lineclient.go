@@ -16,6 +16,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/rawio"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 const (
@@ -239,7 +240,13 @@ func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResu
 			return nil, context.Cause(ctx)
 		}
 	}
-	if !ok || b[0] != kindResults {
+	if !ok {
+		return nil, errByHTTP
+	}
+	if b[0] != kindResults {
+		if patient, ok := ctx.(selection.Patient); ok {
+			patient.ExpectLarge()
+		}
 		return nil, errByHTTP
 	}
 	return readBinary(b[1:])

@@ -17,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 const (
@@ -210,13 +211,15 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 		return byHTTP()
 	}
 	answer, results := lineAnswer(before, id, kindResults), 0
-	for r, err := range h.finder.Find(ctx, mh) {
-		if results++; err != nil || results > maxLineAnswer/64 {
-			return byHTTP()
-		}
-		if answer = r.appendBinary(answer); len(answer)-len(before) > maxLineAnswer {
-			return byHTTP()
-		}
+	fits := true
+	omitted, err := selection.From(ctx, h.finder, mh, selection.Query{Limit: maxLineResults, AllOrNothing: true}, func(r ProviderResult) bool {
+		results++
+		answer = r.appendBinary(answer)
+		fits = results <= maxLineAnswer/64 && len(answer)-len(before) <= maxLineAnswer
+		return fits
+	})
+	if err != nil || !fits || omitted != selection.Nothing {
+		return byHTTP()
 	}
 	b = slices.Insert(answer, len(before)+answerHeader, binary.AppendUvarint(make([]byte, 0, 2), uint64(results))...)
 	binary.BigEndian.PutUint32(b[len(before)+4:], uint32(len(b)-len(before)-answerHeader))

@@ -34,7 +34,7 @@ func Merge(results []ProviderResult) []ProviderResult {
 	merged := results[:0]
 	for _, r := range results {
 		if n := len(merged); n > 0 && sameIdentity(&merged[n-1], &r) {
-			addAddrs(&merged[n-1], &r)
+			combine(&merged[n-1], &r)
 			merged[n-1].Position = Position{}
 			continue
 		}
@@ -53,11 +53,6 @@ func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	union := slices.Concat(a, b)
 	slices.SortFunc(union, func(x, y multiaddr.Multiaddr) int { return x.Compare(y) })
 	return slices.CompactFunc(union, multiaddr.Multiaddr.Equal)
-}
-
-// identity returns a map key for the provider, context ID and metadata of r. Length prefixes make the key unambiguous.
-func identity(r *ProviderResult) string {
-	return string(append(appendBytes(appendBytes(nil, r.Provider.ID), r.ContextID), r.Metadata...))
 }
 
 // HeaderPosition is a request header that asks the server to include the Position of each result. Any non-empty value
@@ -101,14 +96,13 @@ func (p Position) extended() byte {
 // wantsPosition reports whether the client requested positions, as frontends do.
 func wantsPosition(r *http.Request) bool { return r.Header.Get(HeaderPosition) != "" }
 
-// onWire prepares results for sending. Unless positions is true, it clears their positions in place.
-func onWire(results []ProviderResult, positions bool) []ProviderResult {
-	for i := range results {
-		if !positions {
-			results[i].Position = Position{}
-		}
+// onWire returns r as it is sent. Only a client that requested positions gets Position and Unreachable.
+func onWire(r ProviderResult, positions bool) ProviderResult {
+	if !positions {
+		r.Position = Position{}
+		r.Unreachable = false
 	}
-	return results
+	return r
 }
 
 // appendPosition appends ,"Position":{...} if p is known.
@@ -194,7 +188,7 @@ func Unite(results []ProviderResult) []ProviderResult {
 					continue // r is outdated
 				}
 				if bytes.Equal(last.Metadata, r.Metadata) {
-					addAddrs(last, &r)
+					combine(last, &r)
 					continue
 				}
 			}
@@ -224,9 +218,11 @@ func (n Newest) Outdated(r *ProviderResult) bool {
 	return false
 }
 
-// addAddrs adds the addresses of other to r. It copies the provider of r instead of modifying it.
-func addAddrs(r, other *ProviderResult) {
-	if slices.EqualFunc(r.Provider.Addrs, other.Provider.Addrs, multiaddr.Multiaddr.Equal) {
+// combine adds the addresses of other to r, which stays unreachable only if other is too. It copies the provider of r
+// instead of modifying it.
+func combine(r, other *ProviderResult) {
+	r.Unreachable = r.Unreachable && other.Unreachable
+	if r.Provider == other.Provider || slices.EqualFunc(r.Provider.Addrs, other.Provider.Addrs, multiaddr.Multiaddr.Equal) {
 		return
 	}
 	info := *r.Provider

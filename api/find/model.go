@@ -73,7 +73,7 @@ func (r ProviderResult) MarshalJSON() ([]byte, error) { return appendResult(nil,
 
 // MarshalJSON encodes r in the format described at [MultihashResult].
 func (r MultihashResult) MarshalJSON() ([]byte, error) {
-	return appendMultihashResult(nil, r.Multihash, r.ProviderResults), nil
+	return appendMultihashResult(nil, r.Multihash, r.ProviderResults, true), nil
 }
 
 // MarshalJSON encodes r in the format described at [Response].
@@ -84,18 +84,43 @@ func (r Response) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON decodes the format that MarshalJSON writes. Any field may be null or missing.
 func (r *ProviderResult) UnmarshalJSON(b []byte) error {
+	return r.decode(b, nil)
+}
+
+// decode implements UnmarshalJSON. If providers is not nil, results with the same encoded provider share the decoded
+// one, which saves most of the time for a long answer.
+func (r *ProviderResult) decode(b []byte, providers map[string]*peer.AddrInfo) error {
 	var wire struct {
 		ContextID, Metadata []byte
-		Provider            *addrInfo
-		Position            json.RawMessage
+		Provider, Position  json.RawMessage
+		Unreachable         any // another implementation may use the name differently
 	}
 	if err := json.Unmarshal(b, &wire); err != nil {
 		return err
 	}
-	provider, err := wire.Provider.value()
-	*r = ProviderResult{ContextID: wire.ContextID, Metadata: wire.Metadata, Provider: provider, Position: readPosition(wire.Position)}
+	*r = ProviderResult{
+		ContextID:   wire.ContextID,
+		Metadata:    wire.Metadata,
+		Provider:    providers[string(wire.Provider)],
+		Position:    readPosition(wire.Position),
+		Unreachable: wire.Unreachable == true,
+	}
+	if r.Provider != nil || len(wire.Provider) == 0 {
+		return nil
+	}
+	var info *addrInfo
+	err := json.Unmarshal(wire.Provider, &info)
+	if err == nil {
+		r.Provider, err = info.value()
+	}
+	if providers != nil && len(providers) < maxSharedProviders && len(wire.Provider) <= maxProviderText {
+		providers[string(wire.Provider)] = r.Provider
+	}
 	return err
 }
+
+// maxSharedProviders limits the providers that the decoder of one response remembers.
+const maxSharedProviders = 4096
 
 // UnmarshalJSON decodes the format that MarshalJSON writes. It returns an error if the multihash is invalid.
 func (r *MultihashResult) UnmarshalJSON(b []byte) error {
@@ -186,7 +211,7 @@ func providerJSON(p *peer.AddrInfo, limit int) string {
 }
 
 // appendMultihashResult appends {"Multihash":...,"ProviderResults":[...]}.
-func appendMultihashResult(b []byte, mh multihash.Multihash, results []ProviderResult) []byte {
+func appendMultihashResult(b []byte, mh multihash.Multihash, results []ProviderResult, positions bool) []byte {
 	b = append(b, `{"Multihash":`...)
 	b = appendBase64(b, mh)
 	b = append(b, `,"ProviderResults":[`...)
@@ -194,7 +219,8 @@ func appendMultihashResult(b []byte, mh multihash.Multihash, results []ProviderR
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendResult(b, &results[i])
+		r := onWire(results[i], positions)
+		b = appendResult(b, &r)
 	}
 	return append(b, "]}"...)
 }
@@ -214,13 +240,17 @@ func appendLine(b []byte, r *ProviderResult, limit int) ([]byte, bool) {
 	if r.Position.isKnown() {
 		limit -= maxPositionText
 	}
+	end := "}\n"
+	if r.Unreachable {
+		end = `,"Unreachable":true}` + "\n"
+	}
 	line, text := appendResultHead(b, r), textOf(r.Provider)
-	if room := limit - (len(line) - len(b)) - len("}\n"); len(text) >= room {
+	if room := limit - (len(line) - len(b)) - len(end); len(text) >= room {
 		if text = providerJSON(r.Provider, room); text == "" {
 			return line[:len(b)], false
 		}
 	}
-	return append(appendPosition(append(line, text...), r.Position), "}\n"...), true
+	return append(appendPosition(append(line, text...), r.Position), end...), true
 }
 
 // appendResultHead appends the start of a result, up to and including `"Provider":`.

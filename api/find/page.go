@@ -21,10 +21,10 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/look"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -74,6 +74,8 @@ type pageAnswer struct {
 	Partial string // explains why results may be missing
 	Rows    []pageRow
 	LeftOut int // number of providers omitted from Rows
+
+	truncated bool // the lookup omitted records
 }
 
 // servePage writes the search page, including the results if the request has a query.
@@ -115,12 +117,14 @@ func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pa
 	}
 	a := &pageAnswer{CID: c, Read: strings.ReplaceAll(describe(c), "-", "\u2011"), Below: below}
 	start := time.Now()
-	results, full, err := answer.Gather(h.finder.Find(ctx, c.Hash()), new(Budget).Take)
-	if err != nil {
-		return a, h.incomplete(a, err, results, size)
-	}
-	if full {
+	found := h.answers.Collect(ctx, c.Hash(), selection.Query{})
+	results := found.Results
+	if found.Omitted == selection.Truncated {
 		a.Partial = "There are more results than fit on a page."
+		a.truncated = true
+	}
+	if found.Err != nil {
+		return a, h.incomplete(a, found.Err, results, size)
 	}
 	a.Took = text.Took(time.Since(start))
 	if len(results) == 0 {
@@ -169,7 +173,14 @@ func (a *pageAnswer) list(results []ProviderResult, size *pageSize) {
 	if size != nil {
 		advertised = size.advertised
 	}
-	rows := pageRows(a.CID, Merge(results), advertised)
+	rows := pageRows(a.CID, results, advertised)
+	if a.truncated {
+		// Providers take turns, so only those that reached the last two turns can have more records.
+		most := slices.MaxFunc(rows, func(a, b pageRow) int { return a.records - b.records }).records
+		for i := range rows {
+			rows[i].atLeast = rows[i].records >= most-1
+		}
+	}
 	a.Heading = text.Count(len(rows), "provider") + offers(rows)
 	a.Rows = rows[:min(len(rows), maxPageResults)]
 	a.LeftOut = len(rows) - len(a.Rows)
@@ -219,6 +230,17 @@ type pageRow struct {
 	Gateway    string // URL of the content on the provider's gateway, or ""
 	Advertised string // how long ago the provider's newest advertisement was indexed, or ""
 	Checked    bool   // the provider offers a protocol that package reach can check
+
+	records int
+	atLeast bool // the provider may have more records
+}
+
+// Records returns the number of the provider's records.
+func (row pageRow) Records() string {
+	if row.atLeast {
+		return humanize.Comma(int64(row.records)) + " or more"
+	}
+	return humanize.Comma(int64(row.records))
 }
 
 // protocolWords maps protocol codes to display names.
@@ -229,14 +251,19 @@ var protocolWords = map[metadata.Code]string{
 	metadata.FilecoinPieceHTTP:   "Filecoin pieces",
 }
 
-// pageRows returns one row for each provider of c. results must be the output of Merge. advertised holds the time of
-// each provider's newest advertisement, if known.
+// pageRows returns one row for each provider of c, in the order of results. advertised holds the time of each
+// provider's newest advertisement, if known.
 func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.Time) (rows []pageRow) {
-	for n, r := range results {
-		if n == 0 || results[n-1].Provider.ID != r.Provider.ID {
+	rowOf := make(map[peer.ID]int)
+	for _, r := range results {
+		n, ok := rowOf[r.Provider.ID]
+		if !ok {
+			n = len(rows)
+			rowOf[r.Provider.ID] = n
 			rows = append(rows, newPageRow(r.Provider, advertised[r.Provider.ID]))
 		}
-		rows[len(rows)-1].serves(c, r)
+		rows[n].records++
+		rows[n].serves(c, r)
 	}
 	return rows
 }

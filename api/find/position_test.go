@@ -53,7 +53,7 @@ func TestPositionsComeOverTheWire(t *testing.T) {
 	}
 }
 
-// TestAStreamLeavesOutWhatIsOutOfDate once something newer was sent.
+// TestAStreamLeavesOutWhatIsOutOfDate checks that an NDJSON answer has only the newest version of a record.
 func TestAStreamLeavesOutWhatIsOutOfDate(t *testing.T) {
 	var results []ProviderResult
 	for _, h := range []uint64{3, 2, 5, 4, 5} {
@@ -69,7 +69,7 @@ func TestAStreamLeavesOutWhatIsOutOfDate(t *testing.T) {
 	for _, r := range got {
 		texts = append(texts, string(r.Metadata))
 	}
-	if strings.Join(texts, ", ") != "at 3, at 5" {
+	if strings.Join(texts, ", ") != "at 5" {
 		t.Errorf("got %q", texts)
 	}
 }

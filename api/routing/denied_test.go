@@ -25,7 +25,7 @@ func TestDeniedIsGone(t *testing.T) {
 		{"key", providersPath + "/" + anyCID, "", &static{err: key}, 410, "multihash", "", "court order 7\n"},
 		{"key, late", providersPath + "/" + anyCID, "", &static{results: found, err: key}, 410, "multihash", "", "court order 7\n"},
 		{"key, streamed", providersPath + "/" + anyCID, ndjson, &static{err: key}, 410, "multihash", "", "court order 7\n"},
-		{"key, late, streamed", providersPath + "/" + anyCID, ndjson, &static{results: found, err: key}, 200, "", "multihash court order 7", "{"},
+		{"key, late, streamed", providersPath + "/" + anyCID, ndjson, &static{results: found, err: key}, 410, "multihash", "", "court order 7\n"},
 		{"all results", providersPath + "/" + anyCID, "", &static{err: spam}, 410, "provider", "", "denied\n"},
 		{"peer", peer, "", &registry{err: spam}, 410, "provider", "", "denied\n"},
 		{"peer, streamed", peer, ndjson, &registry{err: spam}, 410, "provider", "", "denied\n"},

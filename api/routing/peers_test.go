@@ -53,7 +53,7 @@ func TestPeersAreTheProvidersKnown(t *testing.T) {
 	}{
 		{"known", id.String(), "", knows(id, tcp4, quic), 200, cacheFound, "", `{"Peers":[` + line + `]}`},
 		{"by CID", peer.ToCid(id).String(), "", knows(id, tcp4, quic), 200, cacheFound, "", `{"Peers":[` + line + `]}`},
-		{"streamed", id.String(), ndjson, knows(id, tcp4, quic), 200, "no-store", "", line + "\n"},
+		{"streamed", id.String(), ndjson, knows(id, tcp4, quic), 200, cacheFound, "", line + "\n"},
 		{"filtered", id.String() + "?filter-addrs=tcp", "", knows(id, tcp4, quic), 200, cacheFound, "", `{"Peers":[` + one + `]}`},
 		{"all filtered out", id.String() + "?filter-protocols=transport-bitswap", "", knows(id, tcp4), 200, cacheEmpty, "", `{"Peers":[]}`},
 		{"unknown", id.String(), "", &registry{}, 200, cacheEmpty, "", `{"Peers":[]}`},

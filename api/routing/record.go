@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -39,6 +40,21 @@ func (r record) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
+// maxRecordBytes limits the size of an encoded record, so that a provider with very many addresses cannot fill a
+// response.
+const maxRecordBytes = 64 << 10
+
+// encode returns r as JSON. It drops addresses from the end as necessary to stay within maxRecordBytes.
+func (r record) encode() []byte {
+	for {
+		b, _ := r.MarshalJSON() // cannot fail: a record contains only strings
+		if len(b) <= maxRecordBytes || len(r.addrs) == 0 {
+			return b
+		}
+		r.addrs = r.addrs[:len(r.addrs)/2]
+	}
+}
+
 // key returns the identity of r for deduplication. It covers the peer ID and the protocol metadata, but not the
 // addresses.
 func (r *record) key() string {
@@ -58,42 +74,62 @@ func (r *record) add(p metadata.Record) {
 	r.protocols = slices.Insert(r.protocols, i, p)
 }
 
-// merge groups results into records, ordered by peer. A peer gets a single record, unless it has several different
-// metadata values for one protocol. Each further value then goes into a further record. Every record of a peer has
-// all of the peer's addresses. The output does not depend on the order of the results or on duplicates.
-func merge(results []find.ProviderResult) []record {
-	records := []record{}
-	first := 0 // index of the current peer's first record
-	// Each metadata value goes into the peer's first record that has none for its protocol. A peer may have
-	// thousands of records, so avoid searching them: having counts the records that have each protocol, which are
-	// always the first ones, and placed holds the values already added.
-	having, placed := make(map[metadata.Code]int), make(map[string]bool)
-	for n, result := range find.Merge(results) {
-		if n == 0 || records[first].id != result.Provider.ID {
-			first = len(records)
-			records = append(records, record{id: result.Provider.ID, addrs: result.Provider.Addrs})
-			clear(having)
-			clear(placed)
+// group combines ordered results into records. A peer gets a single record, unless it has several different metadata
+// values for one protocol. Each further value then goes into a further record, and those follow the first records of
+// all peers. Every record of a peer has all of the peer's addresses.
+func group(results []find.ProviderResult) []record {
+	// Each metadata value goes into the peer's first record that has none for its protocol. A peer may have thousands
+	// of records, so avoid searching them.
+	type peerRecords struct {
+		addrs   []multiaddr.Multiaddr
+		records []record
+		having  map[metadata.Code]int // the number of records that have each protocol; they are always the first ones
+		placed  map[string]bool       // the values already added, including their protocol codes
+	}
+	var peers []*peerRecords
+	byID := make(map[peer.ID]*peerRecords)
+	for _, result := range results {
+		id := result.Provider.ID
+		p := byID[id]
+		if p == nil {
+			p = &peerRecords{result.Provider.Addrs, []record{{id: id}}, make(map[metadata.Code]int), make(map[string]bool)}
+			byID[id] = p
+			peers = append(peers, p)
 		}
-		records[first].addrs = find.UnionAddrs(records[first].addrs, result.Provider.Addrs)
+		p.addrs = find.UnionAddrs(p.addrs, result.Provider.Addrs)
 		protocols, _ := metadata.Parse(result.Metadata)
-		for _, p := range protocols {
-			if placed[string(p.Bytes)] { // Bytes includes the protocol code
+		for _, protocol := range protocols {
+			if p.placed[string(protocol.Bytes)] {
 				continue
 			}
-			placed[string(p.Bytes)] = true
-			i := first + having[p.Code]
-			having[p.Code]++
-			if i == len(records) {
-				records = append(records, record{id: result.Provider.ID})
+			p.placed[string(protocol.Bytes)] = true
+			i := p.having[protocol.Code]
+			p.having[protocol.Code]++
+			if i == len(p.records) {
+				p.records = append(p.records, record{id: id})
 			}
-			records[i].add(p)
+			p.records[i].add(protocol)
 		}
 	}
-	for i := 1; i < len(records); i++ {
-		if records[i].id == records[i-1].id {
-			records[i].addrs = records[i-1].addrs
+	records := []record{}
+	for round := 0; len(peers) > 0; round++ {
+		for _, p := range peers {
+			p.records[round].addrs = p.addrs
+			records = append(records, p.records[round])
 		}
+		peers = slices.DeleteFunc(peers, func(p *peerRecords) bool { return len(p.records) == round+1 })
 	}
 	return records
+}
+
+// filtered returns the records that match f, each with only its matching addresses. It overwrites records.
+func filtered(records []record, f selection.Filter) []record {
+	kept := records[:0]
+	for _, r := range records {
+		if f.WantsAddrs(r.addrs) && f.WantsProtocols(r.protocols) {
+			r.addrs = f.MatchingAddrs(r.addrs)
+			kept = append(kept, r)
+		}
+	}
+	return kept
 }

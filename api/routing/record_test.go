@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -60,9 +61,11 @@ func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 			want = append(want, r.key())
 		}
 		var got []string
-		for _, r := range merge(results) {
+		for _, r := range group(find.Merge(results)) {
 			got = append(got, r.key())
 		}
+		slices.Sort(want)
+		slices.Sort(got)
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Fatalf("-want +got\n%s", diff)
 		}
@@ -78,7 +81,7 @@ func TestMergeOfAPeerThatContradictsItselfIsQuick(t *testing.T) {
 		results = append(results, find.ProviderResult{ContextID: fmt.Append(nil, n), Metadata: md, Provider: &peer.AddrInfo{ID: "one"}})
 	}
 	began := time.Now()
-	if n := len(merge(results)); n != len(results) {
+	if n := len(group(find.Merge(results))); n != len(results) {
 		t.Errorf("%d records, want %d", n, len(results))
 	}
 	if took := time.Since(began); took > time.Second {

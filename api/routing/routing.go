@@ -14,8 +14,9 @@
 //	Q ctx-1 graphsync(x)    ──► Q graphsync(x)
 //	Q ctx-2 graphsync(y)    ──► Q graphsync(y)    different parameters, separate record
 //
-// A JSON response is grouped as shown, and has at most 100 records. An NDJSON response streams a record for each
-// result as it arrives, and skips duplicates.
+// A JSON response is grouped as shown, and has at most 100 records. An NDJSON response has a record for each result,
+// without duplicates, and at most 200. In both, every provider has a record before any has a second one, and the
+// providers that a client can most likely use come first.
 //
 // Where indexstar, the reference frontend, differs from the specification
 // (https://specs.ipfs.tech/routing/http-routing-v1/ with IPIP-484 and IPIP-513), this package follows the
@@ -25,11 +26,9 @@ package routing
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -40,6 +39,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -51,10 +51,6 @@ const (
 )
 
 const served = "not served here: this is a content index and answers " + providersPath + "/{cid} and " + peersPath + "/{peer ID}"
-
-// maxRecords is the maximum number of records in a JSON response. The value comes from the specification and from
-// indexstar's DELEGATED_ROUTING_MAX_JSON_ENTRIES.
-const maxRecords = 100
 
 // Config configures NewHandler.
 type Config struct {
@@ -68,17 +64,22 @@ type Config struct {
 
 // handler serves the API from one Finder. It keeps no per-request state.
 type handler struct {
-	finder find.Finder
-	cache  *api.CachePolicy
-	log    *slog.Logger
-	answer *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Answers to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
-	took   prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to answer a delegated routing request for providers in full."`
+	finder  find.Finder
+	lookups answer.Server[find.ProviderResult, *find.ProviderResult]
+	cache   *api.CachePolicy
+	log     *slog.Logger
+	answer  *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Answers to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
+	took    prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to answer a delegated routing request for providers in full."`
 }
 
 // NewHandler returns a handler that serves the delegated routing API from f. It responds with 404 to paths outside
 // /routing/v1/.
 func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h := &handler{finder: f, cache: cfg.CachePolicy, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	h.lookups.Finder = f
+	h.lookups.Merge = find.Merge
+	h.lookups.Inconclusive = find.ErrUnavailable
+	h.lookups.Note = h.note
 	metrics.Fill(cfg.Registerer, h)
 	mux := http.NewServeMux()
 	mux.HandleFunc(providersPath, h.serveNoCID)
@@ -146,21 +147,31 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	if ndjson && r.ProtoAtLeast(1, 1) {
-		h.stream(w, r, mh, filter)
-	} else { // HTTP/1.0 has no trailers, which a stream may need
-		h.list(w, r, mh, filter, ndjson)
+	a := h.lookups.Lookup(w, r, answer.Request[find.ProviderResult]{
+		Multihash: mh,
+		Query:     queryFor(filter),
+		Format:    format{ndjson},
+		Stream:    ndjson && r.ProtoAtLeast(1, 1), // HTTP/1.0 lacks the trailers that a stream may need
+	})
+	switch {
+	case a.Streamed && a.Err == nil:
+		h.note(r, "found", nil)
+	case a.Streamed:
+	case a.Body == nil && !ndjson:
+		h.send(w, r, &answer.Answer{Body: []byte(`{"Providers":[]}`), Err: a.Err}, false)
+	default:
+		h.send(w, r, a, ndjson)
 	}
 }
 
 // wanted parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is false.
-func wanted(w http.ResponseWriter, r *http.Request) (f filter, ndjson, ok bool) {
+func wanted(w http.ResponseWriter, r *http.Request) (f selection.Filter, ndjson, ok bool) {
 	_, ndjson, err := api.ParseAccept(r)
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, "invalid Accept header")
 		return f, false, false
 	}
-	if f, err = parseFilter(r.URL.Query()); err != nil {
+	if f, err = selection.ParseFilter(r.URL.Query()); err != nil {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return f, false, false
 	}
@@ -182,63 +193,30 @@ func parseCID(s string) (multihash.Multihash, error) {
 	return c.Hash(), nil
 }
 
-// list collects all results before it responds.
-func (h *handler) list(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, filter filter, ndjson bool) {
-	var partial *find.PartialError
-	results, full, err := answer.Gather(h.finder.Find(r.Context(), mh), new(find.Budget).Take)
-	if err != nil && !errors.As(err, &partial) {
-		h.fail(w, r, err)
-		return
-	}
-	if full {
-		w.Header().Set(find.HeaderLeftOut, find.LeftUncounted)
-	}
-	h.send(w, r, "Providers", filter.all(merge(results)), partial, ndjson)
-}
-
-// send writes a complete list of records, either as NDJSON or as a JSON object with the single field name.
-func (h *handler) send(w http.ResponseWriter, r *http.Request, name string, records []record, partial *find.PartialError, ndjson bool) {
+// send writes an answer in one piece, with the cache headers for its outcome.
+func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer, ndjson bool) {
 	header, outcome := w.Header(), "found"
+	partial, _ := errors.AsType[*find.PartialError](a.Err)
 	switch {
-	case partial != nil && len(records) == 0:
-		h.fail(w, r, partial)
+	case a.Err != nil && a.Count == 0:
+		h.fail(w, r, a.Err)
 		return
 	case partial != nil:
 		outcome = "partial"
 		answer.MarkPartial(header, partial.Header())
-	case len(records) == 0:
+	case a.Count == 0:
 		outcome = "empty"
 		header.Set("Cache-Control", h.cache.Miss())
-	case ndjson:
-		header.Set("Cache-Control", "no-store")
 	default:
 		header.Set("Cache-Control", h.cache.HitOrStale())
 		header.Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 	}
 	h.note(r, outcome, nil)
 	if ndjson {
-		s := h.newStream(w, r)
-		s.Begin(header.Get("Cache-Control"), false)
-		for _, rec := range records {
-			s.send(&rec)
-		}
-		return
+		a.Send(w, r, answer.NDJSON)
+	} else {
+		a.Send(w, r, answer.CompressedJSON)
 	}
-	if left := len(records) - maxRecords; left > 0 {
-		records = records[:maxRecords]
-		if header.Get(find.HeaderLeftOut) == "" {
-			header.Set(find.HeaderLeftOut, strconv.Itoa(left))
-		}
-	}
-	if header.Get(find.HeaderLeftOut) != "" {
-		header.Add("Access-Control-Expose-Headers", find.HeaderLeftOut)
-	}
-	body := map[string][]record{name: records}
-	if len(records) < answer.Many {
-		api.JSON(w, http.StatusOK, body)
-		return
-	}
-	answer.Compressed(w, r, func(w http.ResponseWriter, _ *http.Request) { api.JSON(w, http.StatusOK, body) })
 }
 
 // fail writes the error response for a lookup that produced no usable results.
@@ -252,63 +230,6 @@ func (h *handler) note(r *http.Request, outcome string, err error) {
 	if outcome == "failed" && r.Context().Err() == nil {
 		h.log.Error("find for delegated routing failed", "path", r.URL.Path, "err", err)
 	}
-}
-
-// stream writes one NDJSON line per record as the results arrive. It delays the response header until there is a
-// first record or the lookup has ended.
-func (h *handler) stream(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, filter filter) {
-	s := h.newStream(w, r)
-	var end error
-	newest := make(find.Newest)
-	for result, err := range h.finder.Find(r.Context(), mh) {
-		if end = err; err != nil {
-			break
-		}
-		if newest.Outdated(&result) {
-			continue
-		}
-		for _, rec := range filter.all(merge([]find.ProviderResult{result})) {
-			// Later results may be missing because of an error, so the response must not be cached.
-			s.Begin("no-store", true)
-			if !s.send(&rec) {
-				return // the client has disconnected
-			}
-		}
-	}
-	switch {
-	case end != nil:
-		s.End(end)
-	case s.Begun:
-		h.note(r, "found", nil)
-	default:
-		h.note(r, "empty", nil)
-		s.Begin(h.cache.Miss(), true)
-	}
-}
-
-// stream writes the records of one NDJSON response.
-type stream struct {
-	*answer.Lines
-	seen map[string]struct{} // keys of the records already sent
-}
-
-func (h *handler) newStream(w http.ResponseWriter, r *http.Request) *stream {
-	note := func(outcome string, err error) { h.note(r, outcome, err) }
-	return &stream{answer.NewLines(w, note), make(map[string]struct{})}
-}
-
-// send writes rec unless it is a duplicate. It returns false if the client has disconnected.
-func (s *stream) send(rec *record) bool {
-	key := rec.key()
-	if _, dup := s.seen[key]; dup {
-		return true
-	}
-	s.seen[key] = struct{}{}
-	line, err := json.Marshal(rec)
-	if err != nil {
-		return true // unreachable: a record contains only strings
-	}
-	return s.Send(append(line, '\n'))
 }
 
 // servePeer handles GET /routing/v1/peers/{peer ID}. The response has one record with the provider's addresses, or
@@ -327,16 +248,22 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	info, err := h.finder.Provider(r.Context(), id)
-	var partial *find.PartialError
-	switch {
-	case err == nil, errors.Is(err, find.ErrNotFound), errors.As(err, &partial):
-	default:
+	a := new(answer.Answer)
+	if partial, ok := errors.AsType[*find.PartialError](err); ok {
+		a.Err = partial
+	} else if err != nil && !errors.Is(err, find.ErrNotFound) {
 		h.fail(w, r, err)
 		return
 	}
-	records := []record{}
+	var records []record
 	if info != nil {
-		records = filter.all(append(records, record{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}))
+		records = filtered([]record{{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}}, filter)
 	}
-	h.send(w, r, "Peers", records, partial, ndjson)
+	a.Count = len(records)
+	if !ndjson {
+		a.Body, _, _ = encodeList("Peers", records)
+	} else if len(records) > 0 {
+		a.Body = append(records[0].encode(), '\n')
+	}
+	h.send(w, r, a, ndjson)
 }

@@ -30,6 +30,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 func TestMain(m *testing.M) {
@@ -57,6 +58,12 @@ func (s *static) Find(context.Context, multihash.Multihash) iter.Seq2[find.Provi
 		}
 	}
 }
+
+// The default Cache-Control values.
+const (
+	cacheFound = "public, max-age=60, stale-while-revalidate=60, stale-if-error=120"
+	cacheEmpty = "public, max-age=5"
+)
 
 const anyCID = "bafkreigtkbzkhbeteylbth62j3irng25jwmalz2ailqnf3ozv7war7jxly"
 
@@ -165,6 +172,14 @@ func TestMergeMakesOneRecordOfWhatDoesNotContradict(t *testing.T) {
 	}
 }
 
+// merge groups results in the order of their peer IDs.
+func merge(results []find.ProviderResult) []record { return group(find.Merge(results)) }
+
+var (
+	errBadFilter  = errors.New("invalid filter query parameter")
+	errLongFilter = errors.New("invalid filter query parameter: too many names")
+)
+
 func TestFilters(t *testing.T) {
 	results := []find.ProviderResult{
 		result("A", "", both, tcp4, https),
@@ -204,20 +219,20 @@ func TestFilters(t *testing.T) {
 		{"both filters", "filter-addrs=udp&filter-protocols=transport-bitswap", []string{"B 2"}, nil},
 		{"addresses twice", "filter-addrs=tcp&filter-addrs=udp", nil, errBadFilter},
 		{"protocols twice", "filter-protocols=a&filter-protocols=b", nil, errBadFilter},
-		{"too many names", "filter-addrs=" + strings.Repeat("tcp,", maxFilterNames), nil, errLongFilter},
+		{"too many names", "filter-addrs=" + strings.Repeat("tcp,", 64), nil, errLongFilter},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			r := httptest.NewRequest("GET", "/?"+test.query, nil)
-			f, err := parseFilter(r.URL.Query())
-			if !errors.Is(err, test.err) {
+			f, err := selection.ParseFilter(r.URL.Query())
+			if fmt.Sprint(err) != fmt.Sprint(test.err) {
 				t.Fatalf("got %v, want %v", err, test.err)
 			}
 			if err != nil {
 				return
 			}
 			var got []string
-			for _, rec := range f.all(merge(slices.Clone(results))) {
+			for _, rec := range filtered(merge(slices.Clone(results)), f) {
 				got = append(got, fmt.Sprintf("%s %d", string(rec.id[2:]), len(rec.addrs)))
 			}
 			if diff := cmp.Diff(test.want, got, cmpopts.EquateEmpty()); diff != "" {
@@ -235,12 +250,12 @@ func TestFiltersKeepWhatALookupLeadsTo(t *testing.T) {
 		"": 2, "tcp": 2, "quic-v1": 1, "wss,webtransport,webrtc-direct": 1, "dnsaddr": 1, "unknown,tcp": 2,
 		"!tcp": 1, "!quic-v1": 2, "quic-v1,!tcp": 1, "!dnsaddr": 1, "tcp,!dnsaddr": 1, "wss,!dnsaddr": 0, "unknown": 0,
 	} {
-		f, err := parseFilter(url.Values{"filter-addrs": {query}})
+		f, err := selection.ParseFilter(url.Values{"filter-addrs": {query}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		left := 0
-		for _, rec := range f.all(merge([]find.ProviderResult{result("A", "", bitswap, dnsaddr, tcp4)})) {
+		for _, rec := range filtered(merge([]find.ProviderResult{result("A", "", bitswap, dnsaddr, tcp4)}), f) {
 			left += len(rec.addrs)
 		}
 		if left != want {
@@ -256,13 +271,13 @@ func FuzzParseFilter(f *testing.F) {
 		if err != nil {
 			return
 		}
-		filter, err := parseFilter(values)
+		filter, err := selection.ParseFilter(values)
 		if err != nil {
 			return
 		}
 		records := merge([]find.ProviderResult{result("P", "a", both, tcp4, https), result("Q", "a", unreadable)})
-		for _, r := range filter.all(records) {
-			if len(filter.addrs) > 0 && len(r.addrs) == 0 && !slices.Contains(filter.addrs, unknownName) {
+		for _, r := range filtered(records, filter) {
+			if len(filter.Addrs) > 0 && len(r.addrs) == 0 && !slices.Contains(filter.Addrs, "unknown") {
 				t.Fatalf("%q kept a record without addresses", query)
 			}
 		}
@@ -318,13 +333,13 @@ func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 		{"undecided what is left", static{results: found, err: missing}, noMatch, "", 503, "no-store", "b, c", "undecided: no answer from b, c\n"},
 		{"broken", static{results: found, err: errBroken}, "", "", 500, "no-store", "", "\n"},
 
-		{"stream", static{results: found}, "", ndjson, 200, "no-store", "", `{"Addrs":`},
+		{"stream", static{results: found}, "", ndjson, 200, cacheFound, "", `{"Addrs":`},
 		{"stream of nothing", static{}, "", ndjson, 200, cacheEmpty, "", ""},
 		{"stream of nothing left", static{results: found}, noMatch, ndjson, 200, cacheEmpty, "", ""},
 		{"stream in part", static{results: found, err: missing}, "", ndjson, 200, "no-store", "b, c", `{"Addrs":`},
 		{"stream undecided", static{err: missing}, "", ndjson, 503, "no-store", "b, c", "undecided"},
 		{"stream broken at once", static{err: errBroken}, "", ndjson, 500, "no-store", "", "\n"},
-		{"stream broken later", static{results: found, err: errBroken}, "", ndjson, 200, "no-store", "", "...CUT OFF"},
+		{"stream broken later", static{results: found, err: errBroken}, "", ndjson, 500, "no-store", "", "\n"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -438,7 +453,8 @@ func TestStreamHasEachRecordOnce(t *testing.T) {
 		`{"Addrs":["` + tcp4 + `"],"ID":"` + peerOf("Q").String() + `","Protocols":["transport-bitswap"],"Schema":"peer","transport-bitswap":"gBI="}`,
 		`{"Addrs":["` + tcp4 + `"],"ID":"` + peerOf("Q").String() + `","Schema":"peer"}`,
 	}
-	if diff := cmp.Diff(want, strings.Split(strings.TrimSuffix(body, "\n"), "\n")); diff != "" {
+	anyOrder := cmpopts.SortSlices(strings.Compare)
+	if diff := cmp.Diff(want, strings.Split(strings.TrimSuffix(body, "\n"), "\n"), anyOrder); diff != "" {
 		t.Errorf("-want +got\n%s", diff)
 	}
 }
@@ -479,6 +495,7 @@ func TestBoxoClientUnderstandsUs(t *testing.T) {
 				p := r.(*types.PeerRecord)
 				got = append(got, fmt.Sprint(string((*p.ID)[2:]), " ", p.Protocols, " ", p.Addrs))
 			}
+			slices.Sort(got)
 			want := []string{
 				"P [transport-bitswap transport-ipfs-gateway-http] [" + tcp4 + " " + https + "]",
 				"Q [transport-bitswap] [" + quic + "]",

@@ -20,12 +20,15 @@ import (
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 const (
-	flagFetch  = "fetch"
-	flagOutput = "output"
+	flagFetch        = "fetch"
+	flagOutput       = "output"
+	flagFindProvider = "provider"
 	// maxShownContext is how much of a context ID a terminal shows.
 	maxShownContext = 24
 )
@@ -46,6 +49,8 @@ func findCommand() *cli.Command {
 		Flags: []cli.Flag{
 			stringFlag(flagFind, defaultFindURL, "`URL` of the frontend or indexer to ask"),
 			wideFlag(),
+			stringFlag(flagFindProvider, "", "show only the records of the provider with this peer `ID`"),
+			&cli.IntFlag{Name: flagLimit, Value: selection.MaxLimit, Usage: "show at most `N` records of each CID, the most useful first"},
 			boolFlag(flagFetch, "fetch the block from a provider and verify it"),
 			stringFlag(flagOutput, "", "with --fetch: `FILE` to write the block to, or - for stdout"),
 		},
@@ -61,6 +66,10 @@ func runFind(c *cli.Context) error {
 		return misused("--%s takes one CID, got %d", flagFetch, n)
 	case c.String(flagOutput) != "" && !c.Bool(flagFetch):
 		return misused("--%s goes with --%s", flagOutput, flagFetch)
+	}
+	q, err := findQuery(c)
+	if err != nil {
+		return err
 	}
 	stdout := c.App.Writer
 	if c.String(flagOutput) == "-" { // stdout gets the block alone
@@ -91,7 +100,7 @@ func runFind(c *cli.Context) error {
 		return misused("--%s: %v", flagFind, err)
 	}
 	start := time.Now()
-	b, err := lookup(c.Context, client, keys...)
+	b, err := lookup(selection.WithBatchQuery(c.Context, q), client, keys...)
 	if err != nil {
 		return notAsked(c, err)
 	}
@@ -110,10 +119,26 @@ func runFind(c *cli.Context) error {
 	if len(b.Missing) > 0 && len(b.Results) > 0 {
 		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %v\n", &find.PartialError{Missing: b.Missing})
 	}
+	for _, mh := range b.Truncated {
+		fmt.Fprintf(c.App.ErrWriter, "%s has more records than are shown; --%s shows those of one provider\n", asked[string(mh)], flagFindProvider)
+	}
 	if err := errors.Join(notFound(b, keys, asked), bad); err != nil || !c.Bool(flagFetch) {
 		return err
 	}
 	return fetchFound(c, stdout, cids[0], b.Results[0].ProviderResults)
+}
+
+// findQuery returns the query that the flags describe.
+func findQuery(c *cli.Context) (q selection.Query, err error) {
+	if q.Limit = c.Int(flagLimit); q.Limit < 1 {
+		return q, misused("--%s: want at least 1, got %d", flagLimit, q.Limit)
+	}
+	if text := c.String(flagFindProvider); text != "" {
+		if q.Provider, err = userinput.PeerID(text); err != nil {
+			return q, misused("--%s: %v", flagFindProvider, err)
+		}
+	}
+	return q, nil
 }
 
 // notAsked is the error of a lookup that no server answered.
@@ -142,19 +167,38 @@ func parseAd(text string) (cid.Cid, error) {
 	return ad, err
 }
 
-// lookup asks about keys, and merges the results of each. It asks for a single key with GET,
-// because a frontend may have cached that answer.
+// lookup looks up keys, and merges and orders the results of each. It applies the selection.BatchQuery of ctx, also if
+// the server ignores it. It asks for a single key with GET, because a frontend may have cached that answer.
 func lookup(ctx context.Context, client *find.Client, keys ...multihash.Multihash) (find.Batch, error) {
 	var f find.Finder = client
 	if len(keys) == 1 {
-		f = struct{ find.Finder }{client} // which knows no batches
+		f = withoutBatches{client, client}
 	}
 	b, err := find.FindBatch(ctx, f, keys)
-	for n := range b.Results {
-		b.Results[n].ProviderResults = find.Merge(b.Results[n].ProviderResults)
+	found := b.Results
+	b.Results = nil
+	for _, r := range found {
+		results, omitted := selection.Choose(find.Merge(r.ProviderResults), selection.BatchQuery(ctx))
+		same := func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) }
+		if omitted == selection.Truncated && !slices.ContainsFunc(b.Truncated, same) {
+			b.Truncated = append(b.Truncated, r.Multihash)
+		}
+		if len(results) > 0 {
+			b.Results = append(b.Results, find.MultihashResult{Multihash: r.Multihash, ProviderResults: results})
+		} else if len(b.Missing) > 0 {
+			b.Unknown = append(b.Unknown, r.Multihash)
+		}
 	}
 	return b, err
 }
+
+// withoutBatches hides the FindBatch method of a client.
+type withoutBatches struct {
+	find.Finder
+	selection.Source[find.ProviderResult]
+}
+
+func (withoutBatches) Selects(any) bool { return true }
 
 // denied is a denied key as a frontend's answer has it.
 type denied struct {
@@ -169,12 +213,16 @@ func printFound(c *cli.Context, b find.Batch, asked map[string]string) error {
 		MultihashResults []find.MultihashResult `json:",omitzero"`
 		Unknown          []string               `json:",omitempty"`
 		Denied           []denied               `json:",omitempty"`
+		Truncated        []string               `json:",omitempty"`
 	}{MultihashResults: b.Results}
 	if c.NArg() > 1 {
 		out.MultihashResults = append([]find.MultihashResult{}, b.Results...)
 		for _, mh := range b.Unknown {
 			out.Unknown = append(out.Unknown, asked[string(mh)])
 		}
+	}
+	for _, mh := range b.Truncated {
+		out.Truncated = append(out.Truncated, asked[string(mh)])
 	}
 	for _, d := range b.Denied {
 		out.Denied = append(out.Denied, denied{asked[string(d.Multihash)], d.Err.Kind, d.Err.Reason})

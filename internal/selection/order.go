@@ -112,9 +112,11 @@ func Choose[R any, P Record[R]](records []R, q Query) ([]R, Omitted) {
 		providers[i].order(q.Distinct)
 		wanted += len(providers[i].entries)
 	}
-	slices.SortFunc(providers, func(a, b provider) int {
-		return cmp.Or(cmp.Compare(a.entries[0].rank, b.entries[0].rank), cmp.Compare(a.tie, b.tie))
-	})
+	if !q.Unranked {
+		slices.SortFunc(providers, func(a, b provider) int {
+			return cmp.Or(cmp.Compare(a.entries[0].rank, b.entries[0].rank), cmp.Compare(a.tie, b.tie))
+		})
+	}
 	if q.MaxProviders > 0 {
 		providers = providers[:min(len(providers), q.MaxProviders)]
 	}

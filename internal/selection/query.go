@@ -43,9 +43,19 @@ type Query struct {
 	Distinct bool
 	// Seed determines the order of providers of equal rank. Zero keeps the order of the input.
 	Seed uint64
+	// Unranked orders the providers by their first appearance in the input, regardless of rank and Seed.
+	Unranked bool
 	// AllOrNothing tells a Source that the caller has no use for an incomplete answer. If the multihash has more than
 	// Limit records, the Source may report Truncated without yielding any.
 	AllOrNothing bool
+	// Fresh tells a Source not to answer from its cache.
+	Fresh bool
+}
+
+// Narrows reports whether q has a filter, or a limit below the default.
+func (q *Query) Narrows() bool {
+	return q.Max() < MaxLimit || q.MaxProviders > 0 || q.Provider != "" || q.Distinct ||
+		len(q.Except)+len(q.Contexts)+len(q.Filter.Addrs)+len(q.Filter.Protocols) > 0
 }
 
 // Max returns the effective limit of q.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // finder applies a denylist to a Finder.
@@ -34,31 +35,42 @@ func (l *List) Finder(f find.Finder, peers bool) find.Finder {
 
 // Find implements find.Finder. It does not query the underlying Finder for a denied key.
 func (f *finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
-	s := f.list.now.Load()
-	if s.len() == 0 {
+	if f.list.now.Load().len() == 0 {
 		return f.Finder.Find(ctx, mh)
 	}
-	return func(yield func(find.ProviderResult, error) bool) {
-		if m := s.key(mh); m != nil {
-			f.list.denied(m)
-			yield(find.ProviderResult{}, m.err())
-			return
-		}
-		passed := false
-		var first *match // the lowest match among the removed results
-		for r, err := range f.Finder.Find(ctx, mh) {
-			if err == nil && f.list.leavesOut(s, &r, &first) {
-				continue
-			}
-			if passed = true; !yield(r, err) || err != nil {
-				return
-			}
-		}
-		if first != nil && !passed {
-			f.list.denied(first)
-			yield(find.ProviderResult{}, first.err())
-		}
+	return selection.All(ctx, f, mh)
+}
+
+// Selects implements selection.Source.
+func (f *finder) Selects(other any) bool { return other == any(f) }
+
+// CacheState implements selection.Cacheable. A change of the list invalidates all cached answers.
+func (f *finder) CacheState() selection.CacheState {
+	state := selection.CacheStateOf(f.Finder)
+	state.Denylist = f.list.now.Load()
+	return state
+}
+
+// Select implements selection.Source.
+func (f *finder) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
+	s := f.list.now.Load()
+	if s.len() == 0 {
+		return selection.From(ctx, f.Finder, mh, q, yield)
 	}
+	if m := s.key(mh); m != nil {
+		f.list.denied(m)
+		return selection.Nothing, m.err()
+	}
+	l := &lookup{finder: f, set: s, mh: mh, yield: yield}
+	omitted, err := l.run(ctx, q)
+	switch {
+	case err != nil || l.first == nil || l.passed || q.AllOrNothing && omitted == selection.Truncated:
+		return omitted, err
+	case omitted == selection.Truncated:
+		return omitted, &find.PartialError{Missing: []string{tooMany}}
+	}
+	f.list.denied(l.first)
+	return omitted, l.first.err()
 }
 
 // FindBatch looks up the keys that are not denied, and filters their results.
@@ -83,8 +95,15 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	for n := range b.Results {
 		r, first := &b.Results[n], (*match)(nil)
 		r.ProviderResults = slices.DeleteFunc(r.ProviderResults, func(r find.ProviderResult) bool { return f.list.leavesOut(s, &r, &first) })
+		truncated := slices.ContainsFunc(b.Truncated, func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) })
 		switch {
-		case first == nil || len(r.ProviderResults) > 0:
+		case first == nil:
+		case truncated && selection.BatchQuery(ctx).Limit != 0:
+			// Denied records may have displaced better ones. The caller repeats the lookup of a truncated key.
+			r.ProviderResults = nil
+		case len(r.ProviderResults) > 0:
+		case truncated:
+			b.Unknown = append(b.Unknown, r.Multihash)
 		case len(b.Missing) > 0:
 			b.Unknown = append(b.Unknown, r.Multihash) // an unavailable backend may have an allowed result
 		default:

@@ -1,0 +1,116 @@
+package fanout
+
+import (
+	"context"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// checkedResults is the number of results of each backend that newerVersions considers. Backends send the results that
+// clients try first at the start of their answers.
+const checkedResults = 1024
+
+// recordID identifies a record across its versions.
+type recordID struct {
+	provider peer.ID
+	context  string
+	chain    [16]byte
+	extended bool
+}
+
+func recordIDOf(r *find.ProviderResult) recordID {
+	return recordID{r.Provider.ID, string(r.ContextID), r.Position.Chain, r.Position.Extended}
+}
+
+// newerVersions returns records that supersede results of the lookup, but that a backend omitted because of the query's
+// limit or filters. Without them, a lagging replica's outdated record would appear current.
+//
+// It asks each backend that omitted anything about up to selection.MaxListed contexts that only other backends
+// returned. If that request fails, the lookup keeps the results that it has.
+func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (newer []find.ProviderResult) {
+	if g.got == nil || len(g.query.Contexts) > 0 || g.query.AllOrNothing {
+		return nil
+	}
+	var asked []*link
+	var suspects map[*link][]*find.ProviderResult
+	for i, l := range g.backends {
+		if g.omitted[i] == selection.Nothing || g.errs[i] != nil {
+			continue
+		}
+		if list := g.suspects(i); len(list) > 0 {
+			if suspects == nil {
+				suspects = make(map[*link][]*find.ProviderResult)
+			}
+			suspects[l] = list
+			asked = append(asked, l)
+		}
+	}
+	if len(asked) == 0 {
+		return nil
+	}
+	within := min(max(g.wait, firstPatience), g.f.timeout)
+	answers, _ := scatter(ctx, g.f, asked, within, func(ctx context.Context, l *link) ([]find.ProviderResult, error) {
+		return askVersions(ctx, l.Finder, mh, suspects[l])
+	})
+	return slices.Concat(answers...)
+}
+
+// suspects returns the results of other backends of which backend i may have omitted a newer version. Results of
+// providers that backend i has too come first.
+func (g *gathering) suspects(i int) []*find.ProviderResult {
+	seen := make(map[recordID]bool)
+	providers := make(map[peer.ID]bool)
+	for n := range g.got[i] {
+		seen[recordIDOf(&g.got[i][n])] = true
+		providers[g.got[i][n].Provider.ID] = true
+	}
+	var likely, others []*find.ProviderResult
+	for n := range checkedResults {
+		for _, results := range g.got {
+			if n >= len(results) {
+				continue
+			}
+			r := &results[n]
+			id := recordIDOf(r)
+			if r.Position.Height == 0 || seen[id] || !g.query.Wants(r.Item()) {
+				continue
+			}
+			seen[id] = true
+			if providers[id.provider] {
+				likely = append(likely, r)
+			} else {
+				others = append(others, r)
+			}
+		}
+	}
+	all := append(likely, others...)
+	return all[:min(len(all), selection.MaxListed)]
+}
+
+// askVersions returns the records of f that supersede one of suspects.
+func askVersions(ctx context.Context, f find.Finder, mh multihash.Multihash, suspects []*find.ProviderResult) ([]find.ProviderResult, error) {
+	q := selection.Query{Limit: checkedResults, Provider: suspects[0].Provider.ID, Seed: 1}
+	heights := make(map[recordID]uint64)
+	for _, r := range suspects {
+		heights[recordIDOf(r)] = r.Position.Height
+		q.Contexts = append(q.Contexts, r.ContextID)
+		if r.Provider.ID != q.Provider {
+			q.Provider = ""
+		}
+	}
+	var newer []find.ProviderResult
+	_, err := selection.From(ctx, f, mh, q, func(r find.ProviderResult) bool {
+		if r.Provider != nil {
+			if height, ok := heights[recordIDOf(&r)]; ok && r.Position.Height > height {
+				newer = append(newer, r)
+			}
+		}
+		return len(newer) < checkedResults
+	})
+	return newer, err
+}

@@ -1,0 +1,119 @@
+package find
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+const (
+	// batchFirstLimit is the number of records per key that a batch asks for at first. With it, MaxBatch popular keys
+	// stay within maxResults.
+	batchFirstLimit = 64
+	// batchCompleteWithin limits the time that a batch spends on the keys that have more records.
+	batchCompleteWithin = 5 * time.Second
+)
+
+// selectBatch looks up keys and applies q to each.
+//
+// It first asks for a few records of every key, so that popular keys cannot crowd out the others. It then looks up the
+// truncated keys individually, for as long as time and the size of the response allow.
+func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (Batch, error) {
+	keys = unique(keys)
+	received := q
+	if q.Seed == 0 {
+		q.Seed = answer.NewSeed()
+	}
+	first := selection.Query{Limit: batchFirstLimit, Provider: q.Provider, Seed: q.Seed}
+	b, err := FindBatch(selection.WithBatchQuery(ctx, first), h.finder, keys)
+	if err != nil {
+		return Batch{}, err
+	}
+
+	incomplete := keySet(b.Truncated)
+	var budget Budget
+	total := 0
+	fits := func(results []ProviderResult) bool {
+		for i := range results {
+			if total++; !budget.Take(&results[i]) || total > maxResults {
+				return false
+			}
+		}
+		return true
+	}
+	found := make(map[string][]ProviderResult, len(b.Results))
+	truncated := keySet(b.Truncated)
+	for _, r := range b.Results {
+		if h.cfg.Frontend {
+			r.ProviderResults = Merge(r.ProviderResults)
+		}
+		own := q
+		own.Unranked = h.answers.KeepsOrder(&q, len(r.ProviderResults))
+		chosen, omitted := selection.Choose(r.ProviderResults, own)
+		if !fits(chosen) && len(chosen) > batchFirstLimit {
+			chosen = chosen[:batchFirstLimit]
+			omitted = selection.Truncated
+		}
+		found[string(r.Multihash)] = chosen
+		if omitted == selection.Truncated {
+			truncated[string(r.Multihash)] = true
+		}
+		// A frontend repeats the lookup even then, because only a single lookup checks for outdated records.
+		if !h.cfg.Frontend && len(chosen) == q.Max() {
+			delete(incomplete, string(r.Multihash))
+		}
+	}
+	if len(incomplete) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, batchCompleteWithin)
+		defer cancel()
+		for _, mh := range b.Truncated {
+			if !incomplete[string(mh)] {
+				continue
+			}
+			all := h.answers.Collect(ctx, mh, received)
+			if denied, ok := errors.AsType[*DeniedError](all.Err); ok {
+				b.Denied = append(b.Denied, Denied{mh, denied})
+				all.Results = nil
+			} else if partial, ok := errors.AsType[*PartialError](all.Err); ok && len(all.Results) > 0 && ctx.Err() == nil {
+				b.Missing = append(b.Missing, partial.Missing...)
+			} else if all.Err != nil {
+				break
+			}
+			if !fits(all.Results) {
+				break
+			}
+			found[string(mh)] = all.Results
+			truncated[string(mh)] = all.Omitted == selection.Truncated
+		}
+	}
+
+	// A key is not a miss if it lost its results to q while other results were unavailable or truncated.
+	partial := len(b.Missing) > 0
+	previous := b.Results
+	b.Results = nil
+	b.Truncated = nil
+	for _, r := range previous {
+		if partial && len(found[string(r.Multihash)]) == 0 {
+			b.Unknown = append(b.Unknown, r.Multihash)
+		}
+	}
+	for _, mh := range keys {
+		switch results := found[string(mh)]; {
+		case len(results) > 0:
+			b.Results = append(b.Results, MultihashResult{mh, results})
+			if truncated[string(mh)] {
+				b.Truncated = append(b.Truncated, mh)
+			}
+		case truncated[string(mh)]:
+			b.Unknown = append(b.Unknown, mh)
+			b.Missing = append(slices.Clip(b.Missing), tooMuch)
+		}
+	}
+	return b.inOrder(keys), nil
+}

@@ -1,0 +1,148 @@
+package deny
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+const (
+	// tooMany is listed as missing if even the largest answer of the underlying Finder has only denied records.
+	tooMany = "too-many-results"
+	// maxRepeats limits how often a lookup is repeated with more excluded providers, and maxSeparate how many providers
+	// it asks for separately. Beyond either, it asks for the largest possible answer.
+	maxRepeats  = 3
+	maxSeparate = 8
+)
+
+// lookup applies a denylist to one lookup, in such a way that denied records do not count against the query's limits.
+type lookup struct {
+	finder *finder
+	set    *set
+	mh     multihash.Multihash
+	yield  func(find.ProviderResult) bool
+
+	first   *match // the lowest match among the removed results
+	passed  bool   // a result has been yielded
+	stopped bool   // the consumer has stopped, or the Finder has failed
+	err     error
+
+	// The providers of the results that the latest request removed, up to just over selection.MaxListed of each kind.
+	deniedProviders, deniedContexts []peer.ID
+
+	// A repeated request must not yield results again. earlier indexes recent only when there is one.
+	recent  []find.ProviderResult
+	earlier map[resultID]bool
+}
+
+type resultID struct {
+	provider          peer.ID
+	context, metadata string
+	position          find.Position
+}
+
+func idOf(r *find.ProviderResult) resultID {
+	return resultID{r.Provider.ID, string(r.ContextID), string(r.Metadata), r.Position}
+}
+
+// run performs the lookup. If denied records may have displaced allowed ones, it repeats the request without their
+// providers. It then asks for all records of each provider that has only some of its contexts denied.
+func (l *lookup) run(ctx context.Context, q selection.Query) (selection.Omitted, error) {
+	omitted := l.ask(ctx, q)
+	if q.AllOrNothing {
+		return omitted, l.err
+	}
+	widest := q
+	widest.Limit = 0
+	widest.MaxProviders = 0
+	widest.Distinct = false
+
+	var separate []peer.ID
+	for repeats := 0; !l.stopped; repeats++ {
+		var displacing []peer.ID
+		if omitted == selection.Truncated {
+			displacing = l.deniedProviders
+		}
+		// With Distinct, a denied context may have hidden an older one with the same metadata.
+		if omitted == selection.Truncated || omitted == selection.Unwanted && q.Distinct {
+			displacing = slices.Concat(displacing, l.deniedContexts)
+			separate = append(separate, l.deniedContexts...)
+		}
+		if len(displacing) == 0 {
+			break
+		}
+		q.Except = slices.Concat(q.Except, displacing)
+		if repeats == maxRepeats || len(separate) > maxSeparate || len(q.Except) > selection.MaxListed {
+			except := slices.DeleteFunc(q.Except, func(id peer.ID) bool { return slices.Contains(separate, id) })
+			widest.Except = except[:min(len(except), selection.MaxListed)]
+			omitted = l.ask(ctx, widest)
+			return omitted, l.err
+		}
+		omitted = l.ask(ctx, q)
+	}
+	for _, widest.Provider = range separate {
+		if !l.stopped {
+			omitted = max(omitted, l.ask(ctx, widest))
+		}
+	}
+	return omitted, l.err
+}
+
+// ask sends one request to the underlying Finder and yields the allowed results.
+func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
+	if len(l.recent) > 0 && l.earlier == nil {
+		l.earlier = make(map[resultID]bool)
+	}
+	for i := range l.recent {
+		l.earlier[idOf(&l.recent[i])] = true
+	}
+	l.recent = nil
+	l.deniedProviders = nil
+	l.deniedContexts = nil
+
+	unwanted := selection.Nothing
+	omitted, err := selection.From(ctx, l.finder.Finder, l.mh, q, func(r find.ProviderResult) bool {
+		switch {
+		case !q.WantsProvider(r.Provider.ID):
+			unwanted = selection.Unwanted
+		case l.finder.list.leavesOut(l.set, &r, &l.first):
+			l.noteRemoved(r.Provider.ID)
+		case l.earlier == nil || !l.earlier[idOf(&r)]:
+			if len(l.recent) < 2*selection.MaxLimit { // beyond that, duplicates are better than unbounded memory
+				l.recent = append(l.recent, r)
+			}
+			l.passed = true
+			l.stopped = !l.yield(r)
+		}
+		return !l.stopped
+	})
+	denied, _ := errors.AsType[*find.DeniedError](err)
+	_, partial := errors.AsType[*find.PartialError](err)
+	switch {
+	case err == nil:
+	case partial:
+		l.err = cmp.Or(l.err, err)
+	case denied != nil && !denied.Whole() && l.first != nil: // an indexer denies only the results of a repeated request
+	default:
+		l.err = err
+		l.stopped = true
+	}
+	return max(omitted, unwanted)
+}
+
+func (l *lookup) noteRemoved(id peer.ID) {
+	list := &l.deniedContexts
+	if l.set.provider(id) != nil {
+		list = &l.deniedProviders
+	}
+	if len(*list) <= selection.MaxListed && !slices.Contains(*list, id) {
+		*list = append(*list, id)
+	}
+}

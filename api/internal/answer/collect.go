@@ -1,0 +1,236 @@
+package answer
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+	"golang.org/x/time/rate"
+
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+const (
+	// MaxBytes limits the estimated size of a response. It allows 2 KiB for each of selection.MaxLimit records. Without
+	// a limit, a publisher could force every indexer to build a response of several gigabytes, by listing one multihash
+	// under thousands of context IDs with thousands of extended providers.
+	MaxBytes = 32 << 20
+	// maxReadBytes limits the estimated size of all results that a lookup reads from its Finder.
+	maxReadBytes = 8 * MaxBytes
+
+	// An answer is large if the Finder omitted records or yielded more than smallResults. Package fanout caches the
+	// other answers.
+	smallResults = 32
+	// heavyResults is the number of results after which a lookup needs one of the slots of its lane to continue.
+	heavyResults = 1024
+	// slotLease is the time after which a lookup loses its slot, so that a slow indexer does not delay other lookups.
+	slotLease = time.Second
+)
+
+// SizeOf estimates the size of a record as JSON. The estimate is at least its size in memory.
+func SizeOf(it selection.Item) int {
+	size := 128 + 4*(len(it.ContextID)+len(it.Metadata))/3
+	if it.Provider != nil {
+		for _, addr := range it.Provider.Addrs {
+			size += 16
+			for i := range addr {
+				size += 3 * (2 + len(addr[i].RawValue()))
+			}
+		}
+	}
+	return size
+}
+
+// lane limits the CPU time that large answers take from ordinary lookups.
+type lane struct {
+	slots chan struct{} // semaphore for lookups with more than heavyResults
+	bytes *rate.Limiter // paces large bodies
+}
+
+func newLane() *lane {
+	cpus := runtime.GOMAXPROCS(0)
+	return &lane{
+		slots: make(chan struct{}, max(1, cpus/4)),
+		bytes: rate.NewLimiter(rate.Limit(cpus*pacedBytesPerCPU), pacedBurst),
+	}
+}
+
+// Clients and frontends have separate lanes, because a frontend that waited behind an indexer's direct clients would
+// give up on the indexer. The lanes are global because they protect the CPUs of the process.
+var clientLane, frontendLane = newLane(), newLane()
+
+// laneOf returns the lane for a query as it was received. Only frontends send a seed.
+func laneOf(q *selection.Query) *lane {
+	if q.Seed != 0 {
+		return frontendLane
+	}
+	return clientLane
+}
+
+// acquire waits for a slot and returns the function that releases it. If ctx ends first, it returns nil.
+func (l *lane) acquire(ctx context.Context) (release func()) {
+	select {
+	case l.slots <- struct{}{}:
+	case <-ctx.Done():
+		return nil
+	}
+	free := sync.OnceFunc(func() { <-l.slots })
+	lease := time.AfterFunc(slotLease, free)
+	return func() {
+		lease.Stop()
+		free()
+	}
+}
+
+// Found is the outcome of a lookup.
+type Found[R any] struct {
+	// Results are selected and ordered. They must not be modified.
+	Results []R
+	Omitted selection.Omitted
+	// Err is the Finder's error. Results are valid only if it is nil or a *find.PartialError.
+	Err error
+}
+
+// collector gathers the results of one lookup.
+type collector[R any, P selection.Record[R]] struct {
+	server    *Server[R, P]
+	ctx       context.Context
+	query     selection.Query
+	keepOrder bool // see Server.KeepsOrder
+
+	lane   *lane
+	flight *flight[R]    // may be nil
+	stream *stream[R, P] // nil unless the response may be streamed
+
+	mu      sync.Mutex // guards the next three fields against the stream's timer
+	results []R
+	read    int  // number of results that the Finder has yielded
+	busy    bool // the lookup is waiting for a slot or the CPU, not for the Finder
+
+	held      int // estimated size of results
+	readBytes int
+	omitted   selection.Omitted // by the collector itself
+	large     bool
+	release   func() // releases the slot, if there is one
+}
+
+// run performs the lookup. The caller must call close when it has finished processing the results.
+func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
+	for ask := c.query; ; {
+		omitted, err := selection.From(c.ctx, c.server.Finder, mh, ask, c.add)
+		c.large = c.large || omitted != selection.Nothing
+
+		c.mu.Lock()
+		c.busy = true
+		results := c.results
+		c.results = nil
+		c.mu.Unlock()
+
+		chosen, cut := c.choose(results)
+		if c.stopped() {
+			omitted = selection.Truncated
+			ask.Limit = selection.MaxLimit
+			if c.ctx.Err() != nil {
+				err = context.Cause(c.ctx)
+			}
+		}
+		// The Finder's limit may have been spent on records that turned out to be outdated.
+		if omitted == selection.Truncated && cut != selection.Truncated && err == nil &&
+			ask.Max() < selection.MaxLimit && !c.isFull(chosen) {
+			ask.Limit = ask.Max() * 8
+			ask.MaxProviders *= 8
+			c.held = 0
+			continue
+		}
+		omitted = max(omitted, cut, c.omitted)
+		if len(chosen) == 0 && omitted == selection.Truncated && err == nil {
+			err = c.server.Inconclusive
+		}
+		return Found[R]{chosen, omitted, err}
+	}
+}
+
+// close releases the collector's slot. It may be called more than once.
+func (c *collector[R, P]) close() {
+	if c.release != nil {
+		c.release()
+	}
+}
+
+// add receives one result from the Finder.
+func (c *collector[R, P]) add(r R) bool {
+	if c.read == smallResults {
+		c.large = true
+		c.flight.markLarge()
+	}
+	if c.read == heavyResults {
+		c.mu.Lock()
+		c.busy = true
+		c.mu.Unlock()
+		c.release = c.lane.acquire(c.ctx)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.read++
+	c.busy = false
+	c.results = append(c.results, r)
+	size := SizeOf(P(&c.results[len(c.results)-1]).Item())
+	c.held += size
+	c.readBytes += size
+	if c.held > 2*MaxBytes {
+		var cut selection.Omitted
+		c.results, cut = c.choose(c.results)
+		c.omitted = max(c.omitted, cut)
+		c.held = sizeOfAll[R, P](c.results)
+	}
+	c.stream.watch()
+	return !c.stopped()
+}
+
+// stopped reports whether the lookup has read too much, or was canceled while it waited for a slot.
+func (c *collector[R, P]) stopped() bool {
+	return c.readBytes > maxReadBytes || c.read > heavyResults && c.release == nil
+}
+
+// choose merges results, applies the query, and truncates the answer to MaxBytes. It overwrites results.
+func (c *collector[R, P]) choose(results []R) ([]R, selection.Omitted) {
+	if c.server.Merge != nil && len(results) > 1 {
+		results = c.server.Merge(results)
+	}
+	q := c.query
+	q.Unranked = c.keepOrder && len(results) <= smallResults
+	results, omitted := selection.Choose[R, P](results, q)
+	if c.held <= MaxBytes {
+		return results, omitted
+	}
+	size := 0
+	for i := range results {
+		if size += SizeOf(P(&results[i]).Item()); size > MaxBytes {
+			return results[:i], selection.Truncated
+		}
+	}
+	return results, omitted
+}
+
+// isFull reports whether chosen reaches a limit of the query.
+func (c *collector[R, P]) isFull(chosen []R) bool {
+	if len(chosen) >= c.query.Max() {
+		return true
+	}
+	providers := make(map[peer.ID]bool)
+	for i := range chosen {
+		providers[P(&chosen[i]).Item().Provider.ID] = true
+	}
+	return c.query.MaxProviders > 0 && len(providers) >= c.query.MaxProviders
+}
+
+func sizeOfAll[R any, P selection.Record[R]](results []R) (size int) {
+	for i := range results {
+		size += SizeOf(P(&results[i]).Item())
+	}
+	return size
+}

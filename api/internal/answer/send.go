@@ -1,0 +1,153 @@
+package answer
+
+import (
+	"bytes"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+
+	"github.com/signpost-index/signpost/api"
+)
+
+const (
+	// compressFrom is the size from which a body is worth compressing.
+	compressFrom = 4 << 10
+
+	// Bodies larger than pacedFrom are written in pieces of pacedPiece, at a combined rate of pacedBytesPerCPU per second
+	// and CPU. Copying at that rate takes a few percent of the CPU time.
+	pacedFrom        = 256 << 10
+	pacedPiece       = 32 << 10
+	pacedBurst       = 256 << 10
+	pacedBytesPerCPU = 32 << 20
+)
+
+// Answer is the encoded outcome of a lookup. Several requests may share it, so it must not be modified.
+type Answer struct {
+	Body []byte
+	// Count is the number of records in Body.
+	Count int
+	// LeftOut is the value of HeaderLeftOut, or empty if the answer is not truncated.
+	LeftOut string
+	// Filtered is set if the multihash has records that the query does not want.
+	Filtered bool
+	// Err is the Finder's error. If Count is not 0 and the answer was not Streamed, it is nil or a *find.PartialError.
+	Err error
+	// Streamed is set if the response has already been written.
+	Streamed bool
+
+	lane     *lane // nil means clientLane
+	compress sync.Once
+	gzipped  []byte
+}
+
+// Encoding says how Send writes a body.
+type Encoding int
+
+const (
+	// JSON is an uncompressed JSON body.
+	JSON Encoding = iota
+	// CompressedJSON is JSON that is compressed if it is large and the client accepts gzip.
+	CompressedJSON
+	// NDJSON is an uncompressed NDJSON body.
+	NDJSON
+)
+
+// These header values are shared by all responses, so handlers must not modify them.
+var (
+	typeNDJSON = []string{api.MediaNDJSON}
+	noSniff    = []string{"nosniff"}
+)
+
+func setNDJSON(header http.Header) {
+	header["Content-Type"] = typeNDJSON
+	header["X-Content-Type-Options"] = noSniff
+}
+
+// Send writes the answer with status 200. The caller sets the cache headers.
+func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding) {
+	header := w.Header()
+	if a.LeftOut != "" {
+		header.Set(HeaderLeftOut, a.LeftOut)
+		header.Add("Access-Control-Expose-Headers", HeaderLeftOut)
+	}
+	body := a.Body
+	if len(body) >= compressFrom {
+		if encoding == CompressedJSON {
+			header.Add("Vary", "Accept-Encoding")
+			if acceptsGzip(r) {
+				header.Set("Content-Encoding", "gzip")
+				body = a.compressed()
+			}
+		}
+		header.Set("Content-Length", strconv.Itoa(len(body)))
+		api.ChargeBytes(r, len(a.Body))
+	}
+	if encoding == NDJSON {
+		setNDJSON(header)
+		w.WriteHeader(http.StatusOK)
+	} else {
+		api.JSONBytes(w, http.StatusOK, nil)
+	}
+	l := a.lane
+	if l == nil {
+		l = clientLane
+	}
+	l.write(w, r, body, len(a.Body))
+}
+
+var gzipWriters = sync.Pool{New: func() any {
+	w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // fails only for an invalid level
+	return w
+}}
+
+func (a *Answer) compressed() []byte {
+	a.compress.Do(func() {
+		var b bytes.Buffer
+		w := gzipWriters.Get().(*gzip.Writer)
+		defer gzipWriters.Put(w)
+		w.Reset(&b)
+		// Writing to memory cannot fail.
+		_, _ = w.Write(a.Body)
+		_ = w.Close()
+		w.Reset(nil)
+		a.gzipped = b.Bytes()
+	})
+	return a.gzipped
+}
+
+// acceptsGzip reports whether the request's Accept-Encoding header lists gzip with a weight above 0.
+func acceptsGzip(r *http.Request) bool {
+	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		name, weight, weighted := strings.Cut(strings.ToLower(coding), ";")
+		if strings.TrimSpace(name) == "gzip" {
+			q, _ := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64)
+			return !weighted || q > 0
+		}
+	}
+	return false
+}
+
+// write sends body, whose uncompressed length is size. It ignores errors, which mean that the client has disconnected.
+func (l *lane) write(w http.ResponseWriter, r *http.Request, body []byte, size int) {
+	if size <= pacedFrom || r.Method == http.MethodHead {
+		_, _ = w.Write(body)
+		return
+	}
+	control := http.NewResponseController(w)
+	for pieces := (size + pacedPiece - 1) / pacedPiece; pieces > 0; pieces-- {
+		// A draining server must finish quickly.
+		if !api.Draining(r.Context()) && l.bytes.WaitN(r.Context(), pacedPiece) != nil {
+			panic(http.ErrAbortHandler)
+		}
+		_ = control.SetWriteDeadline(time.Now().Add(api.WriteTimeout))
+		n := len(body) / pieces
+		if _, err := w.Write(body[:n]); err != nil {
+			return
+		}
+		body = body[n:]
+	}
+}

@@ -1,0 +1,161 @@
+package answer
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// rotationPool is the minimum number of records that a lookup asks for, so that a cached answer with a lower limit can
+// rotate among them.
+const rotationPool = 64
+
+// Server looks up multihashes in a Finder and builds the responses. R is find.ProviderResult. It is safe for concurrent
+// use.
+type Server[R any, P selection.Record[R]] struct {
+	Finder selection.Finder[R]
+	// Merge combines the results of several indexers. It is nil on an indexer.
+	Merge func([]R) []R
+	// Inconclusive is the error for a lookup whose records were all rejected after the Finder had truncated them.
+	Inconclusive error
+	// Note is called with the outcome of a stream that ends with an error.
+	Note func(r *http.Request, outcome string, err error)
+
+	cache cache[R]
+}
+
+// Format encodes results for one route and media type. Implementations must be comparable.
+type Format[R any] interface {
+	// Encode returns the body for results, the number of records in it, and the number that did not fit.
+	Encode(mh multihash.Multihash, results []R, filter selection.Filter) (body []byte, sent, leftOut int)
+	// NewEncoder returns a function that appends the next NDJSON line of a stream to b. The function appends nothing
+	// for a result that it skips, and returns false if the stream is full.
+	NewEncoder(filter selection.Filter) func(b []byte, r *R) (line []byte, fits bool)
+}
+
+// Request describes a lookup.
+type Request[R any] struct {
+	Multihash multihash.Multihash
+	Query     selection.Query
+	Format    Format[R]
+	// Stream allows the response to be streamed if an indexer is slow.
+	Stream bool
+}
+
+// KeepsOrder reports whether an answer of n results lists the providers in the Finder's order. An indexer does so for
+// small, complete answers, because the reference implementation lists a provider before its extended providers.
+func (s *Server[R, P]) KeepsOrder(q *selection.Query, n int) bool {
+	return s.Merge == nil && q.Limit == 0 && n <= smallResults
+}
+
+// Collect looks up mh and returns the results that q selects. It neither shares work nor uses the cache.
+func (s *Server[R, P]) Collect(ctx context.Context, mh multihash.Multihash, q selection.Query) Found[R] {
+	c := &collector[R, P]{server: s, ctx: ctx, query: q, lane: laneOf(&q)}
+	defer c.close()
+	if q.Seed == 0 {
+		c.query.Seed = NewSeed()
+	}
+	return c.run(mh)
+}
+
+// Lookup returns the answer to req, which the caller must send unless it is Streamed. Requests for a large answer share
+// one lookup, and reuse its result for as long as the Finder allows.
+func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Request[R]) *Answer {
+	ctx := r.Context()
+	c := &collector[R, P]{server: s, ctx: ctx, query: req.Query, lane: laneOf(&req.Query)}
+	defer c.close()
+	state := selection.CacheStateOf(s.Finder)
+
+	if req.Query.Seed != 0 {
+		// The frontend that sent the seed caches the answer. A second cache would double the delay of a removal.
+		c.query.Fresh = req.Query.Narrows()
+	} else {
+		k := key{mh: string(req.Multihash), format: req.Format}
+		if r.URL.RawQuery != "" {
+			k.query = req.Query.Encode()
+		}
+		var shared *entry[R]
+		if shared, c.flight = s.cache.join(ctx, k, state); shared != nil {
+			return shared.next(func(found Found[R]) *Answer {
+				found.Results, _ = selection.Choose[R, P](found.Results, selection.Query{Seed: NewSeed()})
+				return encode(req.Multihash, &req.Query, req.Format, found, c.lane)
+			})
+		}
+		defer c.flight.land(nil)
+		c.query.Seed = NewSeed()
+		c.query.Limit = max(c.query.Max(), rotationPool)
+		c.keepOrder = s.KeepsOrder(&req.Query, 0)
+	}
+
+	if req.Stream {
+		c.stream = &stream[R, P]{collector: c, w: w, r: r, format: req.Format, limit: req.Query.Max()}
+		defer c.stream.stop()
+	}
+	started := time.Now()
+	found := c.run(req.Multihash)
+	a := encode(req.Multihash, &req.Query, req.Format, found, c.lane)
+	if c.large && ctx.Err() == nil && usable(found.Err) {
+		c.flight.land(newEntry(found, a, sizeOfAll[R, P](found.Results), state, started))
+	}
+	c.flight.land(nil)
+	c.close()
+	if c.stream.stop() {
+		return c.stream.finish(found)
+	}
+	return a
+}
+
+// NewSeed returns a random value for selection.Query.Seed.
+func NewSeed() uint64 { return rand.Uint64() | 1 }
+
+// usable reports whether the results that precede err may be sent. After any error other than a *find.PartialError, the
+// client could not tell that they are incomplete.
+func usable(err error) bool {
+	_, partial := errors.AsType[isPartial](err)
+	return err == nil || partial
+}
+
+// encode builds the answer for the outcome of a lookup.
+func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R], found Found[R], l *lane) *Answer {
+	if !usable(found.Err) {
+		return &Answer{Err: found.Err}
+	}
+	a := &Answer{Err: found.Err, Filtered: found.Omitted == selection.Unwanted, lane: l}
+	if len(found.Results) == 0 {
+		return a
+	}
+	results := found.Results[:min(len(found.Results), q.Max())]
+	var leftOut int
+	a.Body, a.Count, leftOut = format.Encode(mh, results, q.Filter)
+	leftOut += len(found.Results) - len(results)
+	switch {
+	case found.Omitted == selection.Truncated:
+		a.LeftOut = LeftUncounted
+	case leftOut > 0:
+		a.LeftOut = strconv.Itoa(leftOut)
+	}
+	return a
+}
+
+// EncodeLines implements Format.Encode for NDJSON, given the result of Format.NewEncoder.
+func EncodeLines[R any](results []R, appendLine func([]byte, *R) ([]byte, bool)) (body []byte, sent, leftOut int) {
+	body = make([]byte, 0, 512)
+	for i := range results {
+		longer, fits := appendLine(body, &results[i])
+		if !fits {
+			return body, sent, len(results) - i
+		}
+		if len(longer) > len(body) {
+			sent++
+		}
+		body = longer
+	}
+	return body, sent, 0
+}

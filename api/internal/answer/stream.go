@@ -1,0 +1,174 @@
+package answer
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// streamAfter is how long a lookup that has results may wait for more before it starts to stream them.
+const streamAfter = 100 * time.Millisecond
+
+// stream sends results as NDJSON while the lookup waits for a slow indexer. Until the lookup ends it sends only one
+// record per provider, because the slow indexer may know further providers. The methods watch and stop accept a nil
+// receiver.
+type stream[R any, P selection.Record[R]] struct {
+	collector *collector[R, P]
+	w         http.ResponseWriter
+	r         *http.Request
+	format    Format[R]
+	limit     int
+	timer     *time.Timer // guarded by collector.mu
+
+	mu       sync.Mutex // serializes ticks and the end of the lookup
+	stopped  bool
+	lastRead int // collector.read at the previous tick
+	sentRead int // collector.read when results were last sent
+
+	appendLine func([]byte, *R) ([]byte, bool) // nil until the header is written
+	first      map[peer.ID]selection.Item      // the record that was sent early for each provider
+	sent       int
+	bytes      int
+	full       bool
+}
+
+// watch starts the timer. The caller must hold collector.mu.
+func (s *stream[R, P]) watch() {
+	if s != nil && s.timer == nil {
+		s.timer = time.AfterFunc(streamAfter/2, s.tick)
+	}
+}
+
+// tick sends the results collected so far if none has arrived since the previous tick.
+func (s *stream[R, P]) tick() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopped {
+		return
+	}
+	c := s.collector
+	c.mu.Lock()
+	s.timer.Reset(streamAfter / 2)
+	var results []R
+	if c.read == s.lastRead && c.read != s.sentRead && !c.busy {
+		results = slices.Clone(c.results)
+		s.sentRead = c.read
+	}
+	s.lastRead = c.read
+	c.mu.Unlock()
+
+	if c.server.Merge != nil {
+		results = c.server.Merge(results)
+	}
+	results, _ = selection.Choose[R, P](results, c.query)
+	if len(results) == 0 {
+		return
+	}
+	s.begin()
+	var lines []byte
+	for i := range results {
+		it := P(&results[i]).Item()
+		if _, sent := s.first[it.Provider.ID]; !sent {
+			s.first[it.Provider.ID] = it
+			lines = s.add(lines, &results[i])
+		}
+	}
+	// A stream may outlast WriteTimeout. Errors are ignored: not every ResponseWriter supports deadlines, and a failed
+	// write means that the client has disconnected.
+	control := http.NewResponseController(s.w)
+	_ = control.SetWriteDeadline(time.Now().Add(api.WriteTimeout))
+	_, _ = s.w.Write(lines)
+	_ = control.Flush()
+	s.bytes += len(lines)
+}
+
+// begin writes the header if it has not been written yet.
+func (s *stream[R, P]) begin() {
+	if s.appendLine != nil {
+		return
+	}
+	s.appendLine = s.format.NewEncoder(s.collector.query.Filter)
+	s.first = make(map[peer.ID]selection.Item)
+	header := s.w.Header()
+	setNDJSON(header)
+	header.Set("Cache-Control", "no-store")
+	// Proxies drop trailers that were not declared.
+	header.Set("Trailer", HeaderPartial+", "+HeaderDenied+", "+HeaderLeftOut)
+	s.w.WriteHeader(http.StatusOK)
+}
+
+// add appends the line for r, unless the stream is full.
+func (s *stream[R, P]) add(lines []byte, r *R) []byte {
+	if s.full = s.full || s.sent == s.limit; s.full {
+		return lines
+	}
+	longer, fits := s.appendLine(lines, r)
+	s.full = !fits
+	if len(longer) > len(lines) {
+		s.sent++
+	}
+	return longer
+}
+
+// stop ends the ticks, and reports whether the header has been written.
+func (s *stream[R, P]) stop() bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopped = true
+	if s.timer != nil {
+		s.timer.Stop()
+	}
+	return s.appendLine != nil
+}
+
+// finish sends the remaining results and the trailers. For an error that has no trailer, it aborts the connection by
+// panicking, so that the client cannot mistake the response for a complete one.
+func (s *stream[R, P]) finish(found Found[R]) *Answer {
+	note := s.collector.server.Note
+	header := s.w.Header()
+	if denied, ok := errors.AsType[isDenied](found.Err); ok {
+		header.Set(http.TrailerPrefix+HeaderDenied, denied.Trailer())
+		note(s.r, "denied", found.Err)
+		return &Answer{Streamed: true, Count: s.sent, Err: found.Err}
+	}
+	if !usable(found.Err) {
+		note(s.r, "failed", found.Err)
+		panic(http.ErrAbortHandler)
+	}
+
+	var lines []byte
+	for _, wantSent := range []bool{false, true} { // providers without a record come first
+		seen := make(map[peer.ID]bool)
+		for i := range found.Results {
+			it := P(&found.Results[i]).Item()
+			early, sent := s.first[it.Provider.ID]
+			later := sent || seen[it.Provider.ID]
+			seen[it.Provider.ID] = true
+			duplicate := sent && slices.Equal(early.ContextID, it.ContextID) && slices.Equal(early.Metadata, it.Metadata)
+			if later == wantSent && !duplicate {
+				lines = s.add(lines, &found.Results[i])
+			}
+		}
+	}
+	api.ChargeBytes(s.r, s.bytes+len(lines))
+	s.collector.lane.write(s.w, s.r, lines, len(lines))
+
+	if s.full || found.Omitted == selection.Truncated {
+		header.Set(http.TrailerPrefix+HeaderLeftOut, LeftUncounted)
+	}
+	if partial, ok := errors.AsType[isPartial](found.Err); ok {
+		header.Set(http.TrailerPrefix+HeaderPartial, partial.Header())
+		note(s.r, "partial", found.Err)
+	}
+	return &Answer{Streamed: true, Count: s.sent, Err: found.Err}
+}

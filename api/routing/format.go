@@ -1,0 +1,75 @@
+package routing
+
+import (
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+const (
+	// maxRecords is the maximum number of records in a JSON response. The value comes from the specification and from
+	// indexstar's DELEGATED_ROUTING_MAX_JSON_ENTRIES.
+	maxRecords = 100
+	// maxLines is the maximum number of records in an NDJSON response.
+	maxLines = 200
+	// maxBodyBytes limits both kinds of response, because boxo stops reading after 1 MiB.
+	maxBodyBytes = 1<<20 - 64
+)
+
+// queryFor returns the query for a providers request. It asks for more providers than a JSON response holds, so that a
+// cached answer can rotate among them, and for three results of each, because a JSON record combines the protocols of
+// several.
+func queryFor(filter selection.Filter) selection.Query {
+	return selection.Query{Limit: 3 * maxLines, MaxProviders: maxLines, Distinct: true, Filter: filter}
+}
+
+// format implements answer.Format for providers requests.
+type format struct{ ndjson bool }
+
+func (f format) Encode(_ multihash.Multihash, results []find.ProviderResult, filter selection.Filter) (body []byte, sent, leftOut int) {
+	if f.ndjson {
+		return answer.EncodeLines(results, f.NewEncoder(filter))
+	}
+	return encodeList("Providers", filtered(group(results), filter))
+}
+
+// NewEncoder returns a function that appends the records of a result, except for those that it has appended before.
+func (format) NewEncoder(filter selection.Filter) func([]byte, *find.ProviderResult) ([]byte, bool) {
+	seen := make(map[string]bool)
+	size := 0
+	return func(b []byte, result *find.ProviderResult) ([]byte, bool) {
+		for _, rec := range filtered(group([]find.ProviderResult{*result}), filter) {
+			key := rec.key()
+			if seen[key] {
+				continue
+			}
+			line := rec.encode()
+			if len(seen) == maxLines || size+len(line)+1 > maxBodyBytes {
+				return b, false
+			}
+			seen[key] = true
+			size += len(line) + 1
+			b = append(append(b, line...), '\n')
+		}
+		return b, true
+	}
+}
+
+// encodeList returns a JSON object whose only field is the list of those records that fit.
+func encodeList(name string, records []record) (body []byte, sent, leftOut int) {
+	body = append(make([]byte, 0, 512), `{"`+name+`":[`...)
+	for _, rec := range records[:min(len(records), maxRecords)] {
+		text := rec.encode()
+		if len(body)+len(text)+1 > maxBodyBytes {
+			break
+		}
+		if sent > 0 {
+			body = append(body, ',')
+		}
+		body = append(body, text...)
+		sent++
+	}
+	return append(body, "]}"...), sent, len(records) - sent
+}
