@@ -200,7 +200,7 @@ func TestRoutingMovesFewRecordsAndRepeatsNoWork(t *testing.T) {
 	for n := 1; n <= 2000; n++ {
 		records = append(records, recordAt(providerNumber(n), 1, overHTTP))
 	}
-	for accept, want := range map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 200} {
+	for accept, want := range map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 256} {
 		store := storeOf(records...)
 		h := frontendOf(poolOf(time.Hour, indexerOf(t, store)))
 		lookUp(t, h, routingRoute, accept)

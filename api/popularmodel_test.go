@@ -46,9 +46,9 @@ func TestSelectionMatchesAModel(t *testing.T) {
 	}
 }
 
-// randomRecords returns the records of up to 250 providers, of which the first few have many.
+// randomRecords returns the records of up to 300 providers, of which the first few have many.
 func randomRecords(rng *rand.Rand) (all []find.ProviderResult) {
-	for n := range []int{2, 6, 70, 250}[rng.IntN(4)] {
+	for n := range []int{2, 6, 70, 300}[rng.IntN(4)] {
 		p := providerNumber(n)
 		if rng.IntN(5) == 0 {
 			p.Addrs = []multiaddr.Multiaddr{privateAddr}
@@ -205,7 +205,7 @@ func checkFindRoutes(t *testing.T, rng *rand.Rand, h http.Handler, visible []fin
 func checkRouting(t *testing.T, rng *rand.Rand, h http.Handler, visible []find.ProviderResult) {
 	t.Helper()
 	for _, accept := range []string{api.MediaJSON, api.MediaNDJSON} {
-		limit := map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 200}[accept]
+		limit := map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 256}[accept]
 		protocol := []string{"", "transport-bitswap", "transport-graphsync-filecoinv1"}[rng.IntN(3)]
 		addrs := []string{"", "https"}[rng.IntN(2)]
 		target := routingRoute + "?filter-protocols=" + protocol + "&filter-addrs=" + addrs

@@ -13,16 +13,16 @@ const (
 	// indexstar's DELEGATED_ROUTING_MAX_JSON_ENTRIES.
 	maxRecords = 100
 	// maxLines is the maximum number of records in an NDJSON response.
-	maxLines = 200
+	maxLines = 256
 	// maxBodyBytes limits both kinds of response, because boxo stops reading after 1 MiB.
 	maxBodyBytes = 1<<20 - 64
 )
 
 // queryFor returns the query for a providers request. It asks for more providers than a JSON response holds, so that a
-// cached answer can rotate among them, and for three results of each, because a JSON record combines the protocols of
+// cached answer can rotate among them, and for two results of each, because a JSON record combines the protocols of
 // several.
 func queryFor(filter selection.Filter) selection.Query {
-	return selection.Query{Limit: 3 * maxLines, MaxProviders: maxLines, Distinct: true, Filter: filter}
+	return selection.Query{Limit: 2 * maxLines, MaxProviders: maxLines, Distinct: true, Filter: filter}
 }
 
 // format implements answer.Format for providers requests.

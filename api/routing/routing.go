@@ -15,7 +15,7 @@
 //	Q ctx-2 graphsync(y)    ──► Q graphsync(y)    different parameters, separate record
 //
 // A JSON response is grouped as shown, and has at most 100 records. An NDJSON response has a record for each result,
-// without duplicates, and at most 200. In both, every provider has a record before any has a second one, and the
+// without duplicates, and at most 256. In both, every provider has a record before any has a second one, and the
 // providers that a client can most likely use come first.
 //
 // Where indexstar, the reference frontend, differs from the specification
