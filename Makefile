@@ -196,15 +196,20 @@ soak: tools kubo ## the long forms of all tests, all with the race detector, and
 sim: ## pools in virtual time at full size: the tables and plots of doc/reference/scale.md
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/sim -plots $(CURDIR)/doc/reference
 
-tools: ## install what e2e needs besides Go, or say how: Chromium, curl and Prometheus's promtool
+tools: ## install what e2e needs besides Go, or say how: Chromium, curl, HAProxy, Prometheus's promtool; for root, iproute2 and nftables
 	@has() { for name; do command -v $$name >/dev/null && return; done; false; }; need=; \
 	has chromium chromium-browser google-chrome || need="$$need chromium"; \
 	has curl || need="$$need curl"; \
+	has haproxy /usr/sbin/haproxy || need="$$need haproxy"; \
 	has promtool || need="$$need prometheus"; \
+	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
+	  has ip || need="$$need iproute2"; \
+	  has nft || need="$$need nftables"; \
+	fi; \
 	test -n "$$need" || exit 0; install="apt-get install -y -qq --no-install-recommends$$need"; \
 	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
 	  apt-get update -qq && DEBIAN_FRONTEND=noninteractive $$install >/dev/null || exit 1; \
-	  case "$$need" in *prometheus) systemctl disable --now prometheus 2>/dev/null || true;; esac; \
+	  for name in $$need; do case $$name in haproxy|prometheus) systemctl disable --now $$name 2>/dev/null || true;; esac; done; \
 	else \
 	  echo "e2e needs the programs of these packages in PATH:$$need; on Debian, as root: $$install"; exit 1; \
 	fi

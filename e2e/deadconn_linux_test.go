@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -17,76 +15,6 @@ import (
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
-
-// Ports of the daemons in a network.
-const (
-	netFindPort    = 3000
-	netIngestPort  = 3001
-	netAdminPort   = 3002
-	netGossipPort  = 3003
-	netMetricsPort = 3004
-)
-
-// netPool starts the daemons of a pool in a network, each on a machine of its own.
-type netPool struct {
-	*testNetwork
-	outside       *netMachine // of publishers and clients
-	secret, token string      // paths
-}
-
-type netDaemon struct {
-	*netMachine
-	proc  *process
-	ready readyLine
-}
-
-func newNetPool(t *testing.T) *netPool {
-	t.Helper()
-	n := newNetwork(t)
-	p := &netPool{testNetwork: n, outside: n.addMachine("outside"), secret: filepath.Join(n.dir, "secret"), token: filepath.Join(n.dir, "token")}
-	if err := os.WriteFile(p.token, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
-func (m *netMachine) startDaemon(args []string, flags ...string) *netDaemon {
-	m.net.t.Helper()
-	proc := m.spawn(append(args, flags...)...)
-	return &netDaemon{m, proc, proc.ready()}
-}
-
-func (p *netPool) startIndexer(name string, flags ...string) *netDaemon {
-	p.t.Helper()
-	m := p.addMachine(name)
-	ix := &indexer{dir: filepath.Join(p.dir, name), extra: []string{"--index-secret", p.secret, "--admin-token-file", p.token}}
-	return m.startDaemon(ix.flags(m.hostPort(netFindPort), m.hostPort(netIngestPort), m.hostPort(netAdminPort)), flags...)
-}
-
-func (p *netPool) startFrontend(name, poolFile string, flags ...string) *netDaemon {
-	p.t.Helper()
-	m := p.addMachine(name)
-	args := []string{"frontend", "--listen", m.hostPort(netFindPort), "--listen-metrics", m.hostPort(netMetricsPort), "--pool", poolFile}
-	return m.startDaemon(args, flags...)
-}
-
-func (p *netPool) startAssigner(name, poolFile string, flags ...string) *netDaemon {
-	p.t.Helper()
-	m := p.addMachine(name)
-	return m.startDaemon([]string{
-		"assigner", "--listen", m.hostPort(netIngestPort), "--pool", poolFile, "--identity", filepath.Join(p.dir, name+".key"),
-		"--listen-p2p", "none", "--listen-admin", anyPort,
-	}, flags...)
-}
-
-func (p *netPool) writePool(indexers ...*netDaemon) string {
-	var lines []string
-	for _, ix := range indexers {
-		lines = append(lines, fmt.Sprintf("find=%s ingest=%s admin=%s token-file=%s",
-			ix.url(netFindPort), ix.url(netIngestPort), ix.url(netAdminPort), p.token))
-	}
-	return writePoolLines(p.t, p.dir, lines...)
-}
 
 // index publishes n multihashes, announces them to a daemon, and waits until an indexer has them. It returns the last one.
 func (p *netPool) index(n int, announceTo, indexer *netDaemon) multihash.Multihash {
@@ -187,8 +115,13 @@ func (l *lookupLoad) outage(fault time.Time) time.Duration {
 	}
 }
 
-// TestDroppedConnections discards the packets of each kind of long-lived connection in a pool, and measures the recovery.
+// TestDroppedConnections discards the packets of each kind of long-lived connection in a pool, and measures how soon it is
+// replaced. TestFailureMatrix checks what clients see of that in a redundant pool.
 func TestDroppedConnections(t *testing.T) {
+	if !soak() {
+		t.Skip("needs SIGNPOST_SOAK=1")
+	}
+	needNamespaces(t)
 	for _, protocol := range []string{"multiplexed", "HTTP"} {
 		for _, traffic := range []string{"idle", "sparse", "heavy"} {
 			t.Run(protocol+" lookups, "+traffic, func(t *testing.T) {
@@ -219,7 +152,7 @@ func testDroppedLookups(t *testing.T, multiplexed bool, traffic string) {
 	if multiplexed {
 		flags = []string{"--index-secret", p.secret}
 	}
-	frontend := p.startFrontend("frontend", p.writePool(ix), flags...)
+	frontend := p.startFrontend("frontend", append(flags, "--pool", p.writePool(ix))...)
 	// A burst opens the multiplexed connection, or leaves many idle HTTP connections.
 	eventually(t, "the frontend is connected", func() error {
 		var burst sync.WaitGroup
@@ -260,7 +193,7 @@ func testDroppedFingerprints(t *testing.T) {
 	p := newNetPool(t)
 	ix := p.startIndexer("indexer")
 	p.index(10, ix, ix)
-	frontend := p.startFrontend("frontend", p.writePool(ix), "--index-secret", p.secret)
+	frontend := p.startFrontend("frontend", "--pool", p.writePool(ix), "--index-secret", p.secret)
 	recovers(t, "start", time.Now(), patience, func() bool { return p.follows(frontend) })
 
 	frontend.dropConnections(ix.netMachine)

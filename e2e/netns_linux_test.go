@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -19,29 +22,42 @@ import (
 
 // testNetwork is a set of machines, each a network namespace, on a bridge in a further namespace. It changes nothing in the namespace
 // of the test process, and is deleted when the test ends.
+//
+// Where namespaces are not permitted, all machines share the loopback interface, and packets cannot be dropped.
 type testNetwork struct {
 	t        *testing.T
 	dir      string // for the data and logs of processes
 	prefix   string // of the namespace names
-	bridge   string // the namespace of the bridge
+	bridge   string // the namespace of the bridge; empty on loopback
 	machines int
 }
 
-// newNetwork creates an empty network. It skips the test unless SIGNPOST_SOAK=1 is set, the user is root, and iproute2 and
-// nftables are installed.
+// probeNamespaces returns the reason why this process cannot create a network of namespaces with packet filters, or nil if it can.
+var probeNamespaces = sync.OnceValue(func() error {
+	const script = `ss -V && ip netns add "$0" && trap 'ip netns delete "$0"' EXIT &&
+		ip -n "$0" link add type bridge && ip -n "$0" link add type veth && ip netns exec "$0" nft add table inet faults`
+	if out, err := exec.Command("sh", "-c", script, "signpost-"+rand.Text()[:6]).CombinedOutput(); err != nil {
+		return fmt.Errorf("network namespaces need root, iproute2 and nftables: %w\n%s", err, out)
+	}
+	return nil
+})
+
+// needNamespaces skips a test that drops packets if that is not possible.
+func needNamespaces(t *testing.T) {
+	t.Helper()
+	if err := probeNamespaces(); err != nil {
+		t.Skip(err)
+	}
+}
+
+// newNetwork creates an empty network.
 func newNetwork(t *testing.T) *testNetwork {
 	t.Helper()
-	if !soak() || os.Geteuid() != 0 {
-		t.Skip("needs SIGNPOST_SOAK=1 and root")
-	}
-	for _, tool := range []string{"ip", "ss", "nft"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("needs iproute2 and nftables: %v", err)
-		}
-	}
 	n := &testNetwork{t: t, dir: workDir(t), prefix: "signpost-" + rand.Text()[:6] + "-"}
-	n.bridge = n.addNamespace("bridge")
-	n.ip("-n", n.bridge, "link", "add", "name", "br0", "up", "type", "bridge")
+	if probeNamespaces() == nil {
+		n.bridge = n.addNamespace("bridge")
+		n.ip("-n", n.bridge, "link", "add", "name", "br0", "up", "type", "bridge")
+	}
 	return n
 }
 
@@ -65,20 +81,42 @@ func (n *testNetwork) addNamespace(name string) string {
 	return name
 }
 
+// Ports of the daemons in a network.
+const (
+	netFindPort = 3000 + iota
+	netIngestPort
+	netAdminPort
+	netGossipPort
+	netMetricsPort
+)
+
 // netMachine is a network namespace with one address. Its ports are its own, so tests may use fixed ones.
 type netMachine struct {
 	net       *testNetwork
 	name      string
-	namespace string
-	addr      string       // IP address
-	client    *http.Client // connects from this machine
+	namespace string         // empty on loopback
+	addr      string         // IP address; no machine's is a prefix of another's
+	loopback  map[int]string // on loopback, the free host:port that stands for each fixed port
+	client    *http.Client   // connects from this machine
 }
 
 // addMachine connects a new machine to the network.
 func (n *testNetwork) addMachine(name string) *netMachine {
 	n.t.Helper()
 	n.machines++
-	m := &netMachine{net: n, name: name, namespace: n.addNamespace(name), addr: fmt.Sprintf("10.77.0.%d", n.machines)}
+	m := &netMachine{net: n, name: name}
+	m.client = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: m.dial, MaxIdleConnsPerHost: 256}}
+	n.t.Cleanup(m.client.CloseIdleConnections)
+	if n.bridge == "" {
+		m.addr = "127.0.0.1"
+		m.loopback = make(map[int]string)
+		for port := netFindPort; port <= netMetricsPort; port++ {
+			m.loopback[port] = freeAddr(n.t)
+		}
+		return m
+	}
+	m.namespace = n.addNamespace(name)
+	m.addr = fmt.Sprintf("10.77.0.%d", 100+n.machines)
 	port := fmt.Sprint("port", n.machines)
 	n.ip("-n", n.bridge, "link", "add", "name", port, "type", "veth", "peer", "name", "eth0", "netns", m.namespace)
 	n.ip("-n", n.bridge, "link", "set", port, "master", "br0", "up")
@@ -86,8 +124,6 @@ func (n *testNetwork) addMachine(name string) *netMachine {
 	n.ip("-n", m.namespace, "link", "set", "eth0", "up")
 	n.ip("-n", m.namespace, "link", "set", "lo", "up")
 	m.run("nft", "add table inet faults; add chain inet faults input { type filter hook input priority 0; }")
-	m.client = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: m.dial, MaxIdleConnsPerHost: 256}}
-	n.t.Cleanup(m.client.CloseIdleConnections)
 	return m
 }
 
@@ -97,58 +133,93 @@ func (m *netMachine) run(args ...string) string {
 	return m.net.ip(append([]string{"netns", "exec", m.namespace}, args...)...)
 }
 
-// spawn starts signpost on the machine.
-func (m *netMachine) spawn(args ...string) *process {
+// spawn starts a program on the machine.
+func (m *netMachine) spawn(program string, args ...string) *process {
 	m.net.t.Helper()
 	p := &process{t: m.net.t, name: m.name, args: args, stderr: filepath.Join(m.net.dir, m.name+".log")}
 	p.prepare = func(cmd *exec.Cmd) {
-		// ip replaces itself with the command, so signals reach signpost.
-		wrapped := exec.Command("ip", append([]string{"netns", "exec", m.namespace}, cmd.Args...)...)
+		line := append([]string{program}, p.args...)
+		if m.namespace != "" {
+			// ip replaces itself with the program, so signals reach the program.
+			line = append([]string{"ip", "netns", "exec", m.namespace}, line...)
+		}
+		wrapped := exec.Command(line[0], line[1:]...)
 		cmd.Path, cmd.Args = wrapped.Path, wrapped.Args
 	}
 	return p.start()
 }
 
-func (m *netMachine) hostPort(port int) string { return fmt.Sprintf("%s:%d", m.addr, port) }
+func (m *netMachine) hostPort(port int) string {
+	return cmp.Or(m.loopback[port], fmt.Sprintf("%s:%d", m.addr, port))
+}
+
+// namedIn reports whether a text contains an address of the machine.
+func (m *netMachine) namedIn(text string) bool {
+	for _, hostPort := range m.loopback {
+		if strings.Contains(text, hostPort) {
+			return true
+		}
+	}
+	return m.namespace != "" && strings.Contains(text, m.addr)
+}
 
 func (m *netMachine) url(port int) string { return "http://" + m.hostPort(port) }
 
-// inside calls f on a thread in the machine's namespace. Sockets that f creates remain in that namespace.
-func (m *netMachine) inside(f func() error) error {
+// enter moves the calling goroutine to the machine's namespace until it calls leave, which it may do more than once. Sockets that it
+// creates meanwhile remain in that namespace.
+func (m *netMachine) enter() (leave func(), err error) {
+	if m.namespace == "" {
+		return func() {}, nil
+	}
 	namespace, err := os.Open("/run/netns/" + m.namespace)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer namespace.Close()
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so that no other goroutine runs on this thread
-		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
-		if err == nil {
-			err = f()
+	runtime.LockOSThread()
+	home, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		runtime.UnlockOSThread()
+		return nil, err
+	}
+	leave = sync.OnceFunc(func() {
+		defer home.Close()
+		if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
+			panic(fmt.Sprint("return to the network namespace of the test: ", err))
 		}
-		done <- err
-	}()
-	return <-done
+		runtime.UnlockOSThread()
+	})
+	if err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err != nil {
+		leave()
+		return nil, err
+	}
+	return leave, nil
 }
 
 // dial connects from the machine to an IP address and port.
-func (m *netMachine) dial(ctx context.Context, protocol, addr string) (conn net.Conn, err error) {
-	err = m.inside(func() (err error) {
-		conn, err = new(net.Dialer).DialContext(ctx, protocol, addr)
-		return err
-	})
-	return conn, err
+func (m *netMachine) dial(ctx context.Context, protocol, addr string) (net.Conn, error) {
+	leave, err := m.enter()
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	// Control runs as soon as the socket exists. Leaving there frees the thread while the connection is being established.
+	dialer := net.Dialer{Control: func(string, string, syscall.RawConn) error {
+		leave()
+		return nil
+	}}
+	return dialer.DialContext(ctx, protocol, addr)
 }
 
 // serve runs an HTTP server on the machine until the test ends, and returns its URL.
 func (m *netMachine) serve(h http.Handler) string {
 	m.net.t.Helper()
-	var ln net.Listener
-	err := m.inside(func() (err error) {
-		ln, err = net.Listen("tcp", m.hostPort(0))
-		return err
-	})
+	leave, err := m.enter()
+	if err != nil {
+		m.net.t.Fatal(err)
+	}
+	ln, err := net.Listen("tcp", m.hostPort(0))
+	leave()
 	if err != nil {
 		m.net.t.Fatal(err)
 	}
@@ -188,6 +259,13 @@ func (m *netMachine) stillOpen(peer *netMachine, flows []tcpFlow) int {
 func (m *netMachine) dropFrom(peer *netMachine, match string) {
 	m.net.t.Helper()
 	m.run("nft", fmt.Sprintf("add rule inet faults input ip saddr %s %s drop", peer.addr, match))
+}
+
+// partition discards all packets between two machines.
+func (m *netMachine) partition(peer *netMachine) {
+	m.net.t.Helper()
+	m.dropFrom(peer, "")
+	peer.dropFrom(m, "")
 }
 
 // dropConnections discards all further packets of the current TCP connections between two machines, as a firewall does that has

@@ -1,0 +1,206 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+)
+
+const (
+	// outageLimit is the time after a failure from which all lookups must succeed again.
+	outageLimit = 5 * time.Second
+	// In the long form, a failure lasts at least failureTime, and lookups continue for at least recoveryTime after its end.
+	failureTime  = 20 * time.Second
+	recoveryTime = 10 * time.Second
+	// matrixPools is the number of rows that run concurrently, each on a pool of its own.
+	matrixPools = 4
+)
+
+// TestFailureMatrix checks that a pool with two of everything hides each single failure from clients: lookups succeed again while the
+// failure lasts, no answer is wrong, health names the failed component, and everything that was published is indexed afterwards.
+//
+// The long form runs all rows, and also requires that no lookup fails from outageLimit after the failure until the end of the
+// recovery. It prints the table of doc/manual/failures.md. The short form shares the CPUs with other tests, so it has no such limit.
+func TestFailureMatrix(t *testing.T) {
+	rows := matrixRows()
+	if !soak() {
+		t.Parallel()
+		rows = slices.DeleteFunc(rows, func(r matrixRow) bool { return !slices.Contains(shortRows, r.name) })
+		if len(rows) != len(shortRows) {
+			t.Fatalf("got %d rows for the names %q", len(rows), shortRows)
+		}
+	}
+	lines := make([]string, len(rows))
+	pools := make(chan struct{}, matrixPools)
+	var running sync.WaitGroup
+	for n, row := range rows {
+		pools <- struct{}{}
+		running.Go(func() {
+			defer func() { <-pools }()
+			t.Run(row.name, func(t *testing.T) { lines[n] = runMatrixRow(t, row) })
+		})
+	}
+	running.Wait()
+	t.Logf("\n| failure | lookups | failed | failed after 5 s | wrong | indexed meanwhile | health |\n|---|--:|--:|--:|--:|--:|---|\n%s",
+		strings.Join(lines, ""))
+}
+
+// matrixRun is the state of one row.
+type matrixRun struct {
+	t    *testing.T
+	row  matrixRow
+	pool *redundantPool
+	load *checkedLoad
+
+	failed, repaired time.Time
+	named            time.Time // when health first reported the row's code
+	indexedMeanwhile int       // advertisements that were both published and reported as indexed during the failure
+	logged           map[health.Code]bool
+}
+
+// runMatrixRow runs a row on a new pool, and returns its line of the table.
+func runMatrixRow(t *testing.T, row matrixRow) string {
+	if row.network {
+		needNamespaces(t)
+	}
+	var flags []string
+	if row.grace > 0 {
+		flags = []string{"--grace", row.grace.String()}
+	}
+	r := &matrixRun{t: t, row: row, pool: startRedundantPool(t, flags...), logged: make(map[health.Code]bool)}
+	r.load = startCheckedLoad(r.pool)
+	r.warmUp()
+	if row.prepare != nil {
+		row.prepare(r.pool)
+	}
+
+	repair := row.inject(r.pool)
+	r.failed = time.Now()
+	r.observe("during the failure", failureTime+row.grace, r.checkFailure)
+	r.indexedMeanwhile = r.load.countIndexedSince(r.failed)
+
+	r.repaired = time.Now()
+	repair()
+	r.observe("after the repair", recoveryTime, r.checkRecovery)
+	r.load.stop()
+	for _, d := range r.pool.daemons() {
+		if !d.proc.running() {
+			t.Errorf("%s has exited: %v\n%s", d.name, d.proc.err, d.proc.logTail())
+		}
+	}
+	return r.judge()
+}
+
+// warmUp waits until the pool is redundant and healthy.
+func (r *matrixRun) warmUp() {
+	began := time.Now()
+	published := began.Add(firstPublishers * publishEvery)
+	eventually(r.t, "the publishers are replicated", func() error { return r.pool.checkReplicas(firstPublishers) })
+	eventually(r.t, "their first advertisements are indexed", func() error { return r.load.checkIndexed(published) })
+	eventually(r.t, "the frontend has the fingerprints", r.pool.checkFingerprints)
+	eventually(r.t, "lookups succeed", func() error { return r.load.checkSteady(began) })
+	eventually(r.t, "health names no component that is about to fail", r.checkUnnamed)
+}
+
+// observe calls check every second until it succeeds, and in the long form for at least the given time. A timeout does not end the
+// row, so that the table shows its figures.
+func (r *matrixRun) observe(phase string, atLeast time.Duration, check func() error) {
+	began := time.Now()
+	for range time.Tick(time.Second) {
+		err := check()
+		if err == nil && (!soak() || time.Since(began) >= atLeast) {
+			return
+		}
+		if err != nil && time.Since(began) > patience {
+			r.t.Errorf("%s, after %v: %v", phase, patience, err)
+			return
+		}
+	}
+}
+
+// names reports whether an alarm is the one that the row requires.
+func (r *matrixRun) names(alarm health.Condition) bool {
+	mentioned := func(c component) bool { return r.pool.daemon(c).namedIn(alarm.From + " " + alarm.Detail) }
+	return alarm.Code == r.row.code && slices.ContainsFunc(r.row.named, mentioned)
+}
+
+// checkFailure records the current alarms. It returns an error until health has named the failure and the pool works in spite of it.
+func (r *matrixRun) checkFailure() error {
+	alarms, _ := r.pool.alarms() // the failed component may be an assigner
+	for _, alarm := range alarms {
+		if !r.logged[alarm.Code] {
+			r.logged[alarm.Code] = true
+			r.t.Logf("after %.0f s: %s %v", time.Since(r.failed).Seconds(), alarm.From, alarm)
+		}
+		if r.named.IsZero() && r.names(alarm) {
+			r.named = time.Now()
+		}
+	}
+	errs := []error{r.load.checkSteady(r.failed)}
+	if r.row.code != "" && r.named.IsZero() {
+		errs = append(errs, fmt.Errorf("health reports %v, want %s for one of %q", alarms, r.row.code, r.row.named))
+	}
+	if r.load.countIndexedSince(r.failed) == 0 {
+		errs = append(errs, errors.New("no new advertisement is reported as indexed"))
+	}
+	return errors.Join(errs...)
+}
+
+// checkRecovery returns an error until the pool has caught up, and health no longer names the repaired component.
+func (r *matrixRun) checkRecovery() error {
+	return errors.Join(r.load.checkSteady(r.repaired), r.load.checkIndexed(r.repaired), r.pool.checkFingerprints(), r.checkUnnamed())
+}
+
+// checkUnnamed returns an error unless both assigners answer, and neither reports the alarm of the row.
+func (r *matrixRun) checkUnnamed() error {
+	alarms, err := r.pool.alarms()
+	if n := slices.IndexFunc(alarms, r.names); n >= 0 {
+		return fmt.Errorf("health reports %s %v", alarms[n].From, alarms[n])
+	}
+	return err
+}
+
+// judge checks the results of the lookups, and returns the row's line of the table.
+func (r *matrixRun) judge() string {
+	var lookups, failed, late, wrong int
+	lateBySecond := make(map[string]int)
+	for _, result := range r.load.resultsSince(time.Time{}) {
+		after := result.sent.Sub(r.failed)
+		if result.wrong != "" {
+			wrong++
+			r.t.Errorf("wrong answer to a lookup at %s: %s", clockTime(result.sent), result.wrong)
+		}
+		if after < 0 {
+			continue
+		}
+		lookups++
+		if result.failure == "" {
+			continue
+		}
+		failed++
+		if after >= outageLimit {
+			late++
+			lateBySecond[fmt.Sprintf("second %3d: %s", int(after.Seconds()), result.failure)]++
+		}
+	}
+	r.t.Logf("failure at %s, repair %.1f s later", clockTime(r.failed), r.repaired.Sub(r.failed).Seconds())
+	kinds := slices.Sorted(maps.Keys(lateBySecond))
+	for _, kind := range kinds[:min(len(kinds), 20)] {
+		r.t.Logf("%s (%d lookups)", kind, lateBySecond[kind])
+	}
+	if late > 0 && soak() {
+		r.t.Errorf("%d lookups failed later than %v after the failure, want none", late, outageLimit)
+	}
+	named := "–"
+	if !r.named.IsZero() {
+		named = fmt.Sprintf("`%s` after %.0f s", r.row.code, r.named.Sub(r.failed).Seconds())
+	}
+	return fmt.Sprintf("| %s | %d | %d | %d | %d | %d | %s |\n", r.row.name, lookups, failed, late, wrong, r.indexedMeanwhile, named)
+}

@@ -1,0 +1,314 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+)
+
+const (
+	lookUpEvery  = 25 * time.Millisecond
+	publishEvery = 300 * time.Millisecond // between two advertisements of all publishers together
+
+	// The load starts with firstPublishers. Another one joins every newPublisherEvery, up to maxPublishers.
+	firstPublishers   = 6
+	maxPublishers     = 24
+	newPublisherEvery = 5 * time.Second
+
+	// replicaDelay is the time for which a publisher delays a block that it has served before. One owner is therefore always ahead
+	// of the other, so a pool that reports an advertisement too early answers 404 when that owner fails.
+	replicaDelay = 300 * time.Millisecond
+
+	// slowLookup is the latency above which a correct answer counts as a failure in the long form. The checker still waits up to
+	// answerWithin, in case the answer is wrong.
+	slowLookup   = 3 * time.Second
+	answerWithin = 15 * time.Second
+)
+
+// checkedAd is an advertisement of the load.
+type checkedAd struct {
+	ledgerAd
+	provider  peer.ID
+	published time.Time
+	reported  time.Time // when a frontend first reported it as indexed; guarded by checkedLoad.mu
+}
+
+// lookupResult is the outcome of one lookup. At most one of failure and wrong is set.
+type lookupResult struct {
+	sent    time.Time
+	failure string // why the client got no complete answer in time
+	wrong   string // what is false about the answer
+}
+
+// checkedLoad publishes to a redundantPool and checks its answers. Lookups go through the load balancer at a constant rate, however
+// long answers take. Half of them are for content that a frontend has reported as indexed, and half for content that nobody has.
+type checkedLoad struct {
+	pool    *redundantPool
+	running sync.WaitGroup
+	stop    func() // ends the load, and waits for the answers to the lookups that were sent
+
+	mu       sync.Mutex
+	ads      map[cid.Cid]*checkedAd
+	reported []*checkedAd   // in the order of their reports
+	results  []lookupResult // of lookups through the load balancer, and wrong answers from frontends
+}
+
+func startCheckedLoad(p *redundantPool) *checkedLoad {
+	l := &checkedLoad{pool: p, ads: make(map[cid.Cid]*checkedAd)}
+	var publishers []*ledger
+	for n := range maxPublishers {
+		b := newLedger(p.t, fmt.Sprint("publisher ", n))
+		b.addr = addrOf(p.t, p.publishers.serve(delayRepeats(ipnisync.NewHandler(b.mem))))
+		publishers = append(publishers, b)
+	}
+	ctx, cancel := context.WithCancel(p.t.Context())
+	l.stop = func() {
+		cancel()
+		l.running.Wait()
+	}
+	p.t.Cleanup(l.stop)
+	l.running.Go(func() { l.publish(ctx, publishers) })
+	l.running.Go(func() { l.sendLookups(ctx) })
+	return l
+}
+
+// delayRepeats delays all requests for a block except the first by replicaDelay.
+func delayRepeats(h http.Handler) http.Handler {
+	var served sync.Map
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, repeated := served.LoadOrStore(r.URL.Path, true); repeated && path.Base(r.URL.Path) != "head" {
+			time.Sleep(replicaDelay)
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// publish lets the publishers add advertisements in turn. They announce each to both assigners, as the manual recommends.
+func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
+	sender := announce.NewSender(l.pool.publishers.client)
+	began := time.Now()
+	tick := time.Tick(publishEvery)
+	for turn := 0; ctx.Err() == nil; turn++ {
+		if turn >= min(firstPublishers+int(time.Since(began)/newPublisherEvery), len(publishers)) {
+			turn = 0
+		}
+		b := publishers[turn]
+		b.publish(10)
+		ad := &checkedAd{ledgerAd: b.ads[len(b.ads)-1], provider: b.id, published: time.Now()}
+		l.mu.Lock()
+		l.ads[ad.cid] = ad
+		l.mu.Unlock()
+		message := b.announced()
+		for _, a := range l.pool.assigners() {
+			l.running.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+				defer cancel()
+				_ = sender.Send(ctx, a.url(netIngestPort), message) // the test checks that every advertisement is indexed in the end
+			})
+		}
+		l.running.Go(func() { l.watch(ctx, ad) })
+		<-tick
+	}
+}
+
+// watch polls one frontend for a few seconds, by one of the two routes that report progress, until it reports the advertisement.
+func (l *checkedLoad) watch(ctx context.Context, ad *checkedAd) {
+	frontend := l.pool.frontends()[rand.IntN(2)]
+	poll := []func(context.Context, *netDaemon, *checkedAd) bool{l.pollStatus, l.pollProvider}[rand.IntN(2)]
+	for ctx.Err() == nil && time.Since(ad.published) < 6*time.Second {
+		time.Sleep(max(time.Since(ad.published)/8, 100*time.Millisecond))
+		if poll(ctx, frontend, ad) {
+			return
+		}
+	}
+}
+
+// pollStatus reports whether the status of an advertisement is "indexed", and checks the content if so.
+func (l *checkedLoad) pollStatus(ctx context.Context, at *netDaemon, ad *checkedAd) bool {
+	var status struct{ Indexed bool }
+	a, err := l.get(ctx, at, "/sync/status/ad/"+ad.cid.String())
+	if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &status) != nil || !status.Indexed {
+		return false
+	}
+	l.checkReported(ad)
+	return true
+}
+
+// pollProvider checks the content of the provider's last advertisement, and reports whether that is ad or a later one.
+func (l *checkedLoad) pollProvider(ctx context.Context, at *netDaemon, ad *checkedAd) bool {
+	var info find.ProviderInfo
+	a, err := l.get(ctx, at, "/providers/"+ad.provider.String())
+	if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &info) != nil {
+		return false
+	}
+	l.mu.Lock()
+	last := l.ads[info.LastAdvertisement]
+	l.mu.Unlock()
+	if last == nil {
+		return false
+	}
+	l.checkReported(last)
+	return !last.published.Before(ad.published)
+}
+
+// checkReported looks up the content of an advertisement at both frontends immediately after its first report. These lookups bypass
+// the load balancer and may reach a failed frontend, so only wrong answers count.
+func (l *checkedLoad) checkReported(ad *checkedAd) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !ad.reported.IsZero() {
+		return
+	}
+	ad.reported = time.Now()
+	l.reported = append(l.reported, ad)
+	for _, frontend := range l.pool.frontends() {
+		l.running.Go(func() {
+			if r := l.lookUp(frontend, ad); r.wrong != "" {
+				l.record(r)
+			}
+		})
+	}
+}
+
+func (l *checkedLoad) sendLookups(ctx context.Context) {
+	for tick := time.Tick(lookUpEvery); ctx.Err() == nil; <-tick {
+		ad := l.pick()
+		l.running.Go(func() { l.record(l.lookUp(l.pool.balancer, ad)) })
+	}
+}
+
+// pick chooses what to look up: nil for a miss, one of the three advertisements that were reported last, or any reported one.
+func (l *checkedLoad) pick() *checkedAd {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	from := l.reported
+	if len(from) == 0 || rand.IntN(2) == 0 {
+		return nil
+	}
+	if rand.IntN(2) == 0 {
+		from = from[max(len(from)-3, 0):]
+	}
+	return from[rand.IntN(len(from))]
+}
+
+// lookUp looks up a multihash of an advertisement, or one that nobody has if ad is nil, and judges the answer.
+func (l *checkedLoad) lookUp(at *netDaemon, ad *checkedAd) lookupResult {
+	var key multihash.Multihash
+	if ad == nil {
+		key = multihashes(fmt.Sprint("absent ", rand.Uint64()), 1)[0]
+	} else {
+		key = ad.mhs[rand.IntN(len(ad.mhs))]
+	}
+	r := lookupResult{sent: time.Now()}
+	a, err := l.get(context.Background(), at, "/multihash/"+key.B58String())
+	switch {
+	case err != nil:
+		r.failure = "no answer"
+	case a.status == http.StatusNotFound && ad != nil:
+		r.wrong = fmt.Sprintf("%s: 404 for %s of %s, reported as indexed at %s", at.name, ad.name, ad.provider, clockTime(ad.reported))
+	case a.status == http.StatusOK && (ad == nil || !ad.isOnlyResultIn(a.body)):
+		r.wrong = fmt.Sprintf("%s: unexpected results for %s: %s", at.name, key.B58String(), a.body)
+	case a.status != http.StatusOK && a.status != http.StatusNotFound || a.header.Get(find.HeaderPartial) != "":
+		r.failure = fmt.Sprintf("status %d, missing %q", a.status, a.header.Get(find.HeaderPartial))
+	case soak() && time.Since(r.sent) > slowLookup:
+		r.failure = fmt.Sprintf("status %d after %v", a.status, time.Since(r.sent).Round(time.Second))
+	}
+	return r
+}
+
+// clockTime formats a time for comparison with the logs of the daemons.
+func clockTime(t time.Time) string { return t.UTC().Format("15:04:05.000") }
+
+func (ad *checkedAd) isOnlyResultIn(body []byte) bool {
+	var r find.Response
+	if json.Unmarshal(body, &r) != nil || len(r.MultihashResults) != 1 {
+		return false
+	}
+	got, err := holdings(r.MultihashResults[0].ProviderResults)
+	return err == nil && slices.Equal(got, []holding{newHolding(ad.provider, []byte(ad.name), bitswap)})
+}
+
+func (l *checkedLoad) get(ctx context.Context, at *netDaemon, path string) (answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at.url(netFindPort)+path, nil)
+	if err != nil {
+		return answer{}, err
+	}
+	req.Header.Set("Accept", asJSON)
+	resp, err := l.pool.outside.client.Do(req)
+	if err != nil {
+		return answer{}, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	return answer{resp.StatusCode, resp.Header, body}, err
+}
+
+func (l *checkedLoad) record(r lookupResult) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.results = append(l.results, r)
+}
+
+// resultsSince returns the results of the lookups that were sent since a time, in the order in which they ended.
+func (l *checkedLoad) resultsSince(t time.Time) []lookupResult {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.results), func(r lookupResult) bool { return r.sent.Before(t) })
+}
+
+// checkSteady returns an error unless the last 80 lookups that were sent since a time have all succeeded.
+func (l *checkedLoad) checkSteady(since time.Time) error {
+	const streak = 80
+	results := l.resultsSince(since)
+	if len(results) < streak {
+		return fmt.Errorf("only %d lookups have ended", len(results))
+	}
+	for _, r := range results[len(results)-streak:] {
+		if r.failure != "" {
+			return fmt.Errorf("lookups still fail: %s", r.failure)
+		}
+	}
+	return nil
+}
+
+// countIndexedSince returns the number of advertisements that were published since a time and have been reported as indexed.
+func (l *checkedLoad) countIndexedSince(t time.Time) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(slices.DeleteFunc(slices.Clone(l.reported), func(ad *checkedAd) bool { return ad.published.Before(t) }))
+}
+
+// checkIndexed returns an error unless all advertisements that were published before a time have been reported as indexed.
+func (l *checkedLoad) checkIndexed(before time.Time) error {
+	var pending []*checkedAd
+	l.mu.Lock()
+	for _, ad := range l.ads {
+		if ad.reported.IsZero() && ad.published.Before(before) {
+			pending = append(pending, ad)
+		}
+	}
+	l.mu.Unlock()
+	for _, ad := range pending {
+		if !l.pollStatus(l.pool.t.Context(), l.pool.balancer, ad) {
+			return fmt.Errorf("%s of %s, published at %s, is not reported as indexed", ad.name, ad.provider, clockTime(ad.published))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,228 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+)
+
+// matrixRow is one failure of a redundantPool.
+type matrixRow struct {
+	name    string
+	network bool // it drops packets
+	// grace, if not zero, is the assigners' --grace. The failure lasts long enough for the pool to replace the indexer.
+	grace time.Duration
+	// prepare, if set, runs under load before the failure.
+	prepare func(p *redundantPool)
+	// inject causes the failure, and returns the function that ends it.
+	inject func(p *redundantPool) (repair func())
+	// code is the condition that health must report, with the address of one of the named components. It is empty if no daemon can
+	// observe the failure, or only for seconds.
+	code  health.Code
+	named []component
+}
+
+// component is a role in a redundantPool.
+type component string
+
+const (
+	anIndexer      component = "indexer"
+	anotherIndexer component = "another indexer"
+	thePrimary     component = "primary"
+	theStandby     component = "standby"
+	filterFrontend component = "frontend with secret"
+	plainFrontend  component = "frontend without secret"
+	thePublishers  component = "publishers"
+	theBalancer    component = "load balancer"
+)
+
+func (p *redundantPool) daemon(c component) *netDaemon {
+	return map[component]*netDaemon{
+		anIndexer: p.indexers[0], anotherIndexer: p.indexers[1], thePrimary: p.primary, theStandby: p.standby,
+		filterFrontend: p.filtering, plainFrontend: p.plain, thePublishers: p.publishers, theBalancer: p.balancer,
+	}[c]
+}
+
+// link is a pair of components.
+type link struct{ a, b component }
+
+// downCodes are the health codes for the failure of each kind of daemon.
+var downCodes = map[component]health.Code{
+	anIndexer:  "pool-node-silent",
+	thePrimary: "assigner-down", theStandby: "assigner-down",
+	filterFrontend: "frontend-down", plainFrontend: "frontend-down",
+}
+
+// partitionCodes are the health codes for the loss of each link on which a daemon sends requests all the time.
+var partitionCodes = map[link]health.Code{
+	{anIndexer, thePrimary}:      "pool-node-silent",
+	{anIndexer, theStandby}:      "pool-node-silent",
+	{anIndexer, filterFrontend}:  "backend-down",
+	{anIndexer, plainFrontend}:   "backend-down",
+	{anIndexer, thePublishers}:   "publishers-unreachable",
+	{thePrimary, theStandby}:     "assigners-both-active",
+	{thePrimary, filterFrontend}: "assigner-silent",
+	{thePrimary, plainFrontend}:  "assigner-silent",
+	{theStandby, filterFrontend}: "assigner-silent",
+	{theStandby, plainFrontend}:  "assigner-silent",
+}
+
+// shortRows are the names of the rows of the short form.
+var shortRows = []string{"indexer killed", "primary hung", "indexer cut off from frontend with secret"}
+
+// matrixRows returns all rows. The load balancer does not fail: it is not part of Signpost, and there is only one.
+func matrixRows() []matrixRow {
+	daemons := []component{anIndexer, thePrimary, theStandby, filterFrontend, plainFrontend}
+	var rows []matrixRow
+	for _, c := range daemons {
+		rows = append(rows, killed(c), hung(c), isolated(c))
+	}
+	links := []link{{anIndexer, anotherIndexer}}
+	for n, a := range daemons {
+		for _, b := range slices.Concat(daemons[n+1:], []component{thePublishers}) {
+			links = append(links, link{a, b})
+		}
+	}
+	links = append(links, link{filterFrontend, theBalancer}, link{plainFrontend, theBalancer})
+	for _, l := range links {
+		rows = append(rows, partitioned(l))
+	}
+	for _, l := range []link{
+		{anIndexer, thePrimary}, {anIndexer, filterFrontend}, {anIndexer, plainFrontend}, {anIndexer, thePublishers},
+		{thePrimary, theStandby}, {thePrimary, filterFrontend}, {thePrimary, thePublishers}, {filterFrontend, theBalancer},
+	} {
+		rows = append(rows, dropped(l))
+	}
+	rows = append(rows, droppedCopy())
+	for _, row := range []matrixRow{killed(anIndexer), hung(anIndexer), partitioned(link{anIndexer, thePrimary})} {
+		row.name += ", beyond the grace period"
+		row.grace = 10 * time.Second
+		rows = append(rows, row)
+	}
+	return append(rows, afterFailover(killed(anIndexer)))
+}
+
+func killed(c component) matrixRow {
+	row := matrixRow{name: fmt.Sprint(c, " killed"), code: downCodes[c], named: []component{c}}
+	row.inject = func(p *redundantPool) func() {
+		p.daemon(c).proc.kill()
+		return p.daemon(c).restart
+	}
+	return row
+}
+
+func hung(c component) matrixRow {
+	row := matrixRow{name: fmt.Sprint(c, " hung"), code: downCodes[c], named: []component{c}}
+	row.inject = func(p *redundantPool) func() {
+		proc := p.daemon(c).proc
+		proc.signal(syscall.SIGSTOP)
+		return func() { proc.signal(syscall.SIGCONT) }
+	}
+	return row
+}
+
+// isolated cuts a machine off from all others. Unlike with a killed or hung process, its peers get no packet at all.
+func isolated(c component) matrixRow {
+	row := matrixRow{name: fmt.Sprint(c, " cut off from everything"), network: true, code: downCodes[c], named: []component{c}}
+	row.inject = func(p *redundantPool) func() {
+		m := p.daemon(c).netMachine
+		for _, peer := range p.allMachines() {
+			if peer != m {
+				m.partition(peer)
+			}
+		}
+		return p.heal
+	}
+	return row
+}
+
+func partitioned(l link) matrixRow {
+	row := matrixRow{name: fmt.Sprint(l.a, " cut off from ", l.b), network: true, code: partitionCodes[l], named: []component{l.a, l.b}}
+	row.inject = func(p *redundantPool) func() {
+		p.daemon(l.a).partition(p.daemon(l.b).netMachine)
+		return p.heal
+	}
+	return row
+}
+
+// dropped silently drops all current connections on a link. The packet filters stay, because a firewall does not recover lost state.
+func dropped(l link) matrixRow {
+	row := matrixRow{name: fmt.Sprint("connections dropped between ", l.a, " and ", l.b), network: true}
+	row.inject = func(p *redundantPool) func() {
+		p.daemon(l.a).dropConnections(p.daemon(l.b).netMachine)
+		return func() {}
+	}
+	return row
+}
+
+// droppedCopy drops the connection on which an indexer copies a large publisher, to add a third replica.
+func droppedCopy() matrixRow {
+	row := matrixRow{name: "connection of a copy between indexers dropped", network: true}
+	var source, target *netDaemon
+	row.prepare = func(p *redundantPool) {
+		large := p.publishLarge()
+		for _, ix := range p.indexers {
+			for _, peer := range p.indexers {
+				ix.dropFrom(peer.netMachine, "limit rate over 100 kbytes/second") // the copy has to last
+			}
+		}
+		for _, ix := range p.indexers {
+			if p.lookUp(ix, large.ads[0].mhs[0], http.StatusNotFound) == nil {
+				target = ix
+			}
+		}
+		p.operate("replication", large.id.String(), "3")
+		eventually(p.t, "the copy starts", func() error {
+			for _, ix := range p.indexers {
+				if strings.Contains(ix.proc.log(), "another indexer copies content") {
+					source = ix
+				}
+			}
+			if source == nil || target == nil {
+				return fmt.Errorf("no indexer copies the content of %s", large.id)
+			}
+			return nil
+		})
+	}
+	row.inject = func(p *redundantPool) func() {
+		target.dropConnections(source.netMachine)
+		return func() {
+			eventually(p.t, "the copy completes", func() error {
+				if !strings.Contains(target.proc.log(), `"content is copied"`) {
+					return fmt.Errorf("%s is still copying", target.name)
+				}
+				return nil
+			})
+		}
+	}
+	return row
+}
+
+// afterFailover causes the failure of a row while the standby acts for a dead primary.
+func afterFailover(row matrixRow) matrixRow {
+	row.name += " while the primary is dead"
+	row.prepare = func(p *redundantPool) {
+		p.primary.proc.kill()
+		eventually(p.t, "the standby takes over", func() error {
+			_, body, err := p.get(p.standby.url(netIngestPort) + "/health")
+			if err == nil && !strings.Contains(body, "assigner ready") {
+				return fmt.Errorf("its health is %q", body)
+			}
+			return err
+		})
+	}
+	inject := row.inject
+	row.inject = func(p *redundantPool) func() {
+		repair := inject(p)
+		return func() {
+			repair()
+			p.primary.restart()
+		}
+	}
+	return row
+}
