@@ -83,6 +83,10 @@ func (f *Finder) find(
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
 	asked := f.mayHave(known, mh)
+	if len(asked) == 0 && f.coverage.Load().dispensable(nil, time.Now()) { // nearly all misses
+		giveAll(f.doubt(ctx, mh), yield)
+		return nil, selection.Nothing, nil
+	}
 	g := &gathering{
 		f:        f,
 		ctx:      ctx,
@@ -157,9 +161,6 @@ var errAsked = errors.New("asked")
 // asked alone is asked here: what goes through goroutines and channels costs a few
 // microseconds, as much as an answer on a line.
 func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
-	if len(g.backends) == 0 { // nearly all misses
-		return true
-	}
 	if len(g.backends) == 1 && g.backends[0].prompt {
 		left := false
 		omitted, err := g.ask(0, mh, func(r find.ProviderResult) bool {

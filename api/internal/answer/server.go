@@ -122,10 +122,16 @@ func usable(err error) bool {
 	return err == nil || partial
 }
 
+// miss is the answer for every multihash without records.
+var miss = new(Answer)
+
 // encode builds the answer for the outcome of a lookup.
 func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R], found Found[R], l *lane) *Answer {
 	if !usable(found.Err) {
 		return &Answer{Err: found.Err}
+	}
+	if len(found.Results) == 0 && found.Err == nil && found.Omitted == selection.Nothing {
+		return miss
 	}
 	a := &Answer{Err: found.Err, Filtered: found.Omitted == selection.Unwanted, lane: l}
 	if len(found.Results) == 0 {
