@@ -40,7 +40,9 @@ func (f *Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 
 // Select is like Find, but passes a query to the backends and reports what they omitted. Signpost's own components use
 // it.
-func (f *Finder) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
+func (f *Finder) Select(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
+) (selection.Omitted, error) {
 	answers := f.answers.Load()
 	if known := answers.get(mh); known != nil && !q.Fresh {
 		f.metrics.again.WithLabelValues("kept").Inc()

@@ -93,7 +93,9 @@ func (g *gathering) suspects(i int) []*find.ProviderResult {
 }
 
 // askVersions returns the records of f that supersede one of suspects.
-func askVersions(ctx context.Context, f find.Finder, mh multihash.Multihash, suspects []*find.ProviderResult) ([]find.ProviderResult, error) {
+func askVersions(
+	ctx context.Context, f find.Finder, mh multihash.Multihash, suspects []*find.ProviderResult,
+) ([]find.ProviderResult, error) {
 	q := selection.Query{Limit: checkedResults, Provider: suspects[0].Provider.ID, Seed: 1}
 	heights := make(map[recordID]uint64)
 	for _, r := range suspects {

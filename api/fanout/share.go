@@ -83,7 +83,9 @@ func (s *Shared) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 }
 
 // Select is like Find, but passes a query on and reports what was omitted. Signpost's own components use it.
-func (s *Shared) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
+func (s *Shared) Select(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
+) (selection.Omitted, error) {
 	owner := s.ownerOf(mh)
 	if owner == nil {
 		return s.Finder.Select(ctx, mh, q, yield)

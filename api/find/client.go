@@ -99,7 +99,9 @@ func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 }
 
 // Select is like Find, but sends a query and reports what the server omitted. Signpost's own components use it.
-func (c *Client) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool) (selection.Omitted, error) {
+func (c *Client) Select(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool,
+) (selection.Omitted, error) {
 	omitted, err := c.find(ctx, mh, q, yield)
 	switch {
 	case errors.Is(err, errStopped):
@@ -120,7 +122,9 @@ var errTooLong = fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)
 var errStopped = errors.New("consumer stopped")
 
 // find calls emit for each result, until emit returns false.
-func (c *Client) find(ctx context.Context, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool) (selection.Omitted, error) {
+func (c *Client) find(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool,
+) (selection.Omitted, error) {
 	var l *line
 	if c.line != nil && (c.byHTTP == nil || !c.byHTTP(ctx)) {
 		l = c.line.get()

@@ -52,7 +52,9 @@ func (f *finder) CacheState() selection.CacheState {
 }
 
 // Select implements selection.Source.
-func (f *finder) Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
+func (f *finder) Select(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
+) (selection.Omitted, error) {
 	s := f.list.now.Load()
 	if s.len() == 0 {
 		return selection.From(ctx, f.Finder, mh, q, yield)
@@ -95,7 +97,8 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	for n := range b.Results {
 		r, first := &b.Results[n], (*match)(nil)
 		r.ProviderResults = slices.DeleteFunc(r.ProviderResults, func(r find.ProviderResult) bool { return f.list.leavesOut(s, &r, &first) })
-		truncated := slices.ContainsFunc(b.Truncated, func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) })
+		same := func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) }
+		truncated := slices.ContainsFunc(b.Truncated, same)
 		switch {
 		case first == nil:
 		case truncated && selection.BatchQuery(ctx).Limit != 0:
