@@ -216,6 +216,7 @@ type Indexer struct {
 	close   func() error   // once
 
 	reindexingFailures wait.Streak // of reading the progress, which every poll of the assigner does
+	thawFailures       wait.Streak // of unfreezing after a hold
 }
 
 // Open opens the data directory and joins the parts; nothing is served yet.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -85,8 +86,13 @@ func (ix *Indexer) thaw() {
 	if s := ix.disk.frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
 		return
 	}
-	if err := (local{ix}).Unfreeze(context.Background()); err != nil && !errors.Is(err, admin.ErrHeld) {
-		ix.log.Warn("the indexer was held, and stays frozen", "err", err)
+	ctx := context.Background()
+	err := local{ix}.Unfreeze(ctx)
+	switch {
+	case err == nil:
+		ix.thawFailures.End()
+	case !errors.Is(err, admin.ErrHeld):
+		ix.log.Log(ctx, ix.thawFailures.Fail(slog.LevelWarn), "the indexer stays frozen after its restart", "err", err)
 	}
 }
 
