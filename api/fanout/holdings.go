@@ -71,7 +71,7 @@ func (h Holdings) baseline() Holdings {
 // holdings.ReportedAfter.
 func (h Holdings) after(previous Holdings) Holdings {
 	recent := h.AsOf.Sub(previous.AsOf) <= holdingsEvery+time.Second
-	if h.Rough {
+	if h.Rough || previous.Rough {
 		// The assigner reads the backend at its own pace, so consecutive relayed reports are unevenly spaced.
 		recent = time.Since(previous.AsOf) <= ConfirmedFor
 	}
@@ -132,7 +132,12 @@ func (f *Finder) cover() {
 		if i < 0 {
 			continue
 		}
-		if heard := links[i].heard.Load(); heard != nil && heard.Sub(h.baseline().AsOf) > ConfirmedFor {
+		heard := links[i].heard.Load()
+		outdated := func(report Holdings) bool { return heard != nil && heard.Sub(report.AsOf) > ConfirmedFor }
+		if outdated(h.baseline()) {
+			h.previous = nil
+		}
+		if outdated(h) {
 			// The backend answers lookups but not polls, so the pool may have reported content that is missing from h.
 			h.Coverage.Replicas = 0
 		}

@@ -172,6 +172,11 @@ func TestUnevenlyRelayedReportsGiveReplicasTimeToCatchUp(t *testing.T) {
 			time.Sleep(holdingsEvery)
 			wantDispensable(t, f, true, fmt.Sprint("round ", round))
 		}
+		a.height.Store(7)
+		b.height.Store(6)
+		a.down.Store(false)
+		time.Sleep(holdingsEvery)
+		wantDispensable(t, f, true, "the first own report after the partition")
 	})
 }
 
