@@ -264,6 +264,7 @@ func TestFrontendAnswersAsRecorded(t *testing.T) {
 		{"*", "GET *", "*", "Access-Control-Allow-Origin", "*", "web pages may read every answer"},
 		{"*", "GET 200", "*", "Cache-Control", "public, max-age=60", "found answers may be kept a minute"},
 		{"*", "GET 404", "*", "Cache-Control", "public, max-age=5", "content may be announced any moment"},
+		{"*", "GET 200", "*", "Vary", "Accept, X-Signpost-Position", "the body of a hit depends on both"},
 		{"*", "GET *", "*", "Vary", "Accept", "JSON may be cached, and NDJSON has the same URL"},
 		{"*", "GET 200", ":health", "Cache-Control", "no-cache", "as an indexer's"},
 		{"*", "GET 200", ":providers", "body", "[]", "no provider is an empty list, not null"},

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestOperatorsSetCacheLifetimes checks that the lifetimes of hits and misses apply to every lookup route, that they
-// change when the settings are reloaded, and that 0 forbids caching.
+// TestOperatorsSetCacheLifetimes checks that the lifetimes of hits, denials and misses apply to every lookup route, that
+// they change when the settings are reloaded, and that 0 forbids caching.
 func TestOperatorsSetCacheLifetimes(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -21,7 +21,11 @@ func TestOperatorsSetCacheLifetimes(t *testing.T) {
 
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
 	file.set("frontend:", "  hit-max-age: 10m", "  miss-max-age: 0")
-	frontend := spawn(t, dir, "frontend", "frontend", "--config", file.path, "--listen", anyPort, "--pool", writePool(t, dir, ix))
+	denied := multihashes("denied", 1)[0]
+	denylist := configFile{t, filepath.Join(dir, "denylist")}
+	denylist.set("multihash " + denied.B58String())
+	frontend := spawn(t, dir, "frontend", "frontend", "--config", file.path, "--listen", anyPort, "--pool", writePool(t, dir, ix),
+		"--denylist", denylist.path)
 	base := frontend.ready().HTTP
 
 	check := func(hit, routingHit, miss string) {
@@ -33,16 +37,17 @@ func TestOperatorsSetCacheLifetimes(t *testing.T) {
 			}
 		}
 		for _, q := range questions(known[0]) {
-			switch {
-			case q[1] == asNDJSON:
-			case strings.HasPrefix(q[0], "/routing/"):
+			if strings.HasPrefix(q[0], "/routing/") {
 				expect(q[0], q[1], routingHit)
-			default:
+			} else {
 				expect(q[0], q[1], hit)
 			}
 		}
 		for _, q := range questions(multihashes("unknown", 1)[0]) {
 			expect(q[0], q[1], miss)
+		}
+		for _, q := range questions(denied) {
+			expect(q[0], q[1], hit)
 		}
 		expect("/routing/v1/peers/"+c.id.String(), asJSON, routingHit)
 		expect("/routing/v1/peers/"+ix.ID, asJSON, miss)

@@ -27,6 +27,9 @@ const LeftUncounted = "uncounted"
 // newer version of a record that another indexer returned.
 const headerFiltered = "X-Signpost-Filtered"
 
+// varyHit lists the request headers that the body of a hit depends on. All responses share it, so it must not be modified.
+var varyHit = []string{"Accept, " + HeaderPosition}
+
 // answerFind looks up mh and writes the response, in JSON or NDJSON.
 func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, ndjson bool) {
 	q, ok := h.parseQuery(w, r)
@@ -64,6 +67,7 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		h.markPartial(w, partial)
 	case h.cfg.Frontend:
 		header.Set("Cache-Control", h.cfg.CachePolicy.Hit())
+		header["Vary"] = varyHit
 	}
 	// Do not overwrite the "Connection: close" that a draining server sets.
 	if ndjson && !h.cfg.Frontend && header.Get("Connection") == "" {

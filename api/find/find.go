@@ -133,14 +133,14 @@ func (e *DeniedError) Error() string {
 // have results that are allowed.
 func (e *DeniedError) Whole() bool { return e.Kind != DenyProvider && e.Kind != DenyContext }
 
-// Answer writes the 410 response for e.
+// Answer writes the 410 response for e. It may be cached for a minute, unless the caller has set Cache-Control.
 func (e *DeniedError) Answer(w http.ResponseWriter) {
 	header := w.Header()
 	if e.Kind != "" {
 		header.Set(HeaderDenied, string(e.Kind))
 	}
 	header.Set("Access-Control-Expose-Headers", HeaderDenied)
-	header.Set("Cache-Control", cacheDenied)
+	header.Set("Cache-Control", cmp.Or(header.Get("Cache-Control"), cacheDenied))
 	api.Error(w, http.StatusGone, cmp.Or(e.Reason, "denied"))
 }
 

@@ -337,7 +337,7 @@ func (h *handler) serveRest(w http.ResponseWriter, r *http.Request) {
 
 // fail writes the error response for a request that has no usable results.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
-	h.note(r, answer.Refuse(w, err), err)
+	h.note(r, answer.Refuse(w, err, h.cfg.CachePolicy), err)
 }
 
 // note counts the outcome of a request and logs failures of this node. A client disconnect is not a failure.

@@ -221,7 +221,7 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer,
 
 // fail writes the error response for a lookup that produced no usable results.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
-	h.note(r, answer.Refuse(w, err), err)
+	h.note(r, answer.Refuse(w, err, h.cache), err)
 }
 
 // note counts the outcome of a request. It logs failures, unless the client canceled the request.

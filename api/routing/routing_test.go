@@ -520,10 +520,10 @@ func TestALongAnswerIsCompressed(t *testing.T) {
 		takes, accepts string
 		coding, vary   string
 	}{
-		{many, "gzip, deflate", "*/*", "gzip", "Accept Accept-Encoding"},
-		{many, "identity", "*/*", "", "Accept Accept-Encoding"},
+		{many, "gzip, deflate", "*/*", "gzip", "Accept, Accept-Encoding"},
+		{many, "identity", "*/*", "", "Accept, Accept-Encoding"},
 		{few, "gzip", "*/*", "", "Accept"},
-		{many, "gzip", "application/x-ndjson", "", "Accept"},
+		{many, "gzip", "application/x-ndjson", "", "Accept, Accept-Encoding"},
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/routing/v1/providers/"+anyCID, nil)
 		r.Header.Set("Accept", tc.accepts)

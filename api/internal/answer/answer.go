@@ -51,8 +51,11 @@ func MarkPartial(header http.Header, missing string) {
 //   - "denied" (410) if a denylist blocks the lookup;
 //   - "undecided" (503) if backends were unavailable;
 //   - "failed" (500) for any other error.
-func Refuse(w http.ResponseWriter, err error) (outcome string) {
+//
+// A denial may be cached for as long as cache allows for hits. The other responses must not be cached.
+func Refuse(w http.ResponseWriter, err error, cache *api.CachePolicy) (outcome string) {
 	if denied, ok := errors.AsType[isDenied](err); ok {
+		w.Header().Set("Cache-Control", cache.Hit())
 		denied.Answer(w)
 		return "denied"
 	}

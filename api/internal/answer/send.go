@@ -76,12 +76,16 @@ func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding)
 	}
 	body := a.Body
 	if len(body) >= compressFrom {
-		if encoding == CompressedJSON {
-			header.Add("Vary", "Accept-Encoding")
-			if acceptsGzip(r) {
-				header.Set("Content-Encoding", "gzip")
-				body = a.compressed()
-			}
+		// Vary is a single line, because nginx before 1.23 honours only the last one. It is extended for NDJSON too, because
+		// the formats of one URL evict each other from nginx's cache if their Vary headers differ.
+		if vary := header.Get("Vary"); vary != "" {
+			header.Set("Vary", vary+", Accept-Encoding")
+		} else if encoding == CompressedJSON {
+			header.Set("Vary", "Accept-Encoding")
+		}
+		if encoding == CompressedJSON && acceptsGzip(r) {
+			header.Set("Content-Encoding", "gzip")
+			body = a.compressed()
 		}
 		header.Set("Content-Length", strconv.Itoa(len(body)))
 		api.ChargeBytes(r, len(a.Body))
