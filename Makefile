@@ -196,11 +196,12 @@ soak: tools kubo ## the long forms of all tests, all with the race detector, and
 sim: ## pools in virtual time at full size: the tables and plots of doc/reference/scale.md
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/sim -plots $(CURDIR)/doc/reference
 
-tools: ## install what e2e needs besides Go, or say how: Chromium, curl, HAProxy, Prometheus's promtool; for root, iproute2 and nftables
+tools: ## install what e2e needs besides Go, or say how: Chromium, curl, nginx, HAProxy, Prometheus's promtool; for root, iproute2 and nftables
 	@has() { for name; do command -v $$name >/dev/null && return; done; false; }; need=; \
 	has chromium chromium-browser google-chrome || need="$$need chromium"; \
 	has curl || need="$$need curl"; \
 	has haproxy /usr/sbin/haproxy || need="$$need haproxy"; \
+	has nginx /usr/sbin/nginx || need="$$need nginx"; \
 	has promtool || need="$$need prometheus"; \
 	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
 	  has ip || need="$$need iproute2"; \
@@ -209,7 +210,7 @@ tools: ## install what e2e needs besides Go, or say how: Chromium, curl, HAProxy
 	test -n "$$need" || exit 0; install="apt-get install -y -qq --no-install-recommends$$need"; \
 	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
 	  apt-get update -qq && DEBIAN_FRONTEND=noninteractive $$install >/dev/null || exit 1; \
-	  for name in $$need; do case $$name in haproxy|prometheus) systemctl disable --now $$name 2>/dev/null || true;; esac; done; \
+	  for name in $$need; do case $$name in haproxy|nginx|prometheus) systemctl disable --now $$name 2>/dev/null || service $$name stop >/dev/null 2>&1 || true;; esac; done; \
 	else \
 	  echo "e2e needs the programs of these packages in PATH:$$need; on Debian, as root: $$install"; exit 1; \
 	fi

@@ -10,7 +10,7 @@
 // keeps it and prints its path.
 //
 // The tests use what a user has: flags, the ready line, HTTP, signals, a browser
-// (Chromium), a load balancer (HAProxy), and promtool, which evaluates the alert rules of
+// (Chromium), a load balancer (HAProxy), a cache (nginx), and promtool, which evaluates the alert rules of
 // doc/reference over what daemons with a fault show. `make tools` installs these. Screenshots
 // go where SIGNPOST_ARTEFACTS says, an absolute path, or to the test's artefacts
 // (go test -artifacts), never into the repository.
