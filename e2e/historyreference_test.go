@@ -19,15 +19,20 @@ var reference = sync.OnceValues(func() (string, error) {
 	if prebuilt := os.Getenv("SIGNPOST_HISTORY_REFERENCE"); prebuilt != "" {
 		return prebuilt, nil
 	}
-	file := filepath.Join(filepath.Dir(signpost), "storetheindex")
-	cmd := exec.Command("go", "build", "-ldflags", "-s -w", "-o", file, "github.com/ipni/storetheindex")
+	return buildReference("github.com/ipni/storetheindex")
+})
+
+// buildReference builds a program that e2e/interop/go.mod lists as a tool, and returns its path.
+func buildReference(pkg string) (string, error) {
+	file := filepath.Join(filepath.Dir(signpost), filepath.Base(pkg))
+	cmd := exec.Command("go", "build", "-ldflags", "-s -w", "-o", file, pkg)
 	cmd.Dir = "interop"
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%w\n%s", err, out)
 	}
 	return file, err
-})
+}
 
 // joinReference starts an indexer of the reference implementation and adds it to the pool,
 // where its module can be had.

@@ -291,24 +291,23 @@ func TestNoProviderIsLostBeyondTheLimit(t *testing.T) {
 // BenchmarkPopular measures the Finder alone. "first" starts with empty caches of summaries and providers.
 func BenchmarkPopular(b *testing.B) {
 	ix := openIdle(b)
-	keys := []struct {
-		name               string
-		providers, records int
-	}{{"records", 1, 100_000}, {"providers", 2000, 1}}
-	for _, key := range keys {
-		for p := range key.providers {
-			c := newStoredChain(b, ix, fmt.Sprint(key.name, p))
-			for i := range key.records {
-				c.write(store.EffectContent, string(digest(fmt.Sprint(i))), graphsyncMetadata(i), nil, digest(key.name))
-			}
+	large := newStoredChain(b, ix, "large")
+	for i := range 100_000 {
+		mhs := []multihash.Multihash{digest("100000-records")}
+		if i%100 == 0 { // records that are far apart need one block of the row database each
+			mhs = append(mhs, digest("1000-scattered-records"))
 		}
+		large.write(store.EffectContent, string(digest(fmt.Sprint(i))), graphsyncMetadata(i), nil, mhs...)
+	}
+	for i := range 2000 {
+		newStoredChain(b, ix, fmt.Sprint("provider", i)).write(store.EffectContent, "a", graphsyncMetadata(i), nil, digest("2000-providers"))
 	}
 	routing := selection.Query{Limit: 600, MaxProviders: 200, Distinct: true, Seed: 1}
 	for _, state := range []string{"ingested", "compacted"} {
-		for _, key := range keys {
-			mh := digest(key.name)
+		for _, key := range []string{"100000-records", "1000-scattered-records", "2000-providers"} {
+			mh := digest(key)
 			run := func(name string, q selection.Query, prepare func()) {
-				b.Run(state+"/"+key.name+"/"+name, func(b *testing.B) {
+				b.Run(state+"/"+key+"/"+name, func(b *testing.B) {
 					for b.Loop() {
 						prepare()
 						_, err := selection.From(b.Context(), ix.Finder(), mh, q, func(find.ProviderResult) bool { return true })
@@ -324,7 +323,7 @@ func BenchmarkPopular(b *testing.B) {
 			})
 			run("repeated", routing, func() {})
 			run("in-full", selection.Query{Seed: 1}, func() {})
-			c := newStoredChain(b, ix, state+key.name)
+			c := newStoredChain(b, ix, state+key)
 			run("after-ad", routing, func() { c.write(store.EffectContent, fmt.Sprint(c.last.Pos), bitswapMetadata, nil, mh) })
 		}
 		if err := ix.store.Compact(b.Context()); err != nil {
