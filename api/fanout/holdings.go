@@ -151,6 +151,11 @@ func (f *Finder) cover() {
 		moved[h.Backend] = newest[h.Coverage.ID].Sub(h.AsOf) >= holdingsEvery
 		return moved[h.Backend]
 	})
+	for _, l := range links {
+		if _, reported := moved[l.Name]; !reported && standsForSilent(l.Name, all) {
+			moved[l.Name] = true
+		}
+	}
 	c := newCoverage(append(all, expected(links, f.told, moved, now)...), now)
 	c.moved = moved
 	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
@@ -164,6 +169,15 @@ func (f *Finder) cover() {
 		}
 	}
 	f.metrics.spare.Set(float64(spare))
+}
+
+// standsForSilent reports whether a backend is the placeholder of a lost indexer that is still accounted for at its former,
+// unresponsive address. The assigner names the placeholder after the indexer's ID, and a frontend learns of it a few
+// seconds before it has the placeholder's holdings.
+func standsForSilent(name string, all []Holdings) bool {
+	return slices.ContainsFunc(all, func(h Holdings) bool {
+		return h.silent && h.Coverage.ID != "" && name == holdings.LostURL(h.Coverage.ID)
+	})
 }
 
 // expected returns empty holdings for addresses that DNS has added and that have never answered, while another backend is

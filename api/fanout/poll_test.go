@@ -81,7 +81,7 @@ func TestHoldingsAreFollowed(t *testing.T) {
 		said := holds("a", time.Now(), "p[..]@4")
 		said.Coverage.ID = peer.ID("a")
 		others.Store(&said)
-		time.Sleep(holdingsEvery + holdingsWithin)
+		time.Sleep(holdingsEvery + holdingsWithin + time.Millisecond)
 		if !without("a") {
 			t.Error("what another said later does not count")
 		}

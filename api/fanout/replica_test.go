@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/holdings"
 )
 
 // replica is holds for a backend of a pool with two replicas that is not frozen.
@@ -203,6 +204,23 @@ func TestANewAddressStandsForACrashedReplica(t *testing.T) {
 		time.Sleep(holdingsEvery)
 		if !f.coverage.Load().dispensable([]string{"a", "new"}, time.Now()) {
 			t.Error("the new address of a crashed indexer is not dispensable")
+		}
+	})
+}
+
+func TestThePlaceholderOfALostIndexerIsNoSecondFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, b, _ := followTwo(t)
+		lost, other := holdings.LostURL("a"), holdings.LostURL("c")
+		backends := []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {lost, &actor{}, nil}, {other, &actor{}, nil}}
+		without := func(names ...string) bool { return f.coverage.Load().dispensable(names, time.Now()) }
+		if f.SetBackends(backends); without(lost) {
+			t.Error("the placeholder is dispensable although its former address responds")
+		}
+		a.down.Store(true)
+		time.Sleep(holdingsEvery)
+		if !without("a", lost) || without("a", other) {
+			t.Errorf("dispensable with its own placeholder: %v, with another: %v; want true, false", without("a", lost), without("a", other))
 		}
 	})
 }

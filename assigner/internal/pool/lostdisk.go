@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/holdings"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -25,9 +26,8 @@ import (
 // lost member. A lost member's address never answers, so that frontends, which ask it as any
 // member, do not take silence for "not found".
 
-// lostDisk ends the host name of such a member. The top-level domain is reserved for names
-// that do not exist, and the dot at the end keeps DNS search lists away.
-const lostDisk = ".invalid."
+// lostDisk ends the URLs of such a member.
+const lostDisk = holdings.LostSuffix
 
 // maxLostRoles bounds what the pool keeps of lost members: a faulty indexer, with a new identity at each
 // look, or a pool map can add any number. As frontends ask each, a member counts as lostCosts roles more.
@@ -66,7 +66,7 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 		return
 	}
 	n := newMember(now)
-	url := "http://" + strings.ToLower(f.ID.String()) + lostDisk
+	url := holdings.LostURL(f.ID)
 	n.PoolMember = admin.PoolMember{Find: url, Ingest: url, Admin: url}
 	n.facts, n.err, n.failing, n.looked = f, errLostDisk, now.Add(-p.cfg.Grace), now
 	n.started, n.told = true, StateLost // nothing is to be asked of it
