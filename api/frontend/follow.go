@@ -124,7 +124,16 @@ func (f *Frontend) vanishedFor() time.Duration {
 
 // useAssigners updates f.assigned from the last responses of the assigners.
 func (f *Frontend) useAssigners() {
-	f.assigned = assignedIndexers(statesOf(f.assigners.links()), f.assigned, time.Now())
+	states, now := statesOf(f.assigners.links()), time.Now()
+	f.assigned = assignedIndexers(states, f.assigned, now)
+	switch known := withoutNotKnown(f.assigned); {
+	case len(known) == len(f.assigned) && slices.ContainsFunc(states, assignerState.responds):
+		f.completeAt = now
+	case now.Sub(f.completeAt) < handover:
+		// An assigner that has just restarted may be unsure for a few seconds. The last complete list is still
+		// included, so that is no worse than an assigner that does not respond.
+		f.assigned = known
+	}
 }
 
 // members are all indexers that the settings, the pool file and the assigner name, each once.

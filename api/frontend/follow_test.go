@@ -93,7 +93,7 @@ func (p *emptyPool) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent: an assigner that has lost its disk may not know all
-// members. The frontend goes on asking those that it knew, and calls nothing absent.
+// members. The frontend keeps asking those that it knew. Once its last complete list is no longer recent, it calls nothing absent.
 func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -111,11 +111,15 @@ func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 		absent bool
 	}{
 		{`{"Members":[{"Find":"http://a"},{"Find":"http://b"}]}`, []string{"http://a", "http://b"}, true},
+		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b"}, true},
 		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b", notKnown}, false},
 		{`{"Members":[{"Find":"http://a"},{"Find":"http://c"}],"Incomplete":true}`, []string{"http://a", "http://c", "http://b", notKnown}, false},
 		{`{"Members":[{"Find":"http://a"}]}`, []string{"http://a"}, true},
 	} {
 		pool.assigner = c.says
+		if !c.absent {
+			f.completeAt = f.completeAt.Add(-handover)
+		}
 		f.assigners.configured[0].pollPool(t.Context(), "")
 		f.useAssigners()
 		f.ask(f.members())

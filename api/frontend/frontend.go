@@ -148,11 +148,12 @@ type Frontend struct {
 	frontends backendSet // connections to the other frontends
 	closeIdle func()     // closes the idle connections of http
 
-	asked    atomic.Pointer[[]adstatus.Indexer] // the indexers
-	lines    []admin.PoolLine                   // of the pool file; followMembers uses them, and assigned
-	assigned []adstatus.Indexer                 // named by the assigners
-	reload   chan struct{}                      // Reload was called; has room for one
-	polled   chan struct{}                      // an assigner was polled; has room for one
+	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers
+	lines      []admin.PoolLine                   // of the pool file; followMembers uses them, and assigned
+	assigned   []adstatus.Indexer                 // named by the assigners
+	completeAt time.Time                          // when an assigner last named all indexers; followMembers uses it
+	reload     chan struct{}                      // Reload was called; has room for one
+	polled     chan struct{}                      // an assigner was polled; has room for one
 }
 
 // Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing yet.
