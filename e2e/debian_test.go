@@ -88,7 +88,7 @@ func TestDebian(t *testing.T) {
 
 	load := startSteadyLoad(t, "", find, b.ads[0].mhs)
 	before := in("pidof", "signpost")
-	load.during("apt-get install of the next version", true, func() {
+	load.during("apt-get install of the next version", 0, func() {
 		install("1.0.1")
 		eventually(t, "all run again", func() error {
 			in(append([]string{"systemctl", "is-active"}, units...)...)

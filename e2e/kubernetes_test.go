@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"os"
 	"os/exec"
@@ -99,9 +100,12 @@ func (l *steadyLoad) note(format string, args ...any) {
 	l.wrong = append(l.wrong, time.Now().UTC().Format(time.TimeOnly)+" "+fmt.Sprintf(format, args...))
 }
 
-// during runs a step and says how lookups and announces fared meanwhile. What is there has to be found, and
-// what was announced too, in the end. If whole, no other lookup may be 503.
-func (l *steadyLoad) during(what string, whole bool, step func()) {
+// missesPerSecond is the rate at which a steadyLoad looks up content that nobody has.
+const missesPerSecond = 100
+
+// during runs a step and logs how lookups and announces fared meanwhile. Indexed content must always be found, and announced
+// content in the end. At most max503 lookups of other content may be 503.
+func (l *steadyLoad) during(what string, max503 int64, step func()) {
 	l.t.Helper()
 	began, counts := time.Now(), []*atomic.Int64{&l.hits, &l.misses, &l.none, &l.lost, &l.taken, &l.refused}
 	var n [6]int64
@@ -118,7 +122,7 @@ func (l *steadyLoad) during(what string, whole bool, step func()) {
 	announced, wrong := l.announced, l.wrong
 	l.announced, l.wrong = nil, nil
 	l.mu.Unlock()
-	if n[3] > 0 || n[5] > 0 || whole && n[2] > 0 {
+	if n[3] > 0 || n[5] > 0 || n[2] > max503 {
 		times := make(map[string]int)
 		for _, w := range wrong {
 			times[w]++
@@ -235,6 +239,14 @@ func TestKubernetes(t *testing.T) {
 	pool := func(args ...string) string {
 		return kubectl(append([]string{"exec", "signpost-assigner-0", "--", "/signpost", "pool"}, append(args, "--admin-token-file=/etc/signpost/secret/admin-token")...)...)
 	}
+	type member struct{ ID, State string }
+	members := func() []member {
+		var x struct{ Pool struct{ Members []member } }
+		if err := json.Unmarshal([]byte(pool("list", "--json")), &x); err != nil {
+			t.Fatal(err)
+		}
+		return x.Pool.Members
+	}
 	copies := func() {
 		t.Helper()
 		for _, b := range ledgers {
@@ -250,10 +262,10 @@ func TestKubernetes(t *testing.T) {
 	}
 	copies()
 	load := startSteadyLoad(t, assigners, frontends, known)
-	load.during("nothing happens", true, func() { time.Sleep(3 * time.Second) })
+	load.during("nothing happens", 0, func() { time.Sleep(3 * time.Second) })
 	if from != "" {
 		from = ".."
-		load.during("helm upgrade from an older release", false, func() { helm("upgrade", "image.tag=v2"); copies() })
+		load.during("helm upgrade from an older release", math.MaxInt64, func() { helm("upgrade", "image.tag=v2"); copies() })
 		return
 	}
 	if os.Getenv("STOP") != "" {
@@ -261,18 +273,18 @@ func TestKubernetes(t *testing.T) {
 		time.Sleep(time.Hour)
 	}
 	all := []string{"statefulset/signpost-indexer", "statefulset/signpost-assigner", "deployment/signpost-frontend"}
-	load.during("kubectl rollout restart of everything", true, func() {
+	load.during("kubectl rollout restart of everything", 0, func() {
 		kubectl(append([]string{"rollout", "restart"}, all...)...)
 		for _, one := range all {
 			kubectl("rollout", "status", one)
 		}
 	})
-	load.during("helm upgrade to a new image", true, func() { helm("upgrade", "image.tag=v2"); copies() })
-	load.during("helm rollback", true, func() {
+	load.during("helm upgrade to a new image", 0, func() { helm("upgrade", "image.tag=v2"); copies() })
+	load.during("helm rollback", 0, func() {
 		run(t, "helm", "rollback", "signpost", "-n", "signpost", "--wait", "--timeout", "10m")
 		copies()
 	})
-	load.during("a node is drained", true, func() {
+	load.during("a node is drained", 0, func() {
 		kubectl("drain", "node1", "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=8m")
 		for _, one := range all {
 			kubectl("rollout", "status", one)
@@ -280,14 +292,14 @@ func TestKubernetes(t *testing.T) {
 		kubectl("uncordon", "node1")
 	})
 	// The standby acts, and ceases to, while the indexer's old address is still a member.
-	load.during("an indexer and the first assigner end", true, func() {
+	load.during("an indexer and the first assigner end", 0, func() {
 		kubectl("delete", "pod", "signpost-assigner-0", "signpost-indexer-0")
 		for _, pod := range []string{"pod/signpost-assigner-0", "pod/signpost-indexer-0"} {
 			kubectl("wait", "--for=create", pod)
 			kubectl("wait", "--for=condition=Ready", "--timeout=5m", pod)
 		}
 	})
-	load.during("larger disks", true, func() {
+	load.during("larger disks", 0, func() {
 		before := kubectl("get", "pods", "-o", "name")
 		_, steps, _ := strings.Cut(run(t, "helm", "get", "notes", "signpost", "-n", "signpost"), "with helm upgrade:\n")
 		run(t, "sh", "-ec", strings.ReplaceAll(steps, "SIZE", "2Gi"))
@@ -299,7 +311,7 @@ func TestKubernetes(t *testing.T) {
 			t.Errorf("the disks have %s", sizes)
 		}
 	})
-	load.during("an indexer and a frontend more", true, func() { helm("upgrade", "indexer.replicas=4", "frontend.replicas=3"); copies() })
+	load.during("an indexer and a frontend more", 0, func() { helm("upgrade", "indexer.replicas=4", "frontend.replicas=3"); copies() })
 	var single []*ledger // some of them are on the indexers that go
 	for n := range 8 {
 		b := newLedger(t, fmt.Sprint("with one copy ", n))
@@ -315,7 +327,7 @@ func TestKubernetes(t *testing.T) {
 		}
 	}
 	found()
-	load.during("two indexers fewer", true, func() { helm("upgrade", "indexer.replicas=2", "frontend.replicas=2"); found(); copies() })
+	load.during("two indexers fewer", 0, func() { helm("upgrade", "indexer.replicas=2", "frontend.replicas=2"); found(); copies() })
 	eventually(t, "the pool forgets those that went, and may have them again", func() error {
 		var x struct {
 			Pool   struct{ Members []struct{ State string } }
@@ -327,11 +339,24 @@ func TestKubernetes(t *testing.T) {
 		}
 		return nil
 	})
-	load.during("an indexer is lost with its volume", false, func() {
+	// Misses are rightly 503 while the only replica of any content is lost, so all content gets two again.
+	for _, b := range single {
+		pool("replication", b.id.String(), "0")
+	}
+	ledgers = append(ledgers, single...)
+	copies()
+	// As after any single failure, lookups may fail for five seconds.
+	load.during("an indexer is lost with its volume", 5*missesPerSecond, func() {
+		before := members()
 		kubectl("delete", "pvc", "data-signpost-indexer-1", "--wait=false")
 		kubectl("delete", "pod", "signpost-indexer-1", "--force")
-		within(t, 3*patience, "a new one has taken its place", func() error {
-			return errors.Join(miss(frontends, multihashes("nobody has it", 1)[0], http.StatusNotFound, ""), ledgers[0].want.check(frontends))
+		within(t, 3*patience, "a new indexer has taken its place", func() error {
+			now := members()
+			if len(now) != 2 || now[0].State != "active" || now[1].State != "active" ||
+				slices.Contains(before, now[0]) && slices.Contains(before, now[1]) {
+				return fmt.Errorf("the members were %v and are %v", before, now)
+			}
+			return nil
 		})
 		copies()
 	})
