@@ -64,11 +64,19 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 		return info
 	}
 	// The time is read after the role, so that it is never that of an older checkpoint.
-	reached := ix.store.DurableProgress(st.Publisher).MarkTime
+	progress := ix.store.DurableProgress(st.Publisher)
+	reached := progress.MarkTime
 	age := ageOf(reached)
 	current := find.Checkpoint{Ad: st.Ad, Height: st.Height, Time: reached.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()}
 	info.Replica.Checkpoints = append(info.Replica.Checkpoints, current)
 	if age < holdings.RelayedAfter {
+		// The preceding advertisement confirms the checkpoint of a replica that is one behind.
+		mark := progress.Mark
+		if mark.Ad == st.Ad && mark.Prev.Defined() && !bulk.IsPlaceholder(mark.Prev) && st.Height > 1 {
+			previous := current
+			previous.Ad, previous.Height = mark.Prev, st.Height-1
+			info.Replica.Checkpoints = append(info.Replica.Checkpoints, previous)
+		}
 		info.Replica.Checkpoints = append(info.Replica.Checkpoints, ix.reported.earlier(st.Publisher, st.Height, time.Now())...)
 	}
 	return info

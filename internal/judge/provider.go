@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// maxCheckpoints bounds the checkpoints that are read from one record. Indexers send three.
+// maxCheckpoints bounds the checkpoints that are read from one record. Indexers send up to four.
 const maxCheckpoints = 8
 
 // Provider merges the records that the indexers of a pool have of one provider. There must be at least one.
@@ -60,7 +60,7 @@ func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint,
 	for _, r := range replicas {
 		for _, c := range r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)] {
 			top = max(top, c.Height)
-			have, lagging := reached(replicas, c.Height)
+			have, lagging := reached(replicas, c)
 			age := time.Duration(min(c.AgeSeconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 			better := c.Height > confirmed.Height || c.Height == confirmed.Height && c.Time.After(confirmed.Time)
 			if better && holdings.Confirmed(r.Replica.Replicas, have, age, lagging) {
@@ -71,15 +71,16 @@ func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint,
 	return confirmed, top
 }
 
-// reached counts the indexers whose checkpoint is at this height or above, and reports whether another one is still
-// catching up. An indexer that answers at two addresses counts once.
-func reached(replicas []*find.ProviderInfo, height uint64) (have int, lagging bool) {
+// reached counts the indexers that name a checkpoint, and reports whether another one is still catching up. A greater
+// height proves nothing, because it may be on another branch. An indexer that answers at two addresses counts once.
+func reached(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, lagging bool) {
 	var indexers []peer.ID
 	for _, r := range replicas {
-		own := r.Replica.Checkpoints
+		own := r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)]
 		switch {
-		case len(own) == 0 || own[0].Height < height:
-			lagging = lagging || r.Lag > 0 && r.FrozenAtTime.IsZero()
+		case !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad }):
+			behind := len(own) == 0 || own[0].Height <= c.Height
+			lagging = lagging || behind && r.Lag > 0 && r.FrozenAtTime.IsZero()
 		case !slices.Contains(indexers, r.Replica.Indexer):
 			indexers = append(indexers, r.Replica.Indexer)
 		}

@@ -39,13 +39,18 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.Replica = nil
 		return info
 	}
+	forked := func(info *find.ProviderInfo) *find.ProviderInfo {
+		info.LastAdvertisement, info.Replica.Checkpoints[0].Ad = adAt(1000), adAt(1000)
+		return info
+	}
 	for _, c := range []struct {
 		name    string
 		records []*find.ProviderInfo
 		want    uint64
 	}{
 		{"both replicas are level", []*find.ProviderInfo{record("a", 0, 9, 0), record("b", 0, 9, 0)}, 9},
-		{"one is slightly ahead", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15), record("b", 1, 8, 0, 5, 15)}, 8},
+		{"one is slightly ahead", []*find.ProviderInfo{record("a", 0, 9, 0, 8, 0, 5, 15), record("b", 1, 8, 0, 5, 15)}, 8},
+		{"one has just followed a fork", []*find.ProviderInfo{record("a", 0, 9, 30), forked(record("b", 0, 9, 0))}, 9},
 		{"one responds, and the publisher is busy", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15, 2, 60)}, 5},
 		{"one responds, and the publisher is idle", []*find.ProviderInfo{record("a", 0, 9, 15)}, 9},
 		{"one responds, and the publisher is new", []*find.ProviderInfo{record("a", 0, 1, 0)}, 0},
