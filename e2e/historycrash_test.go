@@ -73,7 +73,7 @@ func (w *world) crash(ix *worldIndexer, how string) {
 	} else {
 		ix.kill()
 	}
-	w.calm = time.Now()
+	w.calm, ix.failedAt = time.Now(), time.Now()
 }
 
 // wake lets an indexer continue if it hangs.

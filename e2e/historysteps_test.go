@@ -97,7 +97,7 @@ func init() {
 			default:
 				ix.kill()
 			}
-			w.calm = time.Now()
+			w.calm, ix.failedAt = time.Now(), time.Now()
 			return ""
 		})},
 		{"start", 2, (*sketch).member, onMember(func(w *world, ix *worldIndexer) string {
@@ -324,6 +324,7 @@ func (w *world) breakCopy(ix *worldIndexer, what string) string {
 func (w *world) wipe(ix *worldIndexer) {
 	if ix.running() {
 		ix.kill()
+		ix.failedAt = time.Now()
 	}
 	if err := os.RemoveAll(ix.dir); err != nil {
 		w.Fatal(err)

@@ -75,11 +75,12 @@ func (f *worldFrontend) url() string { return "http://" + f.listen }
 // worldIndexer is an indexer, and what its operator knows of it.
 type worldIndexer struct {
 	*indexer
-	removed          bool // from the pool
-	lost             bool // with its machine
-	reference        bool // it is of the reference implementation
-	hung             bool // by SIGSTOP
-	listedLater      bool // it was added by command, and is in the pool file too
+	removed          bool      // from the pool
+	lost             bool      // with its machine
+	reference        bool      // it is of the reference implementation
+	hung             bool      // by SIGSTOP
+	failedAt         time.Time // when it was last killed or suspended
+	listedLater      bool      // it was added by command, and is in the pool file too
 	draining, frozen bool
 	backup           string // directory of its last snapshot
 }
@@ -481,7 +482,7 @@ func (w *world) lookEverywhere() []reply {
 
 // checkAbsence fails the trial if a frontend was wrong to give a complete answer without the record.
 func (w *world) checkAbsence(r *record, frontend string, begun time.Time, answer string) {
-	if r.unclear || !r.mustBeFound(frontend, begun) || w.excused(r, begun) || w.rolledBack && w.mayBeLost(r.by, r) {
+	if r.unclear || !r.mustBeFound(frontend, begun) || w.excused(r, begun) || w.unreportedAtFailure(r) || w.rolledBack && w.mayBeLost(r.by, r) {
 		return
 	}
 	promise := fmt.Sprintf("was first found %s before", begun.Sub(r.found).Round(time.Millisecond))
@@ -505,6 +506,24 @@ func (w *world) keepsOld() bool {
 		return ix.reference && ix.draining && !ix.removed && ix.running()
 	})
 }
+
+// unreportedAtFailure reports whether the record may be only on an indexer of a replicated pool that failed before the pool
+// had reported it. Lookups may have found such a record, but frontends cannot know that the other replicas lack it.
+func (w *world) unreportedAtFailure(r *record) bool {
+	if w.shape.replicas < 2 || r.reportedBy != "" {
+		return false
+	}
+	for _, ix := range w.members {
+		failing := ix.hung || !ix.running() || time.Since(w.calm) < toldWithin
+		if age := ix.failedAt.Sub(r.found); failing && age >= 0 && age < unreportedFor {
+			return true
+		}
+	}
+	return false
+}
+
+// unreportedFor is how long a replicated pool withholds its report of an advertisement that only one indexer has.
+const unreportedFor = 15 * time.Second
 
 // excused says whether frontends cannot know yet that an indexer came back without its
 // disk, or the assigner had not been told yet that the indexer had the record.
