@@ -20,7 +20,8 @@ var _ find.Batcher = (*Finder)(nil)
 // FindBatch asks each backend once, about all keys that it may have. It says of each key what Find
 // says, and repeats what several backends have.
 func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (find.Batch, error) {
-	known, held := f.links.Load(), f.coverage.Load()
+	known := f.links.Load()
+	held := known.coverage.Load()
 	if len(known.all) == 0 {
 		return find.Batch{Unknown: keys, Missing: []string{noBackends}}, nil
 	}

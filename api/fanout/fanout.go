@@ -182,8 +182,8 @@ func (f *Finder) SetBackends(backends []Backend) {
 			after.by[l.filter] = l
 		}
 	}
+	f.cover(after)
 	f.links.Store(after)
-	f.cover()
 	f.forget()
 	for _, old := range before {
 		if !slices.ContainsFunc(backends, func(b Backend) bool { return b.Name == old.Name }) {

@@ -85,7 +85,7 @@ func (f *Finder) find(
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
 	asked := f.mayHave(known, mh)
-	if len(asked) == 0 && f.coverage.Load().dispensable(nil, time.Now()) { // nearly all misses
+	if len(asked) == 0 && known.coverage.Load().dispensable(nil, time.Now()) { // nearly all misses
 		giveAll(f.doubt(ctx, mh), yield)
 		return nil, selection.Nothing, nil
 	}
@@ -94,7 +94,7 @@ func (f *Finder) find(
 		ctx:      ctx,
 		query:    q,
 		backends: asked,
-		coverage: f.coverage.Load(),
+		coverage: known.coverage.Load(),
 		wait:     f.wait(),
 		errs:     slices.Repeat([]error{errAsked}, len(asked)),
 		omitted:  make([]selection.Omitted, len(asked)),

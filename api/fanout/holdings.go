@@ -106,7 +106,7 @@ func (f *Finder) SetHoldings(all []Holdings) {
 	f.setting.Lock()
 	defer f.setting.Unlock()
 	f.told = all
-	f.cover()
+	f.cover(f.links.Load())
 }
 
 // Complete reports whether the Finder has backends, and those that respond have all the content of those that Silent names.
@@ -122,9 +122,9 @@ func (f *Finder) Complete() bool {
 	return len(unresponsive) < len(links) && f.coverage.Load().dispensable(unresponsive, time.Now())
 }
 
-// cover computes the coverage of the current backends. The caller must hold f.setting.
-func (f *Finder) cover() {
-	links, now := f.links.Load().all, time.Now()
+// cover computes the coverage of a set of backends that is current, or about to be. The caller must hold f.setting.
+func (f *Finder) cover(set *links) {
+	links, now := set.all, time.Now()
 	var all []Holdings
 	newest := make(map[peer.ID]time.Time)
 	for _, h := range f.told {
@@ -161,6 +161,7 @@ func (f *Finder) cover() {
 	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
 		f.forget()
 	}
+	set.coverage.Store(c)
 	f.coverage.Store(c)
 	spare := 0
 	for _, h := range all {

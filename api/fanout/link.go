@@ -25,6 +25,10 @@ type links struct {
 	all   []*link
 	plain []*link          // without a filter
 	by    map[Filter]*link // the others, if the filters are a Looker
+
+	// coverage is that of exactly these backends. A lookup that used the coverage of a newer or older set would
+	// miss a backend that has just joined or left.
+	coverage atomic.Pointer[coverage]
 }
 
 // state is how a backend has been lately.

@@ -3,7 +3,9 @@ package fanout
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -223,6 +225,31 @@ func TestThePlaceholderOfALostIndexerIsNoSecondFailure(t *testing.T) {
 			t.Errorf("dispensable with its own placeholder: %v, with another: %v; want true, false", without("a", lost), without("a", other))
 		}
 	})
+}
+
+func TestALookupWhileBackendsChangeIsComplete(t *testing.T) {
+	backends, ds := dials("a", "b", "c")
+	ds[0].set("wait 0s")
+	ds[1].set("wait 0s")
+	ds[2].set("fail")
+	f := New(Config{Backends: backends})
+	held := holds("c", time.Now(), "")
+	held.HeldFor = time.Hour
+	f.SetHoldings([]Holdings{held})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	wg.Go(func() {
+		for n := 0; ctx.Err() == nil; n++ {
+			f.SetBackends(backends[:2+n%2])
+		}
+	})
+	for range 2000 {
+		if _, missing := oneFind(t, f); slices.Equal(missing, []string{"c"}) {
+			t.Fatal("a lookup missed a backend that holds nothing")
+		}
+	}
 }
 
 // BenchmarkCoverageRound measures the CPU of one polling round without I/O, for 100,000 publishers on 100 indexers.
