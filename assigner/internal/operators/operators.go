@@ -270,6 +270,9 @@ func (o *Operators) want(r *request, f func(*intents.Requests) error) error {
 
 // catchUp reads the commands that the other assigner has acknowledged since the last poll.
 func (o *Operators) catchUp(ctx context.Context) {
+	if !o.Shared() {
+		return // there is nothing to read, and a hung indexer would delay the command
+	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	before := o.Requests.Changes()
