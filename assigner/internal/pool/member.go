@@ -24,7 +24,9 @@ const (
 	// stepWorkers is how many calls run at once.
 	stepWorkers = 8
 
-	maxLookBackoff = 15 * time.Second // a look at an indexer that is gone costs next to nothing
+	// maxPollBackoff limits the pause between polls of an unreachable indexer. With jitter, the assigner notices the
+	// indexer's return within five seconds. A failed poll costs almost nothing.
+	maxPollBackoff = 4 * time.Second
 	maxStepBackoff = time.Minute
 	maxRefusal     = 5 * time.Minute
 	// unsureCalls is for how many call time-outs a call without an answer

@@ -284,7 +284,7 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 		}
 		p.noteOutage(n, now)
 		p.cfg.Metrics.lookFailures.Inc()
-		return wait.Backoff(n.failures, p.cfg.PollInterval, maxLookBackoff)
+		return wait.Backoff(n.failures, p.cfg.PollInterval, max(p.cfg.PollInterval, maxPollBackoff))
 	}
 	if !wasUp {
 		n.stepsAfter = time.Time{}
