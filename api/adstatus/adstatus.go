@@ -1,9 +1,8 @@
-// Package adstatus tells publishers whether their advertisements are indexed: IPNI's API
-// below /sync/status. Curio asks it at the base URL of finds, so frontends, indexers and
-// the assigner all serve it.
+// Package adstatus implements the IPNI API under /sync/status, which tells publishers whether their advertisements are
+// indexed. Curio calls it at the base URL of the find API, so frontends, indexers and the assigner all serve it.
 //
-// [NewHandler] serves a [Source]: an indexer's own store, or a [Pool], which unites the
-// answers of all indexers.
+// [NewHandler] serves a [Source], which is either an indexer's own store or a [Pool] that merges the responses of all
+// indexers.
 package adstatus
 
 import (
@@ -16,44 +15,44 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// State is the state of an advertisement, in the words of the reference.
+// State is the state of an advertisement, as storetheindex names it.
 type State string
 
-// The states of the reference that an indexer of ours can be in.
+// The subset of storetheindex's states that a Signpost indexer reports.
 const (
 	Unknown State = "unknown" // no record of it
-	Pending State = "pending" // seen in a chain, and not done
-	Indexed State = "indexed" // done, with or without its entries; see Ad.Frozen
-	Skipped State = "skipped" // refused, and not tried again
+	Pending State = "pending" // found in a chain, but not processed yet
+	Indexed State = "indexed" // processed, with or without its entries; see Ad.Frozen
+	Skipped State = "skipped" // rejected, and will not be retried
 )
 
-// Ad is the answer about one advertisement.
+// Ad is the status of one advertisement.
 type Ad struct {
-	Ad string // its CID; in a batch a text that is none, as it was sent
-	// Indexed: it is done, and lookups find its content unless a newer removal ended that.
+	Ad string // its CID; in a batch, the original text if that is not a valid CID
+	// Indexed is true if it has been processed. Lookups find its content, unless a newer advertisement removed it.
 	Indexed     bool
 	State       State     `json:",omitempty"`
 	IndexedTime time.Time `json:",omitzero"`
-	// Skipped: no indexer of the pool has it or will try it again.
+	// Skipped is true if no indexer of the pool has indexed it or will retry it.
 	Skipped     bool      `json:",omitempty"`
 	SkippedTime time.Time `json:",omitzero"`
 	SkipReason  string    `json:",omitempty"`
-	// Frozen: it came while the indexer was frozen, which left its entries out.
+	// Frozen is true if the indexer was frozen when it processed the advertisement, and so omitted the entries.
 	Frozen bool
-	Error  string `json:",omitempty"` // in a batch: why Ad is no advertisement
+	Error  string `json:",omitempty"` // in a batch: why Ad is not an advertisement CID
 
-	// What follows is ours.
+	// The remaining fields are Signpost extensions.
 
 	Verdict string `json:",omitempty"`
-	// Reason says why it was rejected, or what stands in the way while it is pending.
+	// Reason explains why it was rejected, or why it is still pending.
 	Reason   string    `json:",omitempty"`
-	Time     time.Time `json:",omitzero"` // of the verdict, or since when it is pending
+	Time     time.Time `json:",omitzero"` // when the outcome was recorded, or when it became pending
 	Attempts uint32    `json:",omitempty"`
-	Since    time.Time `json:",omitzero"` // of the first failed attempt
+	Since    time.Time `json:",omitzero"` // time of the first failed attempt
 	NextTry  time.Time `json:",omitzero"`
-	// Stages are the times of each step since the indexer started.
+	// Stages has the time of each processing stage, if that happened since the indexer started.
 	Stages *Stages `json:",omitempty"`
-	// Complete: an indexer is done with it and with all advertisements before it.
+	// Complete is true if an indexer has processed it and all older advertisements.
 	Complete bool `json:",omitempty"`
 	// Imported is true if storetheindex processed it and its index was imported. The time and the
 	// outcome are not known.
@@ -68,36 +67,36 @@ type Ad struct {
 // Recent describes an advertisement that an indexer processed less than a minute ago.
 type Recent struct {
 	Indexer    peer.ID
-	Replicas   int     // that the pool keeps
+	Replicas   int     // the pool's number of replicas
 	AgeSeconds float64 // since the indexer processed it
 }
 
-// Stages are the times of an announced advertisement's steps.
+// Stages holds the times at which an announced advertisement reached each processing stage.
 type Stages struct {
 	Announced time.Time `json:",omitzero"`
 	Scanned   time.Time `json:",omitzero"`
 	Fetched   time.Time `json:",omitzero"`
-	Indexed   time.Time `json:",omitzero"` // its verdict was given
+	Indexed   time.Time `json:",omitzero"` // when its outcome was recorded
 }
 
-// Source knows the states of advertisements. It is safe for concurrent use.
+// Source reports the status of advertisements and publishers. Implementations must be safe for concurrent use.
 type Source interface {
-	// Ads returns the state of each advertisement, in their order. With a
-	// *find.PartialError an indexer that may know more did not answer.
+	// Ads returns the status of each advertisement, in order. A *find.PartialError accompanies a valid result, and
+	// means that an indexer that may know more did not respond.
 	Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error)
-	// Publisher returns how the syncs of a publisher went, as JSON; nil: there was none.
+	// Publisher returns a publisher's sync status as JSON, or nil if it has never been synced.
 	Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error)
 }
 
-// maxCIDText is far above the text of any advertisement's CID.
+// maxCIDText is far longer than the text form of any advertisement's CID.
 const maxCIDText = 256
 
-// ErrNoAd is the error for a CID that no advertisement has.
+// ErrNoAd is returned for a CID whose codec shows that it cannot identify an advertisement.
 var ErrNoAd = errors.New("this is the CID of content, not of an advertisement: look it up at /cid/")
 
 var errBadCID = errors.New("cannot decode advertisement cid")
 
-// ParseAd reads the CID of an advertisement, which is dag-json or dag-cbor.
+// ParseAd parses the CID of an advertisement. Its codec must be dag-json or dag-cbor.
 func ParseAd(text string) (cid.Cid, error) {
 	if len(text) > maxCIDText {
 		return cid.Undef, errBadCID
@@ -112,8 +111,8 @@ func ParseAd(text string) (cid.Cid, error) {
 	return c, nil
 }
 
-// merge makes one answer of those that several indexers gave about an advertisement. The answer is
-// Skipped only if all indexers have answered, because a publisher does not ask again after that.
+// merge combines the statuses that several indexers reported for an advertisement. all is true if every indexer
+// responded. Only then can the result be Skipped, because a publisher treats that state as final.
 func merge(ad cid.Cid, answers []Ad, all bool) Ad {
 	best := Ad{Ad: ad.String(), State: Unknown}
 	complete := false
@@ -134,7 +133,7 @@ func better(a, b Ad) bool {
 	if x, y := rank(a), rank(b); x != y {
 		return x > y
 	}
-	// The first indexer to have it counts, and of others the newest word.
+	// For an indexed ad, prefer the earliest report. Otherwise prefer the latest.
 	if a.Indexed {
 		return !a.IndexedTime.IsZero() && (b.IndexedTime.IsZero() || a.IndexedTime.Before(b.IndexedTime))
 	}
@@ -152,5 +151,5 @@ func rank(a Ad) int {
 	case a.State == Unknown, a.State == "":
 		return 0
 	}
-	return 3 // pending, or resyncing at the reference
+	return 3 // pending, or storetheindex's resyncing state
 }

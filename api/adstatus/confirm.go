@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// confirm withholds the Indexed and Complete of a merged status while the crash of one indexer could still make
-// frontends answer "not found" for the content. answers are those of the indexers that responded.
+// confirm withholds the Indexed and Complete flags of a merged status while the crash of one indexer could still make
+// frontends respond "not found" for the content. answers holds the statuses from the indexers that responded.
 func confirm(merged Ad, answers []Ad) Ad {
 	merged.Recent = nil
 	merged.Complete = confirmed(answers, func(a Ad) bool { return a.Complete })
@@ -22,7 +22,7 @@ func confirm(merged Ad, answers []Ad) Ad {
 	return merged
 }
 
-// confirmed reports whether the answers for which has is true are enough for the pool to report the same.
+// confirmed reports whether enough answers satisfy the predicate has for the pool as a whole to report that property.
 func confirmed(answers []Ad, has func(Ad) bool) bool {
 	indexers := make(map[peer.ID]bool) // an indexer that answers at two addresses counts once
 	replicas, seconds, lagging := 0, 0.0, false
@@ -31,7 +31,7 @@ func confirmed(answers []Ad, has func(Ad) bool) bool {
 		case !has(a):
 			lagging = lagging || a.State == Pending
 		case a.Recent == nil:
-			return true // the advertisement is old, or frontends never do without this indexer
+			return true // the advertisement is old, or frontends always require this indexer's response
 		default:
 			indexers[a.Recent.Indexer] = true
 			replicas = max(replicas, a.Recent.Replicas)

@@ -20,18 +20,18 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Report says in words what a pool knows of a publisher, an advertisement or content.
+// Report is a human-readable description of what a pool knows about a publisher, an advertisement or content.
 type Report struct {
 	Title   string
-	Problem string   `json:",omitempty"` // there is no answer, and why
+	Problem string   `json:",omitempty"` // why the query could not be answered
 	Lines   []string `json:",omitempty"`
 	Facts   []Fact   `json:",omitempty"`
 	Lists   []List   `json:",omitempty"`
-	// Found: lookups find the content that was asked about.
+	// Found is true if lookups find the queried content.
 	Found bool `json:",omitempty"`
-	// Known: indexers have reached the publisher, or have received an announce of it.
+	// Known is true if indexers have reached the publisher or received an announce from it.
 	Known bool `json:",omitempty"`
-	// Partial says that an indexer did not answer.
+	// Partial is a notice that an indexer did not respond, or empty.
 	Partial string `json:",omitempty"`
 	missing string // the indexers that did not answer
 
@@ -39,8 +39,7 @@ type Report struct {
 	indexTimes []indexTime
 }
 
-// mood is the state of what was asked about, in a word or two, and the class that look
-// shows it with. The status of an HTTP answer follows from it.
+// mood is the overall result of a query: a short label, the CSS class that displays it, and the HTTP status.
 type mood struct {
 	Class, Word string
 	status      int
@@ -62,7 +61,7 @@ var (
 // Fact is a value with its name.
 type Fact struct{ Name, Value string }
 
-// List is a heading with what belongs below it.
+// List is a titled list of items.
 type List struct {
 	Title string
 	Items []string
@@ -70,13 +69,13 @@ type List struct {
 
 func (r *Report) say(line string) { r.Lines = append(r.Lines, line) }
 
-// is sets the mood, and says a line about it.
+// is sets the mood and appends a line that explains it.
 func (r *Report) is(m mood, line string) { r.mood, r.Lines = m, append(r.Lines, line) }
 
 func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name, value}) }
 
-// Explain tells of a publisher or provider (by peer ID), an advertisement or content (by
-// CID) what the indexers behind finder and source know. status is that of an HTTP answer.
+// Explain reports what the indexers behind finder and source know about query, which is the peer ID of a publisher or
+// provider, or the CID of an advertisement or content. status is the matching HTTP status code.
 func Explain(ctx context.Context, finder find.Finder, source Source, query string) (r Report, status int) {
 	id, noPeer := peer.Decode(query[:min(len(query), maxQuery)])
 	c, _, noCID := find.ParseCID(query[:min(len(query), maxQuery)])
@@ -97,14 +96,14 @@ func Explain(ctx context.Context, finder find.Finder, source Source, query strin
 	return r, r.mood.status
 }
 
-// knownAd reports whether an indexer knows a CID as that of an advertisement.
+// knownAd reports whether any indexer has an advertisement with the given CID.
 func knownAd(ctx context.Context, source Source, c cid.Cid) bool {
 	states, err := source.Ads(ctx, []cid.Cid{c})
 	return err == nil && states[0].State != Unknown
 }
 
-// partial notes whether indexers did not answer, and returns how many. ok is false after any other
-// error.
+// partial records a *find.PartialError in r, and returns the number of indexers that did not respond. ok is false for
+// any other non-nil error.
 func (r *Report) partial(err error) (missing int, ok bool) {
 	var partial *find.PartialError
 	if errors.As(err, &partial) {
@@ -159,14 +158,14 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	}
 }
 
-// syncs is what the page reads of a publisher's status.
+// syncs is the subset of a publisher's sync status that the page uses.
 type syncs struct {
 	Scan        *run
 	ScanHistory []run
 	NextTry     time.Time
 	Refused     []refusal
 	IndexTimes  []indexTime
-	Readings    []judge.Reading // of each indexer that has the publisher
+	Readings    []judge.Reading // one for each indexer that has the publisher
 	Hidden      string          // "inactive" or "removed" if lookups omit the content of the publisher
 }
 
@@ -180,7 +179,7 @@ type refusal struct {
 	Time       time.Time
 }
 
-// lastRun is the running or last visit to the publisher, nil if there was none.
+// lastRun returns the running or most recent sync of the publisher, or nil.
 func (s syncs) lastRun() *run {
 	if s.Scan == nil && len(s.ScanHistory) > 0 {
 		return &s.ScanHistory[0]
@@ -188,7 +187,7 @@ func (s syncs) lastRun() *run {
 	return s.Scan
 }
 
-// judge reports the state of the publisher. info is nil if nothing of it is indexed, or if it is hidden.
+// judge adds the publisher's state to r. info is nil if none of its content is indexed, or if it is hidden.
 func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	readings := s.Readings
 	if !judge.Readable(readings) {
@@ -206,7 +205,7 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	case info != nil && j.State.Found() && slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
 		r.is(isRefused, "The pool refused the last advertisement. The reason is below.")
 		return
-	case last != nil && last.Error != "" && j.State == judge.Indexed: // it is newer than what the store keeps
+	case last != nil && last.Error != "" && j.State == judge.Indexed: // the sync status is more recent than the stored state
 		j.State = judge.Unreached
 	}
 	r.is(mood{j.State.Shade(), j.State.Word(), http.StatusOK}, j.Sentence())
@@ -219,7 +218,7 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 func (r *Report) publisher(ctx context.Context, finder find.Finder, source Source, id peer.ID) {
 	r.Title = "Provider " + text.Short(id.String())
 	early, cancel := ctx, func() {}
-	if end, ok := ctx.Deadline(); ok { // the other half is for the source
+	if end, ok := ctx.Deadline(); ok { // leave half of the time for the source
 		early, cancel = context.WithTimeout(ctx, time.Until(end)/2)
 	}
 	var raw json.RawMessage
@@ -289,7 +288,7 @@ func (s syncs) tell(r *Report) {
 	}
 }
 
-// content tells whether a CID is found.
+// content reports in r whether lookups find a CID.
 func (r *Report) content(ctx context.Context, finder find.Finder, c cid.Cid) {
 	r.Title = "Content"
 	for _, err := range finder.Find(ctx, c.Hash()) {
@@ -308,7 +307,7 @@ func (r *Report) content(ctx context.Context, finder find.Finder, c cid.Cid) {
 	r.is(isUnknown, "No provider is known. Has its provider published it? An advertisement is indexed soon after its announce. What holds it up is said of the provider: ask with its peer ID.")
 }
 
-// upcoming is when something begins, which may be late.
+// upcoming formats the time of a scheduled event, which may be overdue.
 func upcoming(t time.Time) string {
 	if time.Until(t) < time.Second {
 		return "in a moment"

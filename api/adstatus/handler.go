@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Path is what the API is below.
+// Path is the path prefix of the API.
 const Path = "/sync/status/"
 
 const (
@@ -32,8 +32,8 @@ type handler struct {
 }
 
 // NewHandler returns a handler that serves s below Path, and also below ProbePath if s is a Prober. A request for the
-// status of advertisements with a wait parameter, such as ?wait=30s, is a long poll: it returns as soon as all of them are
-// findable or finally refused. log may be nil.
+// status of advertisements with a wait parameter, such as ?wait=30s, is a long poll: it returns as soon as all of them
+// are findable or finally refused. log may be nil.
 func NewHandler(s Source, log *slog.Logger) http.Handler {
 	h := handler{source: s, watcher: &watcher{source: s}, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	mux := http.NewServeMux()
@@ -50,7 +50,8 @@ func NewHandler(s Source, log *slog.Logger) http.Handler {
 	return mux
 }
 
-// accepted checks what all requests share.
+// accepted sets the common response headers and checks the method and the Accept header. If it returns false, it has
+// written the response.
 func accepted(w http.ResponseWriter, r *http.Request, method string) bool {
 	header := w.Header()
 	header.Set("Access-Control-Allow-Origin", "*")
@@ -79,7 +80,7 @@ func (h handler) ad(w http.ResponseWriter, r *http.Request) {
 	c, err := ParseAd(r.PathValue("cid"))
 	switch {
 	case errors.Is(err, errBadCID):
-		api.Error(w, http.StatusBadRequest, "Cannot decode advertisement cid") // as the reference says it
+		api.Error(w, http.StatusBadRequest, "Cannot decode advertisement cid") // same text as storetheindex
 		return
 	case err != nil:
 		api.Error(w, http.StatusBadRequest, err.Error())
@@ -150,7 +151,7 @@ func (h handler) publisher(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// askedPeer is the peer ID in the path of a request that is accepted; else the answer has been written.
+// askedPeer calls accepted and parses the peer ID in the path. If ok is false, it has written the response.
 func askedPeer(w http.ResponseWriter, r *http.Request, method, name string) (id peer.ID, ok bool) {
 	if !accepted(w, r, method) {
 		return "", false
@@ -162,8 +163,7 @@ func askedPeer(w http.ResponseWriter, r *http.Request, method, name string) (id 
 	return id, err == nil
 }
 
-// answered reports whether there is an answer, perhaps a partial one. If there is none,
-// it has written the error.
+// answered reports whether err permits a response, which may be partial. If not, it writes an error response.
 func (h handler) answered(w http.ResponseWriter, err error) bool {
 	var partial *find.PartialError
 	switch {
@@ -178,7 +178,7 @@ func (h handler) answered(w http.ResponseWriter, err error) bool {
 	return false
 }
 
-// ServeProvider answers GET /providers/{id}, with the path value id.
+// ServeProvider handles GET /providers/{id}. The route must define the path value "id".
 func (p *Pool) ServeProvider(w http.ResponseWriter, r *http.Request) {
 	id, ok := askedPeer(w, r, http.MethodGet, "id")
 	if !ok {

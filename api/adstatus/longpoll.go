@@ -17,8 +17,8 @@ import (
 const (
 	// maxWait caps the duration of a long poll. It is below the 60 s after which nginx and many load balancers give up.
 	maxWait = 55 * time.Second
-	// maxWaitingBody replaces maxBody for a long poll, which keeps the request in memory while it waits. It is twice the
-	// size of maxAds CIDs of the maximum length.
+	// maxWaitingBody replaces maxBody for a long poll, which keeps the request in memory while it waits. It is twice
+	// the size of maxAds CIDs of the maximum length.
 	maxWaitingBody = 2 * maxAds * maxCIDText
 )
 
@@ -58,8 +58,8 @@ func parseWait(text string) (time.Duration, error) {
 	return min(d, maxWait), nil
 }
 
-// statuses returns the status of each advertisement. If d is positive, it first waits until all of them are final, d has
-// passed, or the server stops. If ok is false, the response has been written or the client has disconnected.
+// statuses returns the status of each advertisement. If d is positive, it first waits until all of them are final, d
+// has passed, or the server stops. If ok is false, the response has been written or the client has disconnected.
 func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid, d time.Duration) (statuses []Ad, ok bool) {
 	var last *reading
 	if d > 0 {
@@ -79,15 +79,15 @@ func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid,
 			return nil, false
 		}
 	}
-	if last == nil { // not a long poll, or one that ended before its first turn
+	if last == nil { // not a long poll, or it ended before the watcher's first poll
 		last = new(reading)
 		last.statuses, last.err = h.source.Ads(r.Context(), ads)
 	}
 	return last.statuses, h.answered(w, last.err)
 }
 
-// await waits for a reading in which all advertisements are final, or in which the source failed. It gives up after d, or
-// when the client disconnects or the server stops. It returns the last reading, or nil if there was none.
+// await waits for a reading in which all advertisements are final, or in which the source failed. It gives up after d,
+// or when the client disconnects or the server stops. It returns the last reading, or nil if there was none.
 func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 	timeout := time.After(d)
 	for {
@@ -107,6 +107,6 @@ func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 	}
 }
 
-// undecided reports whether an advertisement is neither findable nor finally refused. That includes one that a frozen
-// indexer has skipped, because another indexer takes it over.
+// undecided reports whether an advertisement is neither findable nor permanently rejected. That includes one that a
+// frozen indexer has skipped, because another indexer will take it over.
 func undecided(a Ad) bool { return !a.Indexed && a.State != Skipped }

@@ -22,17 +22,17 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// PagePath, and a peer ID or CID, is the page for providers.
+// PagePath is the path of the status page for providers. A peer ID or CID may follow it.
 const PagePath = "/provider/"
 
 const (
-	// firstWithin is how long the page waits for indexers when it is opened. If one has not answered by then,
-	// the page names it, and the browser asks for the page again with waitQuery.
+	// firstWithin is how long the first load of the page waits for indexers. If one has not responded by then, the page
+	// names it, and makes the browser reload with the waitQuery parameter, which selects a longer timeout.
 	firstWithin = 800 * time.Millisecond
 	waitQuery   = "wait"
 
 	maxQuery = 512
-	maxLines = 10 // of each list on the page
+	maxLines = 10 // per list on the page
 	maxText  = 300
 )
 
@@ -43,7 +43,7 @@ var pageTemplate = template.Must(template.New("provider").Funcs(template.FuncMap
 	"head": look.Head, "copy": look.Copy, "linked": linked, "sentence": sentence,
 }).Parse(pageHTML))
 
-// linked is text in which each peer ID and CID leads to its page. An address looks like one.
+// linked returns s as HTML, with each peer ID and CID linked to its page. A multiaddr is styled like an ID.
 func linked(s string) template.HTML {
 	html := look.Text(s)
 	if strings.HasPrefix(s, "/") {
@@ -54,7 +54,7 @@ func linked(s string) template.HTML {
 	}))
 }
 
-// sentence is text that begins as a sentence does.
+// sentence capitalizes the first letter of text, which must not be empty.
 func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 // page tells storage providers whether the pool has indexed their advertisements.
@@ -73,8 +73,8 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	query := strings.TrimSpace(strings.TrimPrefix(r.URL.Path, PagePath))
-	if q := strings.TrimSpace(r.URL.Query().Get("q")); q != "" { // typed into the page
-		w.Header().Set("Location", "./"+url.PathEscape(q[:min(len(q), maxQuery)])) // http.Redirect would begin at the root
+	if q := strings.TrimSpace(r.URL.Query().Get("q")); q != "" { // submitted through the search form
+		w.Header().Set("Location", "./"+url.PathEscape(q[:min(len(q), maxQuery)])) // http.Redirect would make the path absolute
 		w.WriteHeader(http.StatusSeeOther)
 		return
 	}
@@ -110,13 +110,13 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}{
 		report, query, waits, report.mood, tried, drawIndexTimes(report.indexTimes, time.Now()),
 		look.Top(PagePath, look.Frontend...), look.CopyJS,
-	}) // into memory, over fields that are there: no error
+	}) // cannot fail: it writes to memory, and all fields exist
 	look.SetHeaders(w.Header(), look.CopyJS)
 	w.WriteHeader(status)
 	_, _ = w.Write(out.Bytes())
 }
 
-// attempt is what came of trying a publisher.
+// attempt is the result of probing a publisher.
 type attempt struct {
 	mood
 	Text string
@@ -127,7 +127,7 @@ var (
 	isNotTried = mood{"warn", "Not tried", http.StatusOK}
 )
 
-// probe says in words what an indexer found when it tried the publisher.
+// probe asks an indexer to probe the publisher, and describes the result.
 func (p *page) probe(ctx context.Context, id peer.ID) *attempt {
 	found, err := p.source.Probe(ctx, id)
 	switch {
@@ -141,21 +141,20 @@ func (p *page) probe(ctx context.Context, id peer.ID) *attempt {
 	return &attempt{isSilent, "An indexer has just tried the publisher. " + remedy(found.Problem)}
 }
 
-// An indexer tells for the last week, in periods of six hours, how long announced
-// advertisements took until they were indexed.
+// An indexer reports the latency from announce to indexed for the last week, in periods of six hours.
 const (
 	indexPeriod  = 6 * time.Hour
 	indexPeriods = 28
 )
 
-// indexTime is one period. Last and Longest are seconds.
+// indexTime holds the latest and the highest latency of one period, in seconds.
 type indexTime struct {
 	Start         time.Time
 	Last, Longest float64
 }
 
-// tellIndexTimes says how long the newest advertisement took, and the longest time of the
-// last week. times are newest first.
+// tellIndexTimes adds the latency of the newest advertisement, and the highest latency of the last week, to r. times
+// must be ordered newest first.
 func (r *Report) tellIndexTimes(times []indexTime) {
 	if len(times) == 0 {
 		return
@@ -173,7 +172,7 @@ func (r *Report) tellIndexTimes(times []indexTime) {
 	r.fact("from announce to indexed", said)
 }
 
-// drawIndexTimes is the chart of the week before now.
+// drawIndexTimes returns a chart of the latencies in the week before now.
 func drawIndexTimes(times []indexTime, now time.Time) template.HTML {
 	longest := slices.Repeat([]float64{math.NaN()}, indexPeriods)
 	thisPeriod := now.UTC().Truncate(indexPeriod)

@@ -23,43 +23,41 @@ import (
 )
 
 const (
-	// answerWithin is less than the 5 s that Curio waits.
+	// answerWithin is the timeout for querying the indexers. It is below Curio's timeout of 5 s.
 	answerWithin = 4 * time.Second
 	// hungWithin replaces answerWithin for an indexer whose previous request timed out.
 	hungWithin  = 250 * time.Millisecond
 	maxAnswer   = 8 << 20
 	askedAtOnce = 64
-	// singlesAtOnce limits the concurrent requests that replace one batch at an indexer without the batch form.
+	// singlesAtOnce limits the concurrent requests that replace one batch at an indexer without the batch endpoint.
 	singlesAtOnce = 4
-	// maxQuestions bounds the questions to the whole pool at once, because the API is public.
+	// maxQuestions limits the concurrent queries to the whole pool, because the API is public.
 	maxQuestions = 16
-	// probeWithin is more than the 15 s that an indexer takes to try a publisher. With the
-	// answer that follows it is less than api.WriteTimeout.
+	// probeWithin exceeds the 15 s that an indexer may take to probe a publisher. Together with the status query that
+	// follows, it stays below api.WriteTimeout.
 	probeWithin = 18 * time.Second
 )
 
 // Indexer has the URLs of one indexer of a pool.
 type Indexer struct {
 	Find string // base URL of its find API
-	// Ingest is that of its ingest API, where an indexer of the reference has its
-	// status; empty if it is not known.
+	// Ingest is the base URL of its ingest API, where storetheindex serves the status. It is empty if unknown.
 	Ingest string
 }
 
-// Pool asks every indexer of a pool, and makes one answer of theirs.
+// Pool is a Source that queries every indexer of a pool and merges their responses.
 type Pool struct {
 	indexers  func() []Indexer
 	client    *http.Client
-	within    time.Duration // in which an indexer answers
-	questions chan struct{} // one element for each under way
-	direct    bool          // the only server speaks for itself, whether it is a frontend or an indexer
+	within    time.Duration // timeout of a query
+	questions chan struct{} // semaphore for queries in progress
+	direct    bool          // there is a single frontend or indexer, whose response needs no confirmation
 	timedOut  sync.Map      // the find URLs of indexers whose last request timed out
 }
 
 var _ Source = (*Pool)(nil)
 
-// NewPool returns a Source over the indexers that a function names at each question.
-// client may be nil.
+// NewPool returns a Pool that calls indexers at each query to get the current members. client may be nil.
 func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 	if client == nil {
 		client = api.NewHTTPClient()
@@ -67,7 +65,7 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 	return &Pool{indexers: indexers, client: client, within: answerWithin, questions: make(chan struct{}, maxQuestions)}
 }
 
-// NewClient returns a Source over a frontend, which asks the indexers of its pool, or over one indexer.
+// NewClient returns a Pool that queries a single server: a frontend, which queries its own indexers, or an indexer.
 func NewClient(url string, client *http.Client) *Pool {
 	p := NewPool(func() []Indexer { return []Indexer{{Find: url}} }, client)
 	p.within, p.direct = 2*answerWithin, true
@@ -124,7 +122,7 @@ func (p *Pool) adsSinglyAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad
 	return append([]Ad{first}, rest...), cmp.Or(cmp.Or(errs...), err)
 }
 
-// withState derives the State of an answer that lacks it, as those of early releases do.
+// withState fills in State for a response from a release that does not send it.
 func withState(a Ad) Ad {
 	switch {
 	case a.State != "":
@@ -138,8 +136,8 @@ func withState(a Ad) Ad {
 	return a
 }
 
-// Publisher returns the status of the indexer that worked for the publisher last, with the
-// Readings of all.
+// Publisher returns the status from the indexer that synced the publisher most recently, with the Readings of all
+// indexers.
 func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error) {
 	type status struct {
 		raw      json.RawMessage
@@ -152,7 +150,7 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 		}
 		var said syncs
 		if s.raw != nil {
-			_ = json.Unmarshal(s.raw, &said) // it is JSON; a field of another type counts as absent
+			_ = json.Unmarshal(s.raw, &said) // the JSON is valid; a field of the wrong type is treated as absent
 		}
 		if last := said.lastRun(); last != nil {
 			s.at = last.StartTime
@@ -188,8 +186,7 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 	return newest.raw, errors.Join(err, partial)
 }
 
-// Provider returns the answer of GET /providers/{id} to believe, nil if no indexer knows the
-// provider.
+// Provider returns the merged response to GET /providers/{id}, or nil if no indexer knows the provider.
 func (p *Pool) Provider(ctx context.Context, id peer.ID) (json.RawMessage, error) {
 	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) (*find.ProviderInfo, error) { return p.provider(ctx, ix, id) })
 	answers = slices.DeleteFunc(answers, func(info *find.ProviderInfo) bool { return info == nil })
@@ -207,8 +204,8 @@ func (p *Pool) mergeProvider(records []*find.ProviderInfo) find.ProviderInfo {
 	return judge.Provider(records)
 }
 
-// askAll asks all indexers at once, and returns their answers in the order of indexers. If some
-// did not answer, partial is a *find.PartialError. A frontend's answer names those that it lacks.
+// askAll queries all indexers concurrently, and returns the successful responses in indexer order. If any failed,
+// partial is a *find.PartialError that lists them, along with the indexers that a frontend reported as missing.
 func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Indexer) (T, error)) (answers []T, partial error) {
 	ctx, cancel := context.WithTimeout(ctx, p.within)
 	defer cancel()
@@ -219,7 +216,7 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	case p.questions <- struct{}{}:
 		defer func() { <-p.questions }()
 		got, errs = fetch.All(indexers, askedAtOnce, func(ix Indexer) (T, error) { return askOne(ctx, p, ix, ask) })
-	case <-ctx.Done(): // too many clients ask: nothing is known
+	case <-ctx.Done(): // overloaded: report all indexers as missing
 	}
 	var missing []string
 	for n, err := range errs {
@@ -238,8 +235,8 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	return answers, &find.PartialError{Missing: missing}
 }
 
-// askOne asks one indexer. If its previous request timed out, askOne waits only briefly, so that a hung indexer does not
-// delay every answer. The request still runs until its deadline, to find out whether the indexer has recovered.
+// askOne asks one indexer. If its previous request timed out, askOne waits only briefly, so that a hung indexer does
+// not delay every answer. The request still runs until its deadline, to find out whether the indexer has recovered.
 func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Context, Indexer) (T, error)) (T, error) {
 	run := func(ctx context.Context) (T, error) {
 		start := time.Now()
@@ -283,7 +280,7 @@ func (p *Pool) provider(ctx context.Context, ix Indexer, id peer.ID) (info *find
 	return info, err
 }
 
-// status asks the ingest API if the find API has no status, as at an indexer of the reference.
+// status sends a request to the find API. After a 404 it tries the ingest API, where storetheindex serves the status.
 func (p *Pool) status(ctx context.Context, ix Indexer, a fetch.Ask, answer any) error {
 	err := p.ask(ctx, ix.Find, a, answer)
 	if fetch.StatusOf(err) == http.StatusNotFound && ix.Ingest != "" {

@@ -13,31 +13,29 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// ProbePath, followed by a publisher's peer ID, is where an indexer tries to fetch from that
+// ProbePath, followed by a publisher's peer ID, is the endpoint that makes an indexer test fetching from that
 // publisher.
 const ProbePath = "/signpost/v1/probe/"
 
-// Probed is what an indexer found when it tried the addresses that have served the
-// publisher's signed head. It never has the answer of the publisher's server, so an
-// attacker cannot use it to look into a network.
+// Probed is the result of testing the addresses that have served the publisher's signed head. It never includes the
+// server's response, so an attacker cannot use probes to explore a network.
 type Probed struct {
 	OK bool
-	// Problem is the kind of problem, as in the answer to an announce with
-	// probe=true; empty if nothing is.
+	// Problem is the kind of problem, as in the response to an announce with probe=true. It is empty on success.
 	Problem string `json:",omitempty"`
 }
 
 // Errors of a Prober.
 var (
-	// ErrNoAddress: the publisher never showed a signed head.
+	// ErrNoAddress means that the publisher has never served a signed head.
 	ErrNoAddress = errors.New("no indexer has ever fetched from this publisher: start it, and announce it with an address that the pool can reach")
-	// ErrTooSoon: it was tried within the last minute.
+	// ErrTooSoon means that the publisher was probed within the last minute.
 	ErrTooSoon = errors.New("this publisher was tried within the last minute: try again in a minute")
 )
 
 const noneAnswered = "no indexer of the pool answered: try again in a few minutes, then ask the operator of the pool"
 
-// Prober is a Source that can try a publisher.
+// Prober is a Source that can test whether a publisher is reachable and serves a valid chain.
 type Prober interface {
 	Source
 	Probe(ctx context.Context, id peer.ID) (Probed, error)
@@ -62,7 +60,7 @@ func (h handler) probe(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Probe has the indexers try the publisher, one after the other, until one has.
+// Probe asks the indexers in turn to probe the publisher, and returns the first result.
 func (p *Pool) Probe(ctx context.Context, id peer.ID) (found Probed, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
@@ -81,7 +79,7 @@ func (p *Pool) Probe(ctx context.Context, id peer.ID) (found Probed, err error) 
 	return found, err
 }
 
-// remedies say what a publisher does about each kind of problem.
+// remedies maps each kind of problem to advice for the publisher.
 var remedies = map[string]string{
 	"address":           "The address cannot be dialled. Announce a multiaddr or URL with a public name.",
 	"unknown-host":      "The name of the address does not resolve. Announce one that is in the public DNS.",
@@ -111,8 +109,7 @@ var remedies = map[string]string{
 	"connection-failed": "The connection broke. Check the publisher and what is in between.",
 }
 
-// refusalRemedies say what a publisher does about an advertisement that was refused for a
-// reason with these words.
+// refusalRemedies holds advice for rejected advertisements, selected by a substring of the rejection reason.
 var refusalRemedies = []struct{ words, remedy string }{
 	{"may not publish for", "Publish with the provider's own key, or ask the operator of the pool."},
 	{"verify: ", "Publish the content again, with the key of the provider."},
@@ -128,7 +125,7 @@ func refusalRemedy(reason string) string {
 	return "Correct the cause and publish the content again, or ask the operator of the pool to try it again."
 }
 
-// remedy is that of a problem, also of one that a newer indexer may name.
+// remedy returns the advice for a problem, or a generic text for an unknown problem from a newer indexer.
 func remedy(problem string) string {
 	if text, ok := remedies[problem]; ok {
 		return text

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the source, and is the delay
-	// with which a waiter learns of a change if all waiters fit into one poll.
+	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the source, and is the
+	// delay with which a waiter learns of a change if all waiters fit into one poll.
 	pollInterval = 100 * time.Millisecond
 	// maxWaiters leaves most of a listener's 8,000 connections to other requests.
 	maxWaiters = 1024
-	// maxWatchedAds limits the advertisements of all waiters together, and with that the time until each one is polled again.
+	// maxWatchedAds limits the total advertisements of all waiters, and therefore the time between polls of each one.
 	maxWatchedAds = 4096
 )
 
@@ -27,8 +27,8 @@ const (
 // (see confirm), and because not every indexer supports long polls.
 //
 // One goroutine runs while there are waiters. Each poll is a single call of Source.Ads with up to maxAds distinct
-// advertisements, and the waiters take turns if they have more. However many requests wait, they therefore cost the source
-// at most one call per pollInterval, and occupy at most one of a Pool's maxQuestions slots.
+// advertisements, and the waiters take turns if they have more. However many requests wait, they therefore cost the
+// source at most one call per pollInterval, and occupy at most one of a Pool's maxQuestions slots.
 type watcher struct {
 	source Source
 
@@ -73,8 +73,8 @@ func (w *watcher) add(ads []cid.Cid) *waiter {
 	return added
 }
 
-// remove unregisters a waiter. If it was the last one, remove waits for the goroutine to exit, so that the source is not
-// used after the server's handlers have returned.
+// remove unregisters a waiter. If it was the last one, remove waits for the goroutine to exit, so that the source is
+// not used after the server's handlers have returned.
 func (w *watcher) remove(removed *waiter) {
 	w.mu.Lock()
 	w.queue = slices.DeleteFunc(w.queue, func(other *waiter) bool { return other == removed })
