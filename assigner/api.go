@@ -13,32 +13,32 @@ import (
 	"github.com/signpost-index/signpost/internal/frontends"
 )
 
-// What a plan is made of.
+// The planner's input and output.
 type (
 	// View is the input of Plan: what the indexers reported, and what the operator
 	// requested.
 	View = plan.View
-	// Indexer is what the assigner knows of one indexer.
+	// Indexer is the planner's view of one indexer.
 	Indexer = plan.Indexer
 	// Held is an indexer's role for one publisher, and its part of the chain.
 	Held = plan.Held
-	// Step is one call to an indexer.
+	// Step is one action that an indexer should take for a publisher.
 	Step = plan.Step
-	// Kind says what a step does.
+	// Kind is the type of a step.
 	Kind = plan.Kind
-	// Reason says why a step is taken.
+	// Reason is the reason for a step.
 	Reason = plan.Reason
-	// Advice is an indexer that the pool could do without, and what its drain would cost.
+	// Advice names an indexer that could be removed from the pool, and the cost of draining it.
 	Advice = plan.Advice
 )
 
 const (
-	// Assign gives the publisher to the indexer, which starts at the beginning of the
-	// chain or wherever it stopped before.
+	// Assign makes the indexer an owner of the publisher. It starts at the beginning of the chain, or where it stopped
+	// before.
 	Assign = plan.Assign
-	// Handoff gives the publisher to the indexer, which goes on where From stops.
+	// Handoff makes the indexer an owner of the publisher. It continues the chain from where From stops.
 	Handoff = plan.Handoff
-	// Close makes the indexer, one of too many owners, a holder.
+	// Close turns a surplus owner into a holder.
 	Close = plan.Close
 	// Backfill makes the indexer fetch the ads that are older than its ranges.
 	Backfill = plan.Backfill
@@ -60,26 +60,24 @@ const (
 	ReasonClean   = plan.ReasonClean
 )
 
-// Plan says what to do so that every wanted publisher has as many owners as wished, its
-// whole chain is on as many indexers, and load is spread. It is pure. Its rules are in
-// assigner/internal/plan/plan.go.
+// Plan returns the steps that give every wanted publisher the configured number of owners and complete replicas, and
+// that balance the load. It is a pure function. Its rules are documented in assigner/internal/plan/plan.go.
 func Plan(v View) []Step { return plan.Plan(v) }
 
-// Needing returns the publishers that would have too few whole copies without the
-// indexer. If there are any, drain the indexer before it leaves the pool.
+// Needing returns the publishers that would have too few complete replicas without the indexer. If there are any, drain
+// the indexer before removing it from the pool.
 func Needing(v View, indexer peer.ID) []peer.ID { return plan.Needing(v, indexer) }
 
-// Surplus returns the releases that remove what holders keep although others have enough
-// whole copies. An operator has to request them.
+// Surplus returns the steps that release content from holders when other indexers have enough complete replicas of it.
+// The assigner executes them only at an operator's request.
 func Surplus(v View) []Step { return plan.Surplus(v) }
 
-// Explain is Plan for one publisher, in words.
+// Explain returns the part of the plan for v that concerns one publisher, with the reasons.
 func Explain(v View, p peer.ID) Explanation { return operators.Explain(v, p) }
 
-// What the API shows of the pool.
+// API types that describe the pool.
 type (
-	// PoolPage is the answer of GET /signpost/v1/pool. Frontends read from it which
-	// indexers to ask.
+	// PoolPage is the response to GET /signpost/v1/pool. Frontends use it to learn which indexers to query.
 	PoolPage = pages.PoolPage
 	// Member is one indexer of the pool.
 	Member = pages.Member
@@ -87,83 +85,82 @@ type (
 	Peer = assigners.Assigner
 	// Frontend is one frontend that reports to the assigner.
 	Frontend = frontends.Frontend
-	// MeasuredIndexer is one indexer as one frontend has measured it.
+	// MeasuredIndexer holds one frontend's measurements of one indexer.
 	MeasuredIndexer = frontends.Indexer
 	// Placement is one row of GET /signpost/v1/assignments.
 	Placement = pages.Placement
-	// Explanation says which indexers have a publisher, why, and what the assigner does
-	// next.
+	// Explanation describes which indexers have a publisher, why, and what the assigner will do next.
 	Explanation = operators.Explanation
-	// Place is what one indexer is to a publisher.
+	// Place describes one indexer's role and progress for a publisher.
 	Place = operators.Place
-	// Refusal says that an indexer refused a publisher, or a step for it.
+	// Refusal records that an indexer rejected a step for a publisher.
 	Refusal = pool.Refusal
-	// PlanPage is the answer of GET /signpost/v1/pool/plan: what the assigner would do now.
+	// PlanPage is the response to GET /signpost/v1/pool/plan. It lists the steps that the assigner would take now.
 	PlanPage = operators.PlanPage
-	// PlannedStep is a Step as the API shows it.
+	// PlannedStep is the API representation of a Step.
 	PlannedStep = operators.PlannedStep
-	// State is what an indexer is doing, or how an assignment stands.
+	// State is the state of an indexer or of an assignment.
 	State = events.State
 )
 
 const (
-	StateActive     = pool.StateActive     // takes publishers
-	StateFrozen     = pool.StateFrozen     // keeps what it has, takes nothing new
-	StateResting    = pool.StateResting    // held, to be restarted: it keeps its publishers
-	StateStandby    = pool.StateStandby    // takes publishers when no other can
-	StateDown       = pool.StateDown       // was read, or is known from a pool map, and the last look failed
-	StateCrashing   = pool.StateCrashing   // restarts again and again: it gets nothing to do
-	StateUnknown    = pool.StateUnknown    // never read: it is joining, or cannot be reached
-	StateLost       = pool.StateLost       // down, or crashing, for longer than the grace: its publishers go elsewhere
-	StateDraining   = pool.StateDraining   // everything moves off it
-	StateDrained    = pool.StateDrained    // it has no roles, and its store has no content
-	StateStandalone = pool.StateStandalone // it was started without --assigned-only
-	StateRefusing   = pool.StateRefusing   // it answers 401 or 403
+	StateActive     = pool.StateActive     // accepts publishers
+	StateFrozen     = pool.StateFrozen     // keeps its content, but ingests no new content
+	StateResting    = pool.StateResting    // frozen for a restart; keeps its publishers
+	StateStandby    = pool.StateStandby    // accepts publishers only when no other indexer can
+	StateDown       = pool.StateDown       // known from an earlier poll or a pool map, but the last poll failed
+	StateCrashing   = pool.StateCrashing   // in a crash loop; gets no steps
+	StateUnknown    = pool.StateUnknown    // never polled successfully: joining or unreachable
+	StateLost       = pool.StateLost       // down or crashing beyond the grace period; publishers are reassigned
+	StateDraining   = pool.StateDraining   // its publishers and content are moving to other indexers
+	StateDrained    = pool.StateDrained    // has no roles and no content
+	StateStandalone = pool.StateStandalone // started without --assigned-only
+	StateRefusing   = pool.StateRefusing   // responds with 401 or 403
 	StatePending    = pool.StatePending    // an assignment that the indexer does not list yet
-	StateJoining    = pool.StateJoining    // only in its history: it was never read
-	StateRemoved    = pool.StateRemoved    // only in its history: it left the pool
+	StateJoining    = pool.StateJoining    // only in events: never polled successfully
+	StateRemoved    = pool.StateRemoved    // only in events: left the pool
 )
 
-// What operators ask for.
+// Operator commands and intents.
 type (
-	// Done is the answer to an action.
+	// Done is the response to a command.
 	Done = operators.Done
-	// IntentsPage is the answer of GET /signpost/v1/intents.
+	// IntentsPage is the response to GET /signpost/v1/intents.
 	IntentsPage = operators.IntentsPage
-	// Intents are the operator's requests: the state that the pool should have.
+	// Intents is the state that operators have requested for the pool.
 	Intents = intents.Intents
-	// Removal is a member that is left out of the pool, by its admin URL, its ID or both.
+	// Removal excludes a member from the pool. It identifies the member by admin URL, peer ID or both.
 	Removal = intents.Removal
-	// Drain is an indexer that the assigner empties.
+	// Drain is a request to move all publishers and content off an indexer.
 	Drain = intents.Drain
-	// Copies is the replication of one publisher, from 1 to 64.
+	// Copies sets the number of replicas for one publisher, from 1 to 64.
 	Copies = intents.Copies
-	// Pin binds a publisher to indexers, 1 to 64.
+	// Pin restricts a publisher to between 1 and 64 indexers.
 	Pin = intents.Pin
-	// Name is what operators call a publisher.
+	// Name is a publisher's display name.
 	Name = intents.Name
-	// Policy says which publishers the pool takes: all except the listed ones or, with
-	// Deny, only the listed ones.
+	// Policy determines which publishers the pool accepts: all except those in Except or, if Deny is true, only those
+	// in Except.
 	Policy = intents.Policy
-	// Exemption is an indexer that the operator wants to keep.
+	// Exemption marks an indexer that the assigner should never suggest removing.
 	Exemption = intents.Exemption
-	// Proposal is an operator request that waits until a second operator confirms it.
+	// Proposal is a command that awaits a second operator's approval.
 	Proposal = intents.Proposal
-	// Wish says when, why and by whom an operator request was made.
+	// Wish records when, by whom and why an intent was requested.
 	Wish = intents.Wish
 )
 
-// What happens in a pool.
+// The event log.
 type (
 	// Event is an operator request, a step, or a change of an indexer's state.
 	Event = events.Event
-	// EventQuery says which events are wanted.
+	// EventQuery selects events.
 	EventQuery = events.Query
-	// EventPage is the answer of GET /signpost/v1/events.
+	// EventPage is the response to GET /signpost/v1/events.
 	EventPage = operators.EventPage
 )
 
-// Kinds of events. Steps have the kind of the step, and steps of tasks that of the task.
+// Kinds of events. The event for a plan step has the step's kind, and the event for a task step has the task's kind.
 const (
 	EventOperator = operators.EventOperator
 	EventOverride = operators.EventOverride
@@ -174,23 +171,24 @@ const (
 	EventReindex  = string(TaskReindex)
 )
 
-// Long work on several indexers.
+// Long-running tasks.
 type (
-	// Task is long work on several indexers, step by step.
+	// Task is a long-running operation with one step per indexer.
 	Task = operators.Task
 	// TaskStep is one indexer's part of a task.
 	TaskStep = operators.TaskStep
-	// TasksPage is the answer of GET /signpost/v1/pool/tasks.
+	// TasksPage is the response to GET /signpost/v1/pool/tasks.
 	TasksPage = operators.TasksPage
-	// UpgradeSettings say how careful an upgrade is.
+	// UpgradeSettings holds the safety limits of a rolling upgrade.
 	UpgradeSettings = operators.UpgradeSettings
-	// ReindexSettings are those of a re-index.
+	// ReindexSettings configures a re-index.
 	ReindexSettings = operators.ReindexSettings
-	// TaskKind is what a task is about.
+	// TaskKind is the type of a task.
 	TaskKind = operators.TaskKind
-	// TaskState is how a task stands.
+	// TaskState is the state of a task.
 	TaskState = operators.TaskState
-	// StepState is how far a step of a task is. An upgrade's goes down the list.
+	// StepState is the state of a task step. A successful upgrade step goes through pending, ready, away, thawing and
+	// done.
 	StepState = operators.StepState
 )
 
@@ -225,7 +223,7 @@ const (
 	DefaultDownFor    = operators.DefaultDownFor
 	DefaultBackWithin = operators.DefaultBackWithin
 
-	// What becomes of a command that restarts an indexer.
+	// Results that a client reports for the command that restarts an indexer.
 	CommandBegun  = operators.CommandBegun
 	CommandFailed = operators.CommandFailed
 	CommandLost   = operators.CommandLost

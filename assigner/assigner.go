@@ -43,54 +43,52 @@ const (
 	DefaultMoves        = 600
 )
 
-// Config of an assigner.
+// Config configures an assigner.
 type Config struct {
 	// Key is the assigner's identity, shown on the pool page. It may be nil.
 	Key crypto.PrivKey
-	// Listener is where announces and the read-only pages are served. Run
-	// closes it.
+	// Listener serves announces and the read-only pages. Run closes it.
 	Listener net.Listener
-	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, they use the listener's port at the
-	// address from which the assigner connects to the indexers. Frontends can discover only an assigner that has a Key.
+	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, they use the listener's port at
+	// the address from which the assigner connects to the indexers. Frontends can discover only an assigner that has a
+	// Key.
 	AdvertiseURL string
 	// Gossip receives announces in addition to Listener. It may be nil. The caller
 	// closes it after Run has returned.
 	Gossip *gossip.Node
-	// The caller closes Draining some time before the context of Run ends. Clients are then
-	// asked to close their connections. Nil: they are not asked.
+	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
+	// context, clients are asked to close their connections.
 	Draining <-chan struct{}
-	// Members are the pool, at least one, unless Operating names a pool file, which adds others.
+	// Members lists the indexers of the pool. It may be empty only if Operating names a pool file, whose members are
+	// added to these.
 	Members []admin.PoolMember
-	// Operating has the operator's API and files.
+	// Operating configures the operator API and the assigner's files.
 	Operating Operating
-	// Replication is how many active indexers each publisher gets, at least 1.
+	// Replication is the number of owners that each publisher gets. It must be at least 1.
 	Replication int
-	// PollInterval is the time between two looks at one indexer; 0 means
-	// DefaultPollInterval.
+	// PollInterval is the interval between polls of each indexer. Zero means DefaultPollInterval.
 	PollInterval time.Duration
-	// CallTimeout bounds each look, step and forward; 0 means
-	// DefaultCallTimeout. More than 30 seconds without the beginning of an
-	// answer are never waited for ([api.NewHTTPClient]).
+	// CallTimeout is the timeout for each poll, step and forwarded announce. Zero means DefaultCallTimeout. Regardless
+	// of this value, response headers must arrive within 30 seconds (see [api.NewHTTPClient]).
 	CallTimeout time.Duration
-	// Grace is how long an indexer that does not answer keeps its publishers. For as
-	// long, an indexer that was never read delays new assignments. 0 means
-	// DefaultGrace.
+	// Grace is how long an unresponsive indexer keeps its publishers. It is also how long an indexer that has never
+	// responded delays new assignments. Zero means DefaultGrace.
 	Grace time.Duration
-	// Moves is how many publishers an hour the assigner moves to balance load; 0 means
-	// DefaultMoves, negative none.
+	// Moves is the maximum number of publishers per hour that are moved to balance load. Zero means DefaultMoves, and a
+	// negative value disables rebalancing.
 	Moves int
 	// ReadToken returns the admin token in a member's TokenFile. It is needed
 	// only if a member has one, and is called by Open and SetPool.
 	ReadToken func(file string) (string, error)
-	// Announces says where announces are kept and forwarded.
+	// Announces configures how announces are stored and forwarded.
 	Announces AnnounceConfig
 	// Logger may be nil.
 	Logger *slog.Logger
-	// Registerer gets the metrics; it may be nil.
+	// Registerer is where the metrics are registered. It may be nil.
 	Registerer prometheus.Registerer
 }
 
-// Validate says what is wrong with the configuration, if anything.
+// Validate returns an error if the configuration is invalid.
 func (c Config) Validate() error {
 	switch {
 	case c.Listener == nil:
@@ -112,20 +110,20 @@ func (c Config) Validate() error {
 	return roster.Validate(c.Members)
 }
 
-// Assigner is one assigner. It is safe for concurrent use.
+// Assigner assigns publishers to the indexers of a pool and forwards their announces. It is safe for concurrent use.
 type Assigner struct {
 	cfg             Config
 	id              peer.ID
 	pool            *pool.Pool
 	http            *http.Client
-	outside         *http.Client // for announces beyond the pool
+	outside         *http.Client // for receivers outside the pool
 	links           links
-	standby         *announces.Standby // nil: it stands by for no other
+	standby         *announces.Standby // nil unless this assigner is a standby
 	announces       *announces.Table
 	announceMetrics *announces.Metrics
 	intents         *intents.Store
 	events          *events.Log
-	covered         memo.Last[struct{}, []byte] // the answer of coverage
+	covered         memo.Last[struct{}, []byte] // cached coverage response
 	board           *health.Board
 	pages           *pages.Pages
 	operators       *operators.Operators
@@ -134,23 +132,23 @@ type Assigner struct {
 	peers           peers
 }
 
-// links are the ways out of the assigner, which tests replace.
+// links holds the assigner's network and disk dependencies. Tests replace them.
 type links struct {
 	connect func(m admin.PoolMember, token string) (pool.Client, error)
 	send    func(ctx context.Context, ingestURL string, a message.Announce) error
-	forward func(ctx context.Context, baseURL string, a message.Announce) error // beyond the pool
+	forward func(ctx context.Context, baseURL string, a message.Announce) error // outside the pool
 	probe   func(ctx context.Context, ingestURL string, a message.Announce) ([]byte, error)
 	healthy func(ctx context.Context, baseURL string) error
-	journal announces.JournalConfig // without Dir
+	journal announces.JournalConfig // its Dir is ignored
 	// closeIdle closes the idle connections to members. It may be nil.
 	closeIdle func()
 }
 
-// Open makes an assigner. It calls no indexer yet; Run does.
+// Open creates an assigner. It makes no calls to indexers until Run is called.
 func Open(cfg Config) (*Assigner, error) {
 	hc, outside := clients.Member(), clients.Outside()
 	untimed := *hc
-	untimed.Timeout = 0 // a context bounds each announce; Timeout would cost two goroutines for each
+	untimed.Timeout = 0 // each announce has a context deadline; Timeout would add two goroutines per call
 	sender := message.NewSender(&untimed)
 	a, err := open(cfg, links{
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
@@ -239,18 +237,19 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Health has the conditions of the pool that need attention.
+// Health returns the board that reports the pool's health conditions.
 func (a *Assigner) Health() *health.Board { return a.board }
 
-// URL is where the assigner serves, without a path.
+// URL returns the base URL of Config.Listener.
 func (a *Assigner) URL() string { return "http://" + a.cfg.Listener.Addr().String() }
 
-// SetPool replaces the members of the pool file. A member is identified by its admin
-// URL. A member that stays gets its new settings, and its token is read again. A new member
-// delays new assignments until it has been read, as at start. The assigner forgets a
-// member that is gone, with its assignments; publishers with a kept announce then go
-// to other indexers. Members that the operator added or removed stay so. After an
-// error the pool is as before.
+// SetPool replaces the members from the pool file. Members are identified by their admin URL. After an error, the pool
+// is unchanged.
+//
+// An existing member gets its new settings, and its token is read again. As at startup, a new member delays new
+// assignments until it has been polled. The publishers of a member that is no longer listed are assigned to other
+// indexers, if the assigner has an announce from them or keeps the member as lost. Additions and removals that
+// operators have made remain in effect.
 func (a *Assigner) SetPool(members []admin.PoolMember) error {
 	if err := roster.Validate(members); err != nil {
 		return err
@@ -260,7 +259,7 @@ func (a *Assigner) SetPool(members []admin.PoolMember) error {
 
 // apply replaces the members of the pool, and closes idle connections, which may lead to former members.
 func (a *Assigner) apply(members []admin.PoolMember) error {
-	if len(members) > 0 { // names may have no address yet
+	if len(members) > 0 { // DNS names may not have resolved yet
 		if err := roster.Validate(members); err != nil {
 			return err
 		}
@@ -294,8 +293,8 @@ func (a *Assigner) connect(m admin.PoolMember) (pool.Client, error) {
 	return a.links.connect(m, token)
 }
 
-// Run serves, listens and assigns until ctx ends or the listener or gossip
-// fails. When it returns, all it started has ended. It may be called once.
+// Run runs the assigner until ctx is canceled or a listener or gossip fails. It returns after all of its goroutines
+// have exited. It must be called at most once.
 func (a *Assigner) Run(ctx context.Context) error {
 	a.pool.Begin()
 	defer a.Close()
@@ -323,11 +322,11 @@ func (a *Assigner) Run(ctx context.Context) error {
 // Close releases the files and listeners of an assigner that was never run. After Run
 // it does nothing.
 func (a *Assigner) Close() {
-	_ = a.cfg.Listener.Close() // Run has closed it already, or no client waits on it
+	_ = a.cfg.Listener.Close() // it may be closed already; no client depends on the result
 	if ln := a.cfg.Operating.Admin; ln != nil {
-		_ = ln.Close() // as the other
+		_ = ln.Close() // likewise
 	}
-	if a.announces != nil { // else Open failed
+	if a.announces != nil { // nil if Open failed
 		a.announces.Close()
 	}
 	if a.http != nil {

@@ -14,18 +14,16 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// maxAnswer bounds an answer of an assigner: assignments take about 200 bytes
-// each.
+// maxAnswer limits the size of an assigner's response. Each assignment takes about 200 bytes.
 const maxAnswer = 64 << 20
 
-// Client calls an assigner's operator API. It is safe for concurrent use. Its errors
-// match the sentinels of package admin. An answer other than success is also an
-// *api.StatusError. Callers name indexers by peer ID or admin URL.
+// Client calls an assigner's operator API. It is safe for concurrent use. Its errors match the sentinel errors of
+// package admin, and an HTTP error response is also an *api.StatusError. Methods identify an indexer by its peer ID or
+// admin URL.
 type Client struct{ server *fetch.Server }
 
-// NewClient returns a client of the admin listener at baseURL, for example
-// "http://127.0.0.1:3004". With hc nil it gets a connection pool of its own. token
-// is sent if it is not empty.
+// NewClient returns a client for the admin listener at baseURL, for example "http://127.0.0.1:3004". If hc is nil, the
+// client uses its own connection pool. If token is not empty, it is sent with each request.
 func NewClient(baseURL string, hc *http.Client, token string) (*Client, error) {
 	s, err := fetch.At(baseURL, hc, token)
 	if err != nil {
@@ -35,7 +33,7 @@ func NewClient(baseURL string, hc *http.Client, token string) (*Client, error) {
 	return &Client{s}, nil
 }
 
-// String is the base URL, without a password.
+// String returns the base URL without its password.
 func (c *Client) String() string { return c.server.String() }
 
 // Pool returns the members of the pool.
@@ -48,7 +46,7 @@ func (c *Client) Assignments(ctx context.Context) ([]Placement, error) {
 	return get[[]Placement](ctx, c, AssignmentsPath, nil)
 }
 
-// Intents returns the operator's requests.
+// Intents returns the operators' intents.
 func (c *Client) Intents(ctx context.Context) (IntentsPage, error) {
 	return get[IntentsPage](ctx, c, IntentsPath, nil)
 }
@@ -72,25 +70,24 @@ func (c *Client) Plan(ctx context.Context) (PlanPage, error) {
 	return get[PlanPage](ctx, c, operators.PlanPath, nil)
 }
 
-// Advice returns which indexer the pool could do without, and what its drain would cost.
+// Advice returns an indexer that could be removed from the pool, and the cost of draining it.
 func (c *Client) Advice(ctx context.Context) (Advice, error) {
 	return get[Advice](ctx, c, operators.AdvicePath, nil)
 }
 
-// SetExempt says whether an indexer is left out of Advice.
+// SetExempt sets whether an indexer is excluded from Advice.
 func (c *Client) SetExempt(ctx context.Context, indexer string, exempt bool, w Wish) (Done, error) {
 	method := map[bool]string{true: http.MethodPut, false: http.MethodDelete}[exempt]
 	return c.do(ctx, method, operators.AdvicePath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
-// Explain returns which indexers have a publisher, and why; ErrNotFound if none has
-// it.
+// Explain describes which indexers have a publisher, and why. It returns admin.ErrNotFound for an unknown publisher.
 func (c *Client) Explain(ctx context.Context, publisher peer.ID) (Explanation, error) {
 	return get[Explanation](ctx, c, operators.ExplainPath, neturl.Values{"publisher": {publisher.String()}})
 }
 
-// Clean releases what holders keep in addition to the copies wished. With dryRun it
-// only reports that.
+// Clean releases the content that holders store beyond the configured number of replicas. With dryRun, it only reports
+// what would be released.
 func (c *Client) Clean(ctx context.Context, dryRun bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.CleanPath, w, withFlag(neturl.Values{}, "dry-run", dryRun), nil)
 }
@@ -100,20 +97,19 @@ func (c *Client) Add(ctx context.Context, l admin.PoolLine, w Wish) (Done, error
 	return c.do(ctx, http.MethodPost, operators.MembersPath, w, neturl.Values{}, fetch.Text(l.String()))
 }
 
-// Remove takes an indexer out of the pool, or the members of a name that was
-// added; with dryRun it only says whether that would be done. ErrRefused if it
-// would do harm.
+// Remove removes an indexer from the pool, or all members of a DNS name that was added. It returns admin.ErrRefused if
+// the removal is unsafe. With dryRun, it only checks whether the removal would succeed.
 func (c *Client) Remove(ctx context.Context, indexer string, dryRun bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodDelete, operators.MembersPath, w, withFlag(neturl.Values{"indexer": {indexer}}, "dry-run", dryRun), nil)
 }
 
-// Tasks returns the tasks under way, and past upgrades and re-indexes.
+// Tasks returns the running tasks, and past upgrades and re-indexes.
 func (c *Client) Tasks(ctx context.Context) (TasksPage, error) {
 	return get[TasksPage](ctx, c, operators.TasksPath, nil)
 }
 
-// Upgrade begins an upgrade of some indexers, or of all. ErrRefused if one is under
-// way.
+// Upgrade starts a rolling upgrade of the given indexers, or of all if the list is empty. It returns admin.ErrRefused
+// if another upgrade or re-index is unfinished.
 func (c *Client) Upgrade(ctx context.Context, s UpgradeSettings, indexers []string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPost, operators.TasksPath, w, neturl.Values{
 		"max-down": {s.MaxDown}, "min-copies": {strconv.Itoa(s.MinCopies)}, "down-for": {s.DownFor.String()},
@@ -121,8 +117,8 @@ func (c *Client) Upgrade(ctx context.Context, s UpgradeSettings, indexers []stri
 	}, nil)
 }
 
-// Reindex begins a re-index of some indexers, or of those that say that they have
-// lost postings. ErrRefused if a task is under way.
+// Reindex starts a re-index of the given indexers or, if the list is empty, of those that report lost postings. It
+// returns admin.ErrRefused if another upgrade or re-index is unfinished.
 func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPost, operators.TasksPath, w, neturl.Values{
 		"kind": {string(TaskReindex)}, "back-within": {s.BackWithin.String()}, "mark-whole": {strconv.FormatBool(s.MarkWhole)},
@@ -130,21 +126,20 @@ func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []stri
 	}, nil)
 }
 
-// ChangeTask makes a task "pause", "resume" or "end", or the step of one indexer
-// "retry" or "skip". An empty indexer means the current step.
+// ChangeTask changes a task. do is "pause", "resume" or "end" for the whole task, or "retry" or "skip" for the step of
+// one indexer. An empty indexer selects the current step.
 func (c *Client) ChangeTask(ctx context.Context, id, do, indexer string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.TasksPath, w, neturl.Values{"id": {id}, "do": {do}, "indexer": {indexer}}, nil)
 }
 
-// Command reports on the command that restarts an indexer: CommandBegun before it
-// runs, or CommandFailed with the reason. ErrRefused if the indexer must not be
-// restarted now.
+// Command reports the status of the command that restarts an indexer. result is CommandBegun before it runs, or
+// CommandFailed with the reason in text. Command returns admin.ErrRefused if the indexer must not be restarted now.
 func (c *Client) Command(ctx context.Context, id, indexer, result, text string) error {
 	_, err := c.do(ctx, http.MethodPut, operators.TasksPath, Wish{}, neturl.Values{"id": {id}, "do": {"command"}, "indexer": {indexer}, "result": {result}, "text": {text}}, "")
 	return err
 }
 
-// Drain moves an indexer's publishers to others. Undrain ends that.
+// Drain starts moving an indexer's publishers to other indexers. Undrain cancels it.
 func (c *Client) Drain(ctx context.Context, indexer string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.DrainPath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
@@ -154,34 +149,34 @@ func (c *Client) Undrain(ctx context.Context, indexer string, w Wish) (Done, err
 	return c.do(ctx, http.MethodDelete, operators.DrainPath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
-// Freeze makes an indexer take no new content.
+// Freeze stops an indexer from ingesting new content.
 func (c *Client) Freeze(ctx context.Context, indexer string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.FreezePath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
-// Unfreeze makes an indexer take content again; ErrDiskFull if it would freeze again
-// at once.
+// Unfreeze makes an indexer resume ingesting. It returns admin.ErrDiskFull if the indexer would immediately freeze
+// again.
 func (c *Client) Unfreeze(ctx context.Context, indexer string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.UnfreezePath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
-// SetReplication gives a publisher a replication of its own; 0 takes it away.
+// SetReplication overrides the number of replicas for a publisher. A value of 0 restores the default.
 func (c *Client) SetReplication(ctx context.Context, publisher peer.ID, copies int, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.ReplicationPath, w, neturl.Values{"publisher": {publisher.String()}, "copies": {strconv.Itoa(copies)}}, nil)
 }
 
-// Pin binds a publisher to indexers; none frees it.
+// Pin pins a publisher to indexers. An empty list unpins it.
 func (c *Client) Pin(ctx context.Context, publisher peer.ID, indexers []string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{"publisher": {publisher.String()}, "indexer": {strings.Join(indexers, ",")}}, nil)
 }
 
-// Move binds a publisher to the indexers it has now, with to in the place of from.
+// Move moves one replica of a publisher between two indexers, and pins the publisher to the resulting set of indexers.
 func (c *Client) Move(ctx context.Context, publisher peer.ID, from, to string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{"publisher": {publisher.String()}, "from": {from}, "indexer": {to}}, nil)
 }
 
-// SetAllowed says whether the pool takes a publisher. An empty publisher means all,
-// without exceptions.
+// SetAllowed allows or denies a publisher. An empty publisher sets the policy for all publishers and clears the
+// exceptions.
 func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool, w Wish) (Done, error) {
 	who := operators.AllPublishers
 	if publisher != "" {
@@ -190,23 +185,23 @@ func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool
 	return c.do(ctx, http.MethodPut, operators.PolicyPath, w, neturl.Values{map[bool]string{true: "allow", false: "deny"}[allowed]: {who}}, nil)
 }
 
-// SetName says what pages and lists call a publisher; an empty name takes that back.
+// SetName sets a publisher's display name. An empty name deletes it.
 func (c *Client) SetName(ctx context.Context, publisher peer.ID, name string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.NamePath, w, neturl.Values{"publisher": {publisher.String()}, "name": {name}}, nil)
 }
 
-// SetRebalance says whether the assigner moves publishers to balance load.
+// SetRebalance sets whether the assigner moves publishers to balance load.
 func (c *Client) SetRebalance(ctx context.Context, on bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.RebalancePath, w, neturl.Values{"on": {strconv.FormatBool(on)}}, nil)
 }
 
-// Confirm has a request carried out that waits for a second operator. With override it
-// may be the caller's own, and w needs a reason.
+// Confirm approves and executes a proposal. With override, the proposal may be the caller's own, and w must have a
+// reason.
 func (c *Client) Confirm(ctx context.Context, proposal string, override bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.ProposalsPath, w, withFlag(neturl.Values{"id": {proposal}}, "override", override), nil)
 }
 
-// Withdraw forgets a request that waits for a second operator.
+// Withdraw deletes a proposal without executing it.
 func (c *Client) Withdraw(ctx context.Context, proposal string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodDelete, operators.ProposalsPath, w, neturl.Values{"id": {proposal}}, nil)
 }

@@ -1,57 +1,53 @@
-// Package assigner is the assigner. It takes announces for a pool of indexers, and
-// forwards each to the indexers that have the publisher. It decides which indexer owns
-// which publisher, and gives the publishers of frozen indexers new owners.
+// Package assigner implements the daemon that distributes publishers across a pool of indexers. It receives announces
+// and forwards each to the indexers that have the publisher. It decides which indexers own each publisher, and finds
+// new owners for the publishers of frozen indexers.
 //
 //	announce (HTTP, gossip) ─▶ table: newest per publisher ─▶ one queue per indexer ─▶ indexer /announce
 //	                                   │ wanted publishers
-//	indexers ─looks─▶ facts ─▶ View ─▶ Plan ─▶ steps, one queue per indexer ─▶ indexer /ingest/assign, /ingest/handoff
+//	indexers ─polls─▶ facts ─▶ View ─▶ Plan ─▶ steps, one queue per indexer ─▶ indexer /ingest/assign, /ingest/handoff
 //	                    ▲                        │
-//	                    └──────── look again ◀───┘
+//	                    └──────── poll again ◀───┘
 //
-// The indexers keep the roles, and the assigner reads them from there. After a restart
-// it only makes the owners poll. On disk it keeps operator requests ([Intents]), the
-// progress of upgrades ([Task]) and, if it has a journal, announces that no owner has
-// taken yet.
+// The indexers store their own roles, and the assigner polls them. After a restart, it therefore only has to tell the
+// owners to check their publishers for missed announces. On disk it stores the operators' [Intents], the progress of
+// each [Task] and, if it has a journal, the announces that no owner has accepted yet.
 //
 //	pool file ─┐
 //	DNS ───────┼─▶ roster ─▶ members of the pool
 //	operator ──┴─▶ Intents (a file of requests)
 //
-// The pool page shows all of this
-// ([github.com/signpost-index/signpost/assigner/page]).
+// The pool page ([github.com/signpost-index/signpost/assigner/page]) displays this state.
 //
-// What it promises:
+// # Guarantees
 //
-//   - [Plan] is a pure function. internal/plan/plan.go lists what a plan may do.
-//   - No publisher is assigned twice by mistake. An indexer that has never been read
-//     delays new assignments, for [Config.Grace] at most. An indexer that is down keeps its
-//     publishers. A call whose outcome is unknown counts as done until the indexer
-//     reports otherwise, or for three call time-outs.
-//   - Each indexer has its own goroutines, queues and back-off, all bounded. No lock
-//     is held during a call, so an indexer that hangs delays no other.
-//   - The sender of an announce gets success when an owner has taken it, or when it
-//     is on disk in the journal, and 503 otherwise. The assigner offers the announce
-//     to every indexer that has the publisher, also to frozen ones, until each has
-//     taken it or a newer announce replaces it.
-//   - Kept announces are bounded in number and bytes. Unassigned publishers have a
-//     separate quota, so forged announces cannot displace real ones.
-//   - An upgrade takes an indexer out of service only if others have all its
-//     content. It restarts none twice, and goes on after the assigner was killed
-//     (internal/operators/upgrade.go).
-//   - A standby assigner takes no step and sends nothing while the other assigner
-//     answers and reaches the indexers.
-//   - A command at either assigner applies to the pool. It is stored at the indexers before
-//     it is acknowledged (internal/pool/replicate.go).
+//   - [Plan] is a pure function. internal/plan/plan.go lists the properties of a plan.
+//   - No publisher is assigned twice by mistake. An indexer that has never responded delays new assignments for up to
+//     [Config.Grace], and an indexer that is down keeps its publishers for that long. A call with an unknown outcome is
+//     assumed to have succeeded until the indexer reports otherwise, or for three call timeouts.
+//   - Each indexer has its own bounded goroutines, queues and backoff. No lock is held during a call, so a hung indexer
+//     does not delay the others.
+//   - An announce succeeds once an owner has accepted it or it is durable in the journal. Otherwise the sender gets a
+//     503. The assigner retries delivery to every indexer that has the publisher, including frozen ones, until each has
+//     accepted the announce or a newer one replaces it.
+//   - Stored announces are limited in number and size. Unassigned publishers have a separate quota, so forged announces
+//     cannot displace real ones.
+//   - By default, an upgrade restarts an indexer only if others have all of its content. It restarts no indexer twice,
+//     and resumes after a crash of the assigner (internal/operators/upgrade.go).
+//   - A standby assigner executes no steps and sends no announces to indexers while the primary responds and can reach
+//     the indexers.
+//   - A command at either assigner applies to the whole pool. It is stored at the indexers before it is acknowledged
+//     (internal/pool/replicate.go).
 //
-// Its jobs are packages, and calls go down this list only:
+// Announces are unsigned, so the assigner does not trust them. The indexers verify what they fetch.
 //
-//   - assigner: configuration, HTTP routes, the client, and the names of the API
-//   - internal/pages: what the API and the pool page show
-//   - internal/operators: what operators ask for
-//   - internal/announces: announces on their way to the indexers
-//   - internal/pool: which indexers are in the pool, and what each member has
-//   - internal/plan: which indexer gets which publisher
+// # Packages
 //
-// Announces are unsigned, so the assigner does not believe them. The indexers verify
-// what they fetch.
+// Dependencies between these packages point only down the list:
+//
+//   - assigner: configuration, HTTP routes, the client, and the public API types
+//   - internal/pages: the data for the API and the pool page
+//   - internal/operators: operator commands and tasks
+//   - internal/announces: storage and delivery of announces
+//   - internal/pool: the members, their state, and the execution of steps
+//   - internal/plan: the assignment of publishers to indexers
 package assigner

@@ -26,8 +26,8 @@ func (a *Assigner) shared() bool {
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
-// pending reports whether added members are not in the pool yet. A name that cannot be resolved counts only for the grace
-// period, so that a typing error does not turn misses into 503 for ever.
+// pending reports whether added members are not in the pool yet. An unresolvable DNS name is considered only during the
+// grace period, so that a typo does not turn misses into 503 responses forever.
 func (a *Assigner) pending() bool {
 	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Paths of the read-only pages, and of what is served at the admin listener only. The
-// reference implementation does not have them.
+// Paths of Signpost's own endpoints, which storetheindex does not have. PoolPath and AssignmentsPath are public; the
+// others are served only on the admin listener.
 const (
 	PoolPath        = operators.PoolPath
 	AssignmentsPath = "/signpost/v1/assignments"
@@ -31,11 +31,11 @@ const (
 	EventsPath      = operators.EventsPath
 )
 
-// FrontendHeader carries a frontend's report when it asks for the pool: the port at which it serves lookups, the codes of
-// its health conditions and its measurements, separated by spaces, as in "3000 backend-down".
+// FrontendHeader carries a frontend's report when it asks for the pool: the port at which it serves lookups, the codes
+// of its health conditions and its measurements, separated by spaces, as in "3000 backend-down".
 const FrontendHeader = frontends.Header
 
-// handler serves announces, the health text and the read-only pages.
+// handler returns the public handler, which serves announces, /health and the read-only pages.
 func (a *Assigner) handler() http.Handler {
 	mux := http.NewServeMux()
 	announce := noOptions(message.NewProbingHandler(a.announces.Accept, a.announces.Probe))
@@ -91,8 +91,7 @@ func (a *Assigner) servePool(w http.ResponseWriter, r *http.Request, operate boo
 	}
 }
 
-// noOptions answers OPTIONS as any wrong method, which is what the reference's
-// assigner does, unlike its indexer.
+// noOptions rejects OPTIONS requests with 405, as storetheindex's assigner does (its indexer accepts them).
 func noOptions(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodOptions {
@@ -140,16 +139,16 @@ func (a *Assigner) operatorHandler() http.Handler {
 	})
 }
 
-// PoolCoverage is the answer of the assigner's GET /signpost/v1/coverage: which part
-// of which chain each indexer has, as far as the assigner knows.
+// PoolCoverage is the assigner's response to GET /signpost/v1/coverage. It lists the parts of each chain that each
+// indexer is known to have.
 type PoolCoverage struct {
 	// Version changes whenever a role, a range or a member does.
 	Version uint64
-	Members []CoveredMember // in the order of the pool
+	Members []CoveredMember // in pool order
 }
 
-// CoveredMember is one indexer. It has no roles if the assigner never read it and no
-// pool map names it, and no ranges if it has no roles API. At a former address it has no roles.
+// CoveredMember is the coverage of one indexer. It has no roles if the assigner has never polled it and no pool map
+// lists it, or if the indexer has moved to another address. It has no ranges if it has no roles API.
 type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
@@ -158,29 +157,30 @@ type CoveredMember struct {
 	// indexer does not report ranges.
 	Known bool
 	Plain bool `json:",omitzero"`
-	// AsOf is when the indexer last reported this; zero if only a pool map did, unless the indexer is held.
+	// AsOf is when the indexer last reported this state. It is zero if the state comes only from a pool map, unless the
+	// indexer is in a maintenance hold.
 	AsOf time.Time `json:",omitzero"`
-	// Frozen is true if the indexer was frozen at AsOf. It stays so for at least
-	// HeldSeconds from then, whether it answers or not.
+	// Frozen is true if the indexer was frozen at AsOf. It stays frozen for at least HeldSeconds after that, whether or
+	// not it responds.
 	Frozen      bool    `json:",omitzero"`
 	HeldSeconds float64 `json:",omitzero"`
-	// Replicas is that of admin.Coverage.
+	// Replicas has the same meaning as in admin.Coverage.
 	Replicas   int `json:",omitzero"`
 	Publishers []admin.CoveredPublisher
 }
 
-// coverage is what the assigner knows of the members' parts of chains.
+// coverage returns the current coverage of all members.
 func (a *Assigner) coverage(now time.Time) PoolCoverage {
 	c := PoolCoverage{Version: a.pool.Version(), Members: []CoveredMember{}}
 	for _, s := range a.pool.Members(now) {
 		m := CoveredMember{Find: s.Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
-		if s.Moved != "" { // frontends do without this address once they ask the newer one
+		if s.Moved != "" { // frontends can ignore this address once they query the new one
 			m.ID, m.Known, m.AsOf = s.Moved, true, cmp.Or(s.ReadAt, s.Failing)
-		} else if !s.Expected.IsZero() { // nothing more is missing than with that indexer
+		} else if !s.Expected.IsZero() { // treat it as the restarting indexer that it is assumed to be
 			m.Known, m.Frozen, m.AsOf, m.HeldSeconds = true, true, now, s.Expected.Sub(now).Seconds()
 		}
 		if f := s.Facts; f != nil {
-			if s.Hinted && now.Before(f.HeldUntil) { // it has taken nothing since the map was made
+			if s.Hinted && now.Before(f.HeldUntil) { // it has ingested nothing since the map was written
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
@@ -191,9 +191,9 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
 			}
 			if m.HeldSeconds == 0 && f.Node.FrozenBy == admin.FrozenByMaintenance {
-				m.Frozen = false // it takes content again at any moment
+				m.Frozen = false // the hold has ended, so it may resume at any moment
 			}
-			if s.LostDisk { // it gets nothing more, so whole copies of others replace it
+			if s.LostDisk { // it will never ingest again, so complete replicas elsewhere can replace it
 				m.Frozen, m.HeldSeconds, m.AsOf = true, admin.MaxHold.Seconds(), now
 			}
 			for _, r := range f.Roles {
@@ -214,8 +214,8 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 	return c
 }
 
-// coverageAge is how long an answer serves: any client may ask, and in a large pool it
-// takes megabytes.
+// coverageAge is how long a coverage response is cached. The endpoint is public, and the response for a large pool has
+// several megabytes.
 const coverageAge = time.Second
 
 func (a *Assigner) serveCoverage(w http.ResponseWriter, r *http.Request) {
@@ -224,7 +224,7 @@ func (a *Assigner) serveCoverage(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	api.JSONBytes(w, http.StatusOK, a.covered.Get(struct{}{}, func(now time.Time) []byte {
-		b, _ := json.Marshal(a.coverage(now)) // it has nothing that JSON lacks
+		b, _ := json.Marshal(a.coverage(now)) // cannot fail for these types
 		return b
 	}))
 }

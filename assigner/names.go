@@ -12,8 +12,7 @@ import (
 // such as a frontend. It is not safe for concurrent use.
 type Names struct{ known members.Names }
 
-// NewNames returns Names that ask the DNS server at addr, host:port. With an empty
-// addr they ask those of the system.
+// NewNames returns a Names that queries the DNS server at addr (host:port), or the system's resolver if addr is empty.
 func NewNames(addr string) (*Names, error) {
 	ask, err := members.NewResolver(addr)
 	if err != nil {
@@ -22,11 +21,10 @@ func NewNames(addr string) (*Names, error) {
 	return &Names{members.Names{Ask: ask, Note: func(string, error) {}}}, nil
 }
 
-// Members returns the members that the lines name: one for a line with URLs, and one
-// for each address of a host name. Lookups take five seconds at most. If a lookup
-// fails, its error is in errs by its name, and the addresses stay as they were. An
-// address that has vanished is left out after keep. All names together have at most
-// 1,000 addresses.
+// Members returns the members that the lines describe: one for each line with URLs, and one for each address of a host
+// name. DNS lookups take at most five seconds. If one fails, errs has its error under the host name, and that name
+// keeps its previous addresses. An address that disappears from DNS is dropped after the duration keep. There are at
+// most 1,000 addresses in total.
 func (n *Names) Members(ctx context.Context, lines []admin.PoolLine, keep time.Duration) (found []admin.PoolMember, errs map[string]error) {
 	n.known.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < keep }
 	errs = n.known.LookUp(ctx, lines)

@@ -21,31 +21,27 @@ import (
 	"github.com/signpost-index/signpost/internal/members"
 )
 
-// Operating has the operator's API, and the files in which the assigner keeps operator
-// requests. The zero value has neither.
+// Operating configures the operator API and the files in which the assigner stores its state. The zero value disables
+// both.
 type Operating struct {
-	// Admin is the listener of the operator's API; Run closes it. Access decides which
-	// requests the API accepts.
+	// Admin is the listener for the operator API. Run closes it. Access controls which requests the API accepts.
 	Admin  net.Listener
 	Access admin.Access
-	// PoolFile has the members, besides Config.Members; Open reads it and Run
-	// follows it.
+	// PoolFile lists members in addition to Config.Members. Open reads it, and Run applies later changes.
 	PoolFile string
-	// Resolver is the DNS server, host:port, that is asked for the names in the
-	// pool; empty: those of the system.
+	// Resolver is the DNS server (host:port) for the names in the pool. If it is empty, the system's resolver is used.
 	Resolver string
-	// IntentsFile keeps the operator's requests. Files beside it have the tasks, and the
-	// charts of the pool page. If it is empty, all that ends with the process.
+	// IntentsFile stores the operators' intents. Tasks and the charts of the pool page are stored in files next to it.
+	// If it is empty, the assigner keeps them in memory instead.
 	IntentsFile string
-	// EventsFile gets a line of JSON for each event; empty: none.
+	// EventsFile, if not empty, receives one line of JSON per event.
 	EventsFile string
-	// SecondApproval has drains, removals, changes of policy and upgrades wait until
-	// another operator confirms them. It needs two operators with names in
-	// Access.Callers.
+	// SecondApproval makes drains, removals, policy changes and upgrades wait until another operator confirms them. It
+	// requires two named operators in Access.Callers.
 	SecondApproval bool
 }
 
-// openFiles opens what outlives the process, announces left out.
+// openFiles opens the persistent state, except for the announce journal.
 func (a *Assigner) openFiles() (err error) {
 	cfg := a.cfg.Operating
 	a.intents, err = intents.OpenConfig(intents.Config{
@@ -61,7 +57,7 @@ func (a *Assigner) openFiles() (err error) {
 	return err
 }
 
-// checkMember returns an error if the line has URLs that no member may have.
+// checkMember returns an error if the line's URLs are not valid for a member.
 func checkMember(l admin.PoolLine) error {
 	if l.Name() != "" {
 		return nil
@@ -69,7 +65,7 @@ func checkMember(l admin.PoolLine) error {
 	return roster.Validate([]admin.PoolMember{l.PoolMember})
 }
 
-// beside is a file beside that of the requests; empty if there is none.
+// beside returns the path of the intents file with a suffix appended, or "" if there is no intents file.
 func (o Operating) beside(suffix string) string {
 	if o.IntentsFile == "" {
 		return ""
@@ -77,8 +73,8 @@ func (o Operating) beside(suffix string) string {
 	return o.IntentsFile + suffix
 }
 
-// openOperating opens what belongs to the operator, and makes the pool. Names
-// are looked up, for five seconds at most.
+// openOperating opens the operator API's state and the roster, which sets the pool's members. It waits for up to five
+// seconds to resolve DNS names.
 func (a *Assigner) openOperating() error {
 	cfg := a.cfg.Operating
 	ask, err := members.NewResolver(cfg.Resolver)
@@ -101,13 +97,13 @@ func (a *Assigner) openOperating() error {
 		},
 		Left: func(adminURL string) bool {
 			m, _ := a.pool.Find(adminURL, "")
-			// A drained indexer may leave before the assigner has told it to release its publishers. The pool
-			// misses a lost indexer until others have its content.
+			// A drained indexer may leave before the assigner has told it to release its publishers. A lost indexer can
+			// be dropped too, because the pool keeps a placeholder until others have its content.
 			released := m.Publishers() == 0 || m.State == StateLost || a.intents.Current().Drained(m.ID()) && a.operators.Removable(m) == nil
 			if m.ID() == "" || !released {
 				return false
 			}
-			_ = a.intents.Change(func(in *intents.Requests) error { return in.Undrain(m.ID()) }) // if it was drained
+			_ = a.intents.Change(func(in *intents.Requests) error { return in.Undrain(m.ID()) }) // fails if it was not draining
 			return true
 		},
 		NoteFile: a.noteRoster(EventPoolFile), NoteName: a.noteRoster(EventMember),
@@ -117,10 +113,10 @@ func (a *Assigner) openOperating() error {
 	return err
 }
 
-// active reports whether this assigner acts, and does not stand by for another one.
+// active reports whether this assigner is active, as opposed to a passive standby.
 func (a *Assigner) active() bool { return a.standby.Active() }
 
-// noteRoster makes events of that kind of what the roster tells.
+// noteRoster returns a function that records the roster's messages as events of the given kind.
 func (a *Assigner) noteRoster(kind string) func(text string, err error) {
 	return func(text string, err error) {
 		e := events.Event{Kind: kind, Text: text}
@@ -138,7 +134,7 @@ func linesOf(members []admin.PoolMember) (lines []admin.PoolLine) {
 	return lines
 }
 
-// operate starts what serves the operator.
+// operate starts the goroutines for the roster, tasks, charts, events and the admin listener.
 func (a *Assigner) operate(start func(what string, run func(context.Context) error)) {
 	start("pool", a.operators.Roster.Run)
 	start("operators", a.operators.Run)
@@ -149,28 +145,26 @@ func (a *Assigner) operate(start func(what string, run func(context.Context) err
 	}
 }
 
-// Reload reads the pool file and the tokens again, changed or not. After an error
-// the pool is as before.
+// Reload rereads the pool file and the tokens, even if the file is unchanged. After an error, the pool is unchanged.
 func (a *Assigner) Reload() error {
 	if err := a.operators.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
 		return err
 	}
-	return a.intents.Change(func(*intents.Requests) error { return nil }) // authenticates added members with their new tokens
+	return a.intents.Change(func(*intents.Requests) error { return nil }) // renews the proofs of added members whose tokens changed
 }
 
-// AnnounceConfig says where announces are kept and forwarded. The zero value keeps
-// them in memory, and forwards them to indexers only.
+// AnnounceConfig configures how announces are stored and forwarded. With the zero value, they are kept in memory and
+// forwarded only to indexers.
 type AnnounceConfig struct {
-	// Journal is the directory that keeps announces until an owner has taken them. It
-	// is made if it does not exist. If it is empty, announces are kept in memory, and
-	// a sender gets success only when an owner has taken the announce.
+	// Journal is the directory that stores announces until an owner has accepted them. It is created if it does not
+	// exist. If Journal is empty, announces are kept in memory, and succeed only once an owner has accepted them.
 	Journal string
-	// ForwardGossip publishes announces that came by HTTP on gossip.
+	// ForwardGossip republishes HTTP announces on gossip.
 	ForwardGossip bool
-	// ForwardURLs are base URLs that get every announce, besides the pool.
+	// ForwardURLs lists the base URLs of additional receivers for every announce.
 	ForwardURLs []string
-	// StandbyFor is the base URL of another assigner. While the other assigner answers, this assigner
-	// does nothing. Empty: this assigner is no standby.
+	// StandbyFor, if not empty, makes this assigner a standby for the assigner at that base URL. It stays passive while
+	// that assigner is healthy.
 	StandbyFor string
 }
 
@@ -196,7 +190,7 @@ func (c AnnounceConfig) validate(gossip bool) error {
 	return nil
 }
 
-// openAnnounces opens what AnnounceConfig asks for.
+// openAnnounces creates the announce table and, if configured, the standby.
 func (a *Assigner) openAnnounces() (err error) {
 	cfg := a.cfg.Announces
 	if cfg.StandbyFor != "" {

@@ -20,7 +20,7 @@ import (
 const (
 	// heartbeatTimeout bounds one round of heartbeats, so that a hung indexer does not delay the next one.
 	heartbeatTimeout = assigners.HeartbeatInterval
-	// goodbyeTimeout bounds the last round, which delays the shutdown.
+	// goodbyeTimeout bounds the final round of heartbeats, which delays the shutdown.
 	goodbyeTimeout = 500 * time.Millisecond
 )
 
@@ -76,8 +76,8 @@ func (a *Assigner) runHeartbeats(ctx context.Context) error {
 	return nil
 }
 
-// sendHeartbeats returns the lists of the indexers that responded. Failures are not logged, because the pool's own
-// polling reports unresponsive indexers.
+// sendHeartbeats sends one round of heartbeats, and returns the list of assigners from each indexer that responded.
+// Failures are not logged, because the pool's own polling reports unresponsive indexers.
 func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, timeout time.Duration) [][]assigners.Assigner {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -98,8 +98,8 @@ func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, 
 	return slices.DeleteFunc(lists, func(list []assigners.Assigner) bool { return len(list) == 0 })
 }
 
-// update merges the lists of one round. An assigner that no list names is kept and ages, because an indexer forgets
-// it on restart. A round without any list is no evidence, and changes nothing.
+// update merges the lists from one round. An assigner that is in no list is kept, and its SilentSeconds grows, because
+// indexers forget their lists on restart. A round without any lists proves nothing, so it is ignored.
 func (p *peers) update(lists [][]assigners.Assigner) {
 	if len(lists) == 0 {
 		return
