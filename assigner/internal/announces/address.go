@@ -14,11 +14,11 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// addressEvery is how often the assigner looks for publishers that their owner has no address of.
+// addressEvery is the interval between checks for publishers whose owner has no address for them.
 const addressEvery = 5 * time.Second
 
-// findAddresses helps owners that do not know the address of a publisher which never announced
-// itself to this assigner: they look for it where another member of the pool has reached it.
+// findAddresses periodically tells owners that have fetched nothing from a publisher to poll it at an address known to
+// another member. This is needed if the publisher has never announced to this assigner.
 func (t *Table) findAddresses(ctx context.Context) {
 	for t.cfg.Standby.Wait(ctx) && wait.For(ctx, addressEvery) {
 		for id, addr := range t.cfg.Pool.Unfetched() {
@@ -32,7 +32,7 @@ func (t *Table) findAddresses(ctx context.Context) {
 	}
 }
 
-// address is where the publisher's newest announce says that it is, nil if there is none.
+// address returns the first address in the publisher's newest announce, or nil.
 func (t *Table) address(publisher peer.ID) multiaddr.Multiaddr {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -42,7 +42,7 @@ func (t *Table) address(publisher peer.ID) multiaddr.Multiaddr {
 	return nil
 }
 
-// noAddress says in words which publishers have an owner that knows no address.
+// noAddress describes the assigned publishers for which no address is known. It returns "" if there are none.
 func (t *Table) noAddress(time.Time) string {
 	publishers := t.cfg.Pool.Unfetched()
 	maps.DeleteFunc(publishers, func(id peer.ID, addr multiaddr.Multiaddr) bool { return addr != nil || t.address(id) != nil })

@@ -1,5 +1,4 @@
-// Package announces takes announces, keeps the newest of each publisher, and sends it to every
-// receiver that has not got it yet.
+// Package announces accepts announces and delivers them to the indexers and other receivers.
 //
 //	HTTP ────▶ Accept ───┐                                 ┌─ one queue each ─▶ indexers that have the publisher
 //	gossip ──▶ receive ──┴▶ table: newest of each publisher┼─────────────────▶ gossip
@@ -7,9 +6,32 @@
 //	                           ▼
 //	                        journal
 //
-// The sender of an announce gets success when an owner has taken the announce, or when it is
-// on disk in the journal. Announces are unsigned, so this package does not believe them: the
-// indexers verify what they fetch.
+// # Goals
+//
+// An acknowledged announce should reach an owner of its publisher, even if the indexers are down or the assigner
+// crashes. A slow receiver must not delay the others, and a flood of forged announces must not displace real ones.
+// Announces are unsigned, so this package does not trust them; the indexers verify what they fetch.
+//
+// # Design
+//
+// A newer announce makes older ones from the same publisher redundant, so the [Table] stores only the newest. Each
+// receiver has its own queue and workers. A queue holds publishers rather than announces, and a worker reads the
+// publisher's current announce just before it sends. Failed deliveries are retried with backoff.
+//
+// The table has three partitions, each with its own size limit: undelivered announces of unassigned publishers,
+// undelivered announces of assigned publishers, and announces that an owner has accepted ("taken" in identifiers). The
+// last are kept for indexers that get the publisher later. The optional journal stores the first two on disk.
+//
+// A passive [Standby] forwards announces to the primary assigner instead of the indexers.
+//
+// # Invariants
+//
+//   - [Table.Accept] succeeds only when the announce, or a newer one from the publisher, is durable in the journal or
+//     has been accepted by an owner or the primary assigner.
+//   - An undelivered announce is evicted only if its partition is full and it is older than a retention time. Until
+//     then, a full partition rejects new announces.
+//   - Each queue has at most one entry, and one delivery in progress, per publisher.
+//   - Table.mu guards the table and all queues. It is not held during a delivery, a journal write or a call to [Pool].
 package announces
 
 import (
@@ -29,11 +51,11 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// takeTimeout is how long the assigner tries to make an announce safe. Senders wait a minute
-// for the answer.
+// takeTimeout is how long Accept waits for an owner or the journal to store an announce. Senders wait up to a minute
+// for the response.
 const takeTimeout = 4 * time.Second
 
-// Config says what a Table works with.
+// Config holds the settings and dependencies of a Table.
 type Config struct {
 	Pool Pool
 	// Having returns the indexers that have the publisher.
@@ -41,8 +63,8 @@ type Config struct {
 	// Allowed returns false if the operator denies the publisher.
 	Allowed     func(publisher peer.ID) bool
 	Standby     *Standby
-	Gossip      *gossip.Node // nil: announces come by HTTP only
-	Republish   bool         // on gossip what came by HTTP
+	Gossip      *gossip.Node // nil if announces arrive only over HTTP
+	Republish   bool         // republish HTTP announces on gossip
 	ForwardURLs []string     // receivers outside the pool
 	Journal     JournalConfig
 	CallTimeout time.Duration
@@ -51,42 +73,41 @@ type Config struct {
 	Metrics     *Metrics
 }
 
-// Links are the ways to other machines, which tests replace.
+// Links holds the functions that make network calls. Tests replace them.
 type Links struct {
 	Send    func(ctx context.Context, url string, an message.Announce) error     // to an assigner or indexer
 	Forward func(ctx context.Context, baseURL string, an message.Announce) error // outside the pool
 	Probe   func(ctx context.Context, url string, an message.Announce) ([]byte, error)
 }
 
-// Pool is what a Table asks of the pool. It calls none of the methods while it holds its lock.
+// Pool is the part of the pool that a Table uses. The Table never calls it with its own lock held.
 type Pool interface {
-	// Want has the pool look for an owner of a publisher that no indexer has.
+	// Want asks the pool to find an owner for an unassigned publisher.
 	Want()
 	// OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 	OwnerURL(publisher peer.ID) (url string, up bool)
-	// Unfetched returns the publishers that some owner has fetched nothing of, with their last known
+	// Unfetched returns the publishers for which some owner has not fetched anything yet, each with its last known
 	// address or nil.
 	Unfetched() map[peer.ID]multiaddr.Multiaddr
 }
 
 // Indexer is a member of the pool.
 type Indexer interface {
-	// Announce sends an announce. It returns true if the indexer has taken the announce and
-	// owns the publisher. The error is [pool.ErrNotHere] if the indexer no longer has the publisher.
+	// Announce sends an announce, and reports whether the indexer accepted it and owns the publisher. It returns
+	// [pool.ErrNotHere] if the indexer no longer has the publisher.
 	Announce(ctx context.Context, an message.Announce) (owner bool, err error)
-	// Owned returns the publishers that the indexer owns, and false until it was read.
+	// Owned returns the publishers that the indexer owns. read is false until the pool has polled the indexer.
 	Owned() (publishers []peer.ID, read bool)
-	// Stuck returns the publishers of which the indexer could not fetch something, and will not
-	// try again by itself.
+	// Stuck returns the publishers with a fetch error that the indexer will not retry.
 	Stuck() []peer.ID
-	// Poll has the indexer ask a publisher for its head, at addr or where it was last. It does
-	// nothing and returns false if the indexer no longer owns the publisher.
+	// Poll tells the indexer to fetch the publisher's head from addr, or from its last known address if addr is nil. It
+	// does nothing and returns false if the indexer no longer owns the publisher.
 	Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) (owned bool, err error)
-	Name() string // of the same indexer always the same
+	Name() string // constant for each indexer
 }
 
-// Error says why the assigner does not take an announce now: a reason for the metrics, and
-// a text for the sender, which says what to do.
+// Error explains why an announce cannot be accepted now. Reason is a metric label, and the embedded error tells the
+// sender what to do.
 type Error struct {
 	Reason string
 	*message.UnavailableError
@@ -98,7 +119,7 @@ func unavailable(reason, text string) *Error {
 	return &Error{reason, &message.UnavailableError{Text: text, RetryAfter: 30 * time.Second}}
 }
 
-// Why an announce is not taken.
+// Errors for announces that cannot be accepted now.
 var (
 	ErrNoRoom      = unavailable("no_room", "too many publishers wait for an indexer: announce again later")
 	ErrJournalFull = unavailable("journal_full", "the assigner's journal is full of announces that no indexer has taken: announce again later; its operator should look at the indexers")
@@ -106,7 +127,8 @@ var (
 	errPassive     = unavailable("passive", "this assigner stands by for another, which cannot take the announce now: announce again later")
 )
 
-// Run sends announces to receivers outside the pool, and hears gossip, until ctx ends.
+// Run receives announces from gossip, delivers announces to receivers outside the pool, and runs the standby's health
+// checks, until ctx is canceled.
 func (t *Table) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, q := range t.outside {
@@ -128,9 +150,9 @@ func (t *Table) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Accept takes an announce that came by HTTP. It returns nil when an owner has it on disk, or
-// the journal: from then on it will reach an owner, or a newer one of the publisher will. The
-// error is [message.ErrNotAllowed], or an [Error].
+// Accept handles an announce received over HTTP. It returns nil once an owner or the journal has stored the announce on
+// disk. From then on, this announce or a newer one from the publisher will reach an owner. Otherwise it returns
+// [message.ErrNotAllowed] or an [Error].
 func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	defer func() {
 		if un := (*Error)(nil); errors.As(err, &un) {
@@ -143,7 +165,7 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 			if err == nil {
 				t.mu.Lock()
 				defer t.mu.Unlock()
-				t.setTaken(an.Publisher.ID, seq) // else the next start would hand it over again
+				t.setTaken(an.Publisher.ID, seq) // otherwise it would be forwarded again after a restart
 			}
 			return err
 		}
@@ -157,14 +179,14 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	return t.awaitSafe(ctx, an.Publisher.ID, seq)
 }
 
-// Hear takes an announce that came by gossip, whose sender waits for no answer.
+// Hear handles an announce received from gossip. It does not wait for delivery.
 func (t *Table) Hear(_ context.Context, an message.Announce) error {
 	_, err := t.receive(an)
 	return err
 }
 
-// receive keeps an announce and has it sent. It returns the number of the announce, or of the
-// newer one that stands in its place.
+// receive stores an announce and queues it for all receivers. It returns the announce's sequence number or, for an
+// ignored duplicate, that of the publisher's current announce.
 func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	m := t.cfg.Metrics
 	m.received(an.Direct)
@@ -186,7 +208,7 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	return seq, nil
 }
 
-// keep puts an announce into the table and has it sent to the indexers that have the publisher.
+// keep stores an announce in the table and queues it for the indexers that have the publisher.
 func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error) {
 	publisher := an.Publisher.ID
 	known := len(t.cfg.Having(publisher)) > 0
@@ -194,8 +216,8 @@ func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error)
 	if err != nil {
 		return 0, false, err
 	}
-	// The pool is asked again: an indexer that got the publisher meanwhile did not find the
-	// announce in the table.
+	// Query the pool again. An indexer that got the publisher since the first query may have checked the table before
+	// the announce was in it.
 	indexers := t.cfg.Having(publisher)
 	for _, ix := range indexers {
 		t.send(ix, publisher, isNew)
@@ -206,9 +228,9 @@ func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error)
 	return seq, repeated, nil
 }
 
-// passToPrimary has the assigner that this one stands by for take an announce, as publishers
-// announce to either. It returns false if the other assigner does not answer. Two assigners that
-// stand by for each other wait for one another until the call ends.
+// passToPrimary forwards an announce from a passive standby to the primary, because publishers may announce to either.
+// responds is false if the primary does not respond. Concurrent calls for the same announce share one request, so two
+// assigners that are each other's standby do not loop; they wait until the call times out.
 func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (responds bool, err error) {
 	key := an.Key()
 	_, err, _ = t.passing.Do(string(key[:]), func() (any, error) {
@@ -228,18 +250,18 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 	return false, nil
 }
 
-// answered reports whether err is an answer of the receiver.
+// answered reports whether err is an HTTP error response, as opposed to a transport error.
 func answered(err error) bool { return errors.As(err, new(*message.StatusError)) }
 
-// URL is where an indexer with this ingest URL takes announces. The URL has a path if a proxy
-// serves several indexers.
+// URL returns the announce endpoint for an ingest URL. The ingest URL may have a path, for example if a proxy serves
+// several indexers.
 func URL(ingest string) string { return strings.TrimRight(ingest, "/") + "/announce" }
 
-// redacted is a base URL without its password, for the log.
+// redacted returns a base URL without its password, for logging.
 func redacted(u string) string {
 	base, err := api.ParseBaseURL(u)
 	if err != nil {
-		return "" // it was validated
+		return "" // unreachable: the URL was validated
 	}
 	return base.Redacted()
 }

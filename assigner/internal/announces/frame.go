@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// The journal file is a header and records. Numbers are big-endian.
+// The journal file consists of a header followed by records. Numbers are big-endian.
 //
 //	┌────────────┬─────────┬───────┬──────┐
 //	│ "signpjnl" │ format4 │ salt8 │ crc4 │                header, 24 bytes
@@ -24,18 +24,17 @@ import (
 //	│ mark4 │ length4 │ crc4 │ kind1 │ payload  │            record, 13 bytes and payload
 //	└───────┴─────────┴──────┴───────┴──────────┘
 //	put:  seq8 time8 flags1 message        an announce, in CBOR with its publisher as OrigPeer
-//	done: seq8 publisher                   an owner has that publisher's announces up to seq
+//	done: seq8 publisher                   the publisher's announces up to seq were delivered or dropped
 //
-// The mark is the beginning of the salt, by which the next record is found
-// after a damaged one; the crc covers the salt, kind and payload. The salt is
-// random and never leaves the journal, so that no announce can hold what passes for
-// a record.
+// The mark is the first four bytes of the salt. A reader searches for it to find the next record after a damaged one. A
+// record's CRC covers the salt, kind and payload. The salt is random and never leaves the journal, so a sender cannot
+// embed a valid record in an announce.
 const (
 	magic          = "signpjnl"
 	formatVersion  = 1
 	headerBytes    = 24
 	recordHeader   = 13
-	maxRecordBytes = 16 << 10 // of a payload: an announce is cut to less
+	maxRecordBytes = 16 << 10 // payload limit; trim keeps announces below it
 
 	recordPut  = 1
 	recordDone = 2
@@ -44,12 +43,12 @@ const (
 	flagStranger = 2
 )
 
-// errNewer: the file was written by a later version.
+// errNewer means that the file was written by a later release.
 var errNewer = errors.New("journal has a newer format: run the version that wrote it, or move the file away")
 
 type salt [8]byte
 
-// newSalt makes a salt that cannot be guessed.
+// newSalt returns a cryptographically random salt.
 func newSalt() (s salt) {
 	_, _ = rand.Read(s[:]) // it never fails
 	return s
@@ -79,8 +78,8 @@ func (s salt) appendRecord(b []byte, kind byte, payload []byte) []byte {
 	return append(b, payload...)
 }
 
-// readHeader returns the file's salt. Its error is errNewer, or
-// says that the header is damaged.
+// readHeader returns the file's salt. It returns errNewer for an unknown format, and another error for a damaged
+// header.
 func readHeader(b []byte) (s salt, err error) {
 	if len(b) < headerBytes || string(b[:8]) != magic ||
 		crc32.Checksum(b[:headerBytes-4], castagnoli) != binary.BigEndian.Uint32(b[headerBytes-4:]) {
@@ -93,8 +92,7 @@ func readHeader(b []byte) (s salt, err error) {
 	return s, nil
 }
 
-// next returns the record that b begins with, and its bytes; none if that is
-// not whole.
+// next parses the record at the start of b. n is the record's total length, or 0 if it is incomplete or damaged.
 func (s salt) next(b []byte) (kind byte, payload []byte, n int) {
 	if len(b) < recordHeader || !bytes.Equal(b[:4], s[:4]) {
 		return 0, nil, 0
@@ -110,8 +108,8 @@ func (s salt) next(b []byte) (kind byte, payload []byte, n int) {
 	return kind, payload, recordHeader + int(length)
 }
 
-// scan calls found with the whole records behind the header. It returns how
-// many stretches between records were damaged, and the bytes of a torn tail.
+// scan calls found for each valid record in b, the contents of the file after the header. It returns the number of
+// damaged regions that are followed by a valid record, and the length of the torn tail in bytes.
 func (s salt) scan(b []byte, found func(kind byte, payload []byte)) (damaged, torn int) {
 	for len(b) > 0 {
 		kind, payload, n := s.next(b)
@@ -134,7 +132,7 @@ func (s salt) scan(b []byte, found func(kind byte, payload []byte)) (damaged, to
 	return damaged, torn
 }
 
-// encode returns the payload of an announce's record, without the announce's number.
+// encode returns the payload of a put record. The caller must complete it with number.
 func encode(an message.Announce, at time.Time) ([]byte, error) {
 	m := message.Message{Cid: an.Head, Addrs: an.Publisher.Addrs, OrigPeer: an.Publisher.ID.String()}
 	body, err := m.EncodeCBOR()
@@ -152,7 +150,7 @@ func encode(an message.Announce, at time.Time) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// number completes the payload of encode.
+// number sets the sequence number and the stranger flag in a payload returned by encode.
 func number(put []byte, seq uint64, stranger bool) {
 	binary.BigEndian.PutUint64(put, seq)
 	if stranger {
@@ -160,7 +158,7 @@ func number(put []byte, seq uint64, stranger bool) {
 	}
 }
 
-// decode returns the announce of a payload. Stranger is true if no indexer had the publisher.
+// decode parses the payload of a put record. stranger is true if the publisher was unassigned when it was written.
 func decode(b []byte) (e *entry, stranger bool, err error) {
 	if len(b) < 17 {
 		return nil, false, fmt.Errorf("record of %d bytes", len(b))

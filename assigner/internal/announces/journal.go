@@ -15,50 +15,48 @@ import (
 )
 
 const (
-	// journalBytes bounds the journal's files together. The file may grow to a half of it,
-	// since it is written anew beside the old one. What no owner has taken may fill three
-	// quarters of the file, so that most of what is written is announces and not copies of
-	// them.
+	// journalBytes limits the total size of the journal's files. The file may use half of it, because a rewrite creates
+	// a second file next to the old one. Undelivered announces may fill three quarters of the file. The free quarter
+	// keeps rewrites infrequent.
 	journalBytes = 64 << 20
-	// idle is when at the latest a record is written that no sender waits for, and the time
-	// between two tries of a journal that cannot be written.
+	// idle is the maximum delay before writing a record that no sender is waiting for. It is also the retry interval
+	// after a failed write.
 	idle = time.Second
 
 	journalFile = "announces.journal"
 )
 
-// JournalConfig are the settings of the journal.
+// JournalConfig holds the settings of the journal.
 type JournalConfig struct {
-	Dir   string               // made if it does not exist; empty: there is no journal
-	Bytes int                  // bound of the files together; 0: 64 MiB
-	Sync  func(*os.File) error // nil: (*os.File).Sync
+	Dir   string               // created if it does not exist; empty disables the journal
+	Bytes int                  // limit on the total size of the files; 0 means 64 MiB
+	Sync  func(*os.File) error // nil means (*os.File).Sync
 }
 
-// journal keeps on disk the announces that no owner has taken. What it promises:
+// journal is an append-only file of the announces that no owner has accepted. When it is full, it is rewritten from the
+// table. Only one goroutine writes to it. It guarantees the following:
 //
-//   - an announce up to Table.onDisk is there after kill -9 and power loss until an owner has
-//     taken it or a newer one, or it is dropped;
-//   - the files together do not exceed their bound;
-//   - a torn tail is cut off at the start, and damage costs the records that it hits;
-//   - after a failed write, the file is written anew from the table until that succeeds.
-//
-// Only one goroutine writes.
+//   - An announce with a sequence number up to Table.onDisk survives a crash or power loss, until it is delivered,
+//     replaced by a newer one, or dropped.
+//   - The total size of the files stays within the limit.
+//   - A torn tail is discarded at startup, and corruption loses only the affected records.
+//   - After a failed write, the file is rewritten from the table, with retries until that succeeds.
 type journal struct {
 	JournalConfig
 	salt   salt
 	lock   *os.File
 	file   *os.File
 	size   int
-	failed bool // the last write
+	failed bool // the last write failed
 
-	wake    chan struct{} // a sender waits for a record
+	wake    chan struct{} // signalled when a sender is waiting for a record to be synced
 	closing chan struct{}
 	done    chan struct{}
 }
 
 func (j *journal) path() string { return filepath.Join(j.Dir, journalFile) }
 
-// openJournal reads the journal into the table, and begins to write it.
+// openJournal loads the journal into the table, and starts the goroutine that writes it.
 func (t *Table) openJournal() error {
 	j := &journal{
 		JournalConfig: t.cfg.Journal, salt: newSalt(),
@@ -112,7 +110,7 @@ func (t *Table) load() error {
 	if errors.Is(err, errNewer) {
 		return err
 	}
-	if err != nil { // kept for a person to look at
+	if err != nil { // keep the file for inspection
 		aside := path + ".damaged"
 		t.cfg.Metrics.damaged.Inc()
 		t.log.Error("journal cannot be read and was set aside; the announces in it are lost until their publishers repeat them",
@@ -167,7 +165,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 	}
 }
 
-// write has an announce written to the journal, if there is one. The caller holds mu.
+// write queues an announce for the journal, if there is one. The caller holds mu.
 func (t *Table) write(e *entry) {
 	if t.journal != nil {
 		number(e.record, e.seq, e.part == &t.strangers)
@@ -176,23 +174,22 @@ func (t *Table) write(e *entry) {
 	}
 }
 
-// writeDone notes in the journal that an announce needs no delivery any more. The caller holds mu.
+// writeDone queues a journal record that marks an announce as no longer needing delivery. The caller holds mu.
 func (t *Table) writeDone(e *entry) {
 	if t.journal != nil {
 		t.addRecord(recordDone, encodeDone(e.Publisher.ID, e.seq))
 	}
 }
 
-// addRecord has a record written. While the disk hangs, records beyond the size of a file are
-// left out: the file is then written anew from the table.
+// addRecord appends a record to the write buffer. If the disk hangs and the buffer outgrows the file size limit,
+// further records are discarded. That is safe, because the next sync then rewrites the file from the table.
 func (t *Table) addRecord(kind byte, payload []byte) {
 	if len(t.records) <= t.journal.Bytes/2 {
 		t.records = t.journal.salt.appendRecord(t.records, kind, payload)
 	}
 }
 
-// untaken returns the records of the announces that no owner has taken, the oldest first. The
-// caller holds mu.
+// untaken returns the payloads of the announces that no owner has accepted, oldest first. The caller holds mu.
 func (t *Table) untaken() [][]byte {
 	var records [][]byte
 	for _, p := range []*part{&t.strangers, &t.waiting} {
@@ -200,11 +197,11 @@ func (t *Table) untaken() [][]byte {
 			records = append(records, el.Value.(*entry).record)
 		}
 	}
-	slices.SortFunc(records, bytes.Compare) // each begins with its number
+	slices.SortFunc(records, bytes.Compare) // each starts with its big-endian sequence number
 	return records
 }
 
-// Close writes what is left to write, and lets go of the journal. It may be called twice.
+// Close flushes and closes the journal. It is idempotent.
 func (t *Table) Close() {
 	if t.journal == nil {
 		return
@@ -213,11 +210,10 @@ func (t *Table) Close() {
 	<-t.journal.done
 }
 
-// gatherFor is the pause after a sync. In a flood, fewer and larger syncs leave the processor to the announces.
+// gatherFor is the pause after each sync. Under heavy load, it batches records into fewer syncs, which saves CPU time.
 const gatherFor = 2 * time.Millisecond
 
-// runJournal writes records until Close. Announces that come while one write is synced share
-// the next.
+// runJournal writes records until Close is called. Announces that arrive during one sync are batched into the next.
 func (t *Table) runJournal() {
 	j := t.journal
 	defer close(j.done)
@@ -230,7 +226,7 @@ func (t *Table) runJournal() {
 		select {
 		case <-j.closing:
 			t.sync()
-			_ = j.file.Close() // what was promised has been synced
+			_ = j.file.Close() // every acknowledged announce has already been synced
 			_ = j.lock.Close()
 			return
 		case <-tick:
@@ -241,7 +237,8 @@ func (t *Table) runJournal() {
 	}
 }
 
-// sync writes what is new in the table to the journal.
+// sync writes the buffered records to the journal, or rewrites the file if it is full or the last write failed. It then
+// wakes the senders whose announces have become durable.
 func (t *Table) sync() {
 	j, m := t.journal, t.cfg.Metrics
 	t.mu.Lock()
@@ -290,7 +287,7 @@ func (j *journal) append(records []byte, durably bool) error {
 	return err
 }
 
-// rewrite puts a new file in place of the old one, which stays as it is until the new one is on disk.
+// rewrite atomically replaces the journal file with one that contains the given put payloads.
 func (j *journal) rewrite(records [][]byte) error {
 	all := j.salt.appendHeader(nil)
 	for _, r := range records {
@@ -307,7 +304,7 @@ func (j *journal) rewrite(records [][]byte) error {
 		return errors.Join(err, f.Close())
 	}
 	if j.file != nil {
-		_ = j.file.Close() // it has no name any more
+		_ = j.file.Close() // the old file is already unlinked
 	}
 	j.file, j.size = f, len(all)
 	return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// Metrics count what becomes of announces between their coming and the indexers.
+// Metrics holds the metrics for receiving, storing and delivering announces.
 type Metrics struct {
 	Received     *prometheus.CounterVec `metric:"signpost_assigner_announces_received_total" labels:"source" help:"Announces received, by source: direct (HTTP) or gossip."`
 	duplicates   prometheus.Counter     `metric:"signpost_assigner_announces_duplicate_total" help:"Announces dropped because the assigner had received them before."`
@@ -34,7 +34,7 @@ func (m *Metrics) received(direct bool) {
 	m.Received.WithLabelValues(source).Inc()
 }
 
-// Checks are the health conditions about announces.
+// Checks returns the health checks for announces.
 func (t *Table) Checks() []health.Check {
 	m := t.cfg.Metrics
 	lost := []prometheus.Collector{m.expired}

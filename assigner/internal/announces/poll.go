@@ -15,20 +15,18 @@ import (
 )
 
 const (
-	// pollSpread is the time in which the assigner asks an indexer to poll all publishers that it
-	// owns.
+	// pollSpread is the period over which pollOwned spreads its requests to one indexer.
 	pollSpread = 40 * time.Second
-	// pollLook is how often an indexer that was not read yet is looked at.
+	// pollLook is the interval at which pollOwned checks whether it can start.
 	pollLook = 250 * time.Millisecond
-	// stuckEvery is the time between two rounds of polls that pollStuck asks of an indexer, and
-	// stuckPause the time between two polls of a round.
+	// stuckEvery is the interval between rounds of pollStuck. stuckPause is the interval between the requests of a
+	// round.
 	stuckEvery = 20 * time.Second
 	stuckPause = time.Second
 )
 
-// pollOwned asks an indexer to poll the publishers that it owns, as soon as the pool has read the
-// indexer and this assigner is active. That makes up for the announces that publishers made while
-// no assigner ran.
+// pollOwned tells an indexer to poll the publishers that it owns, once the pool has the indexer's facts and this
+// assigner is active. This compensates for announces that were missed while no assigner was running.
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	owned, read := ix.Owned()
 	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {
@@ -45,9 +43,8 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	}
 }
 
-// pollStuck asks an indexer again and again to poll the publishers from which it could not fetch
-// something. A storetheindex indexer would otherwise wait for the publisher's next announce, and
-// look for the publisher at its old address.
+// pollStuck periodically tells an indexer to poll the publishers for which it has a fetch error. Otherwise a
+// storetheindex indexer would wait for the publisher's next announce, and keep using the publisher's old address.
 func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
 	for wait.For(ctx, stuckEvery) {
 		for _, publisher := range ix.Stuck() {
@@ -62,8 +59,8 @@ func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
 	}
 }
 
-// poll queues a request to poll a publisher at addr, or if that is nil where it was last, unless an
-// announce was there first.
+// poll queues a request for the indexer to poll a publisher at addr, or at its last known address if addr is nil. It
+// queues nothing if the table has an announce from the publisher.
 func (t *Table) poll(ix Indexer, publisher peer.ID, addr multiaddr.Multiaddr) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,7 +73,7 @@ func (t *Table) poll(ix Indexer, publisher peer.ID, addr multiaddr.Multiaddr) {
 	}
 }
 
-// sendPoll asks an indexer to poll a publisher. The error says that the indexer has to be asked again.
+// sendPoll tells an indexer to poll a publisher. It returns an error only if the request should be retried.
 func (t *Table) sendPoll(ctx context.Context, ix Indexer, publisher peer.AddrInfo) error {
 	result := "asked"
 	owned, err := ix.Poll(ctx, publisher.ID, publisher.Addrs[0])
@@ -89,7 +86,7 @@ func (t *Table) sendPoll(ctx context.Context, ix Indexer, publisher peer.AddrInf
 		result = "failed"
 		t.log.Debug("indexer does not poll a publisher", "publisher", publisher.ID, "indexer", ix.Name(), "err", pool.WithCause(err))
 		if refused := (*api.StatusError)(nil); errors.As(err, &refused) && !errors.Is(err, admin.ErrUnavailable) {
-			err = nil // it knows no address of the publisher, for example
+			err = nil // a permanent refusal, for example because it has no address for the publisher
 		}
 	}
 	t.cfg.Metrics.Polls.WithLabelValues(result).Inc()

@@ -13,15 +13,14 @@ import (
 )
 
 const (
-	// ownerWait is how long a probe waits until the publisher has an owner, and ownerLook the
-	// time between two looks.
+	// ownerWait is how long a probe waits for the publisher to get an owner. ownerLook is the interval between checks.
 	ownerWait = 10 * time.Second
 	ownerLook = 100 * time.Millisecond
-	// maxProbes bounds the probes at once.
+	// maxProbes limits the number of concurrent probes.
 	maxProbes = 8
 )
 
-// Probe has the publisher's owner look at an announced publisher, and returns the verdict.
+// Probe asks the publisher's owner to test the announced publisher, and returns the owner's result as raw JSON.
 func (t *Table) Probe(ctx context.Context, an message.Announce) (any, error) {
 	select {
 	case t.probes <- struct{}{}:
@@ -37,7 +36,7 @@ func (t *Table) Probe(ctx context.Context, an message.Announce) (any, error) {
 	return json.RawMessage(verdict), err
 }
 
-// awaitOwner returns the ingest URL of an indexer that follows the publisher.
+// awaitOwner waits until the publisher has an owner, and returns the owner's ingest URL. It fails if the owner is down.
 func (t *Table) awaitOwner(ctx context.Context, publisher peer.ID) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, ownerWait)
 	defer cancel()

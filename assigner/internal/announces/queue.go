@@ -17,44 +17,42 @@ import (
 )
 
 const (
-	// workers is how many announces go to one receiver at once.
+	// workers is the number of concurrent deliveries to one receiver.
 	workers = 8
-	// retry is the wait after the first answer that is an error, and maxRetry after many.
+	// retry and maxRetry are the initial and the maximum backoff after an error response.
 	retry    = time.Second
 	maxRetry = 5 * time.Minute
-	// pause is how long a worker waits after a receiver did not answer.
+	// pause is how long a worker waits after the receiver failed to respond.
 	pause = time.Second
-	// outsideTries is how often a receiver outside the pool gets an announce that it answers
-	// with an error which may pass.
+	// outsideTries limits the delivery attempts to a receiver outside the pool that responds with a temporary error.
 	outsideTries = 12
 )
 
-// queue has the publishers whose newest announce one receiver has yet to get. The table's lock
-// guards it.
+// queue holds the publishers whose newest announce has not been delivered to one receiver. Table.mu guards it.
 type queue struct {
 	t       *Table
 	name    string
 	outside bool // the receiver is not in the pool
-	gossip  bool // the receiver is gossip, which gets only what came by HTTP
+	gossip  bool // the receiver is gossip, which gets only announces received over HTTP
 	send    func(ctx context.Context, an message.Announce) (owner bool, err error)
 	results *prometheus.CounterVec // by result
 
 	items  map[peer.ID]*item
-	ready  []*item       // to be sent now, in this order
-	woken  chan struct{} // has an element for each worker that finds something in ready
-	silent bool          // the receiver did not answer last
+	ready  []*item       // items to send now, in order
+	woken  chan struct{} // wakes an idle worker for each item added to ready
+	silent bool          // the receiver did not respond to the last request
 
 	refusals wait.Streak // an indexer that refuses everything causes one warning, not one per publisher
 }
 
-// item is one publisher in a queue. It is ready, being sent, or waits to be tried again.
+// item is a publisher's entry in a queue. It is ready, being sent, or waiting for a retry.
 type item struct {
 	publisher peer.ID
-	poll      bool                // there is no announce: the indexer is to poll the publisher
-	addr      multiaddr.Multiaddr // to poll it at; nil: where it was last
+	poll      bool                // send a poll request instead of an announce
+	addr      multiaddr.Multiaddr // the address to poll; nil for the last known address
 	sending   bool
-	isNew     bool // a newer announce came while one was being sent
-	refusals  int  // answers in a row that were errors
+	isNew     bool // a newer announce arrived during the current delivery
+	refusals  int  // consecutive error responses
 	logged    bool // a refusal was logged, so further ones are logged at debug level
 	retry     *time.Timer
 }
@@ -63,7 +61,7 @@ func (t *Table) newQueue(name string, results *prometheus.CounterVec, send func(
 	return &queue{t: t, name: name, results: results, send: send, items: make(map[peer.ID]*item), woken: make(chan struct{}, workers)}
 }
 
-// openQueues makes the queues of receivers that are no indexers of the pool.
+// openQueues creates the queues for receivers other than the pool's indexers.
 func (t *Table) openQueues() {
 	passed := func(way string) *prometheus.CounterVec {
 		return t.cfg.Metrics.passed.MustCurryWith(prometheus.Labels{"way": way})
@@ -84,19 +82,20 @@ func (t *Table) openQueues() {
 	if t.cfg.Standby == nil {
 		return
 	}
-	// A standby takes announces while the other assigner does not answer. When the other assigner is
-	// back, the standby gives publishers to no indexer, so it has to hand these announces over.
+	// A standby accepts announces while the primary is unresponsive. Once the primary returns, the standby stops
+	// assigning publishers, so it must forward the undelivered announces to the primary.
 	u := t.cfg.Standby.cfg.Primary
 	t.primary = t.newQueue(redacted(u), passed("primary"), func(ctx context.Context, an message.Announce) (bool, error) {
 		err := t.cfg.Links.Send(ctx, URL(u), an)
 		if errors.Is(err, message.ErrNotAllowed) {
-			err = nil // that is its last word
+			err = nil // the refusal is final, so do not retry
 		}
 		return err == nil, pool.WithCause(err)
 	})
 }
 
-// handOver has a standby send the publisher's announce to the other assigner, unless an owner takes it first.
+// handOver queues the publisher's announce for the primary assigner, if this one is a standby. The announce is not sent
+// if an owner accepts it first.
 func (t *Table) handOver(publisher peer.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,11 +104,10 @@ func (t *Table) handOver(publisher peer.ID) {
 	}
 }
 
-// Send has the publisher's announce sent to an indexer that gets the publisher, if there is one.
+// Send queues the publisher's announce, if there is one, for an indexer that has just been given the publisher.
 func (t *Table) Send(ix Indexer, publisher peer.ID) { t.send(ix, publisher, true) }
 
-// send queues the publisher's announce for an indexer. If the announce is not new, it only ends
-// the wait for another try.
+// send queues the publisher's announce for an indexer. If isNew is false, it only ends the backoff of a pending retry.
 func (t *Table) send(ix Indexer, publisher peer.ID, isNew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -143,7 +141,7 @@ func (t *Table) queueOf(ix Indexer) *queue {
 	return t.queues[ix]
 }
 
-// RunIndexer sends announces to an indexer until ctx ends, when the indexer leaves the pool.
+// RunIndexer delivers announces to an indexer. The caller cancels ctx when the indexer leaves the pool.
 func (t *Table) RunIndexer(ctx context.Context, ix Indexer) {
 	t.mu.Lock()
 	q := t.queueOf(ix)
@@ -183,8 +181,8 @@ func (q *queue) push(it *item) {
 	wait.Wake(q.woken) // if the channel is full, all workers are awake, or will be
 }
 
-// next takes the next publisher, with its newest announce, or an empty one if the indexer is to poll.
-// It returns nil if there is none.
+// next dequeues a publisher and returns its newest announce. For a poll request, the announce has no head. The item is
+// nil if none is ready.
 func (q *queue) next() (it *item, an message.Announce, seq uint64) {
 	q.t.mu.Lock()
 	defer q.t.mu.Unlock()
@@ -204,7 +202,7 @@ func (q *queue) next() (it *item, an message.Announce, seq uint64) {
 	return nil, an, 0
 }
 
-// run sends announces until ctx ends.
+// run delivers announces until ctx is canceled.
 func (q *queue) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for range workers {
@@ -236,8 +234,8 @@ func (q *queue) work(ctx context.Context) {
 	}
 }
 
-// finish notes how a send ended, and queues the publisher again if need be. It reports whether
-// the receiver answered.
+// finish records the result of a delivery, and requeues the publisher if necessary. It reports whether the receiver
+// responded.
 func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bool) {
 	q.t.mu.Lock()
 	defer q.t.mu.Unlock()
@@ -245,7 +243,7 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		q.t.setTaken(it.publisher, seq)
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
-	responds = err == nil || gone || answered(err) || q.gossip // an error of gossip is about the announce
+	responds = err == nil || gone || answered(err) || q.gossip // gossip errors concern the announce, not the transport
 	switch {
 	case gone, it.poll:
 	case err == nil:

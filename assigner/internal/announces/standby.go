@@ -15,30 +15,28 @@ import (
 )
 
 const (
-	// checkEvery is the time between two checks of the other assigner, and how long one may
-	// take.
+	// checkEvery is the interval between health checks of the primary, and also their timeout.
 	checkEvery = time.Second
-	// checksNeeded is how many checks in a row have to fail before the assigner becomes
-	// active, or to succeed before it becomes passive again.
+	// checksNeeded is the number of consecutive failed checks that make a standby active, and of consecutive successful
+	// checks that make it passive again.
 	checksNeeded = 3
 )
 
-// Standby tells whether this assigner is active. An assigner that stands by for another one begins
-// passive, and is active only while the other assigner does not answer. A nil *Standby is always active.
-// It is safe for concurrent use.
+// Standby decides whether a standby assigner is active. It starts passive, and is active only while the primary
+// assigner fails its health checks. A nil *Standby is always active. It is safe for concurrent use.
 type Standby struct {
 	cfg StandbyConfig
 
 	mu      sync.Mutex
 	active  bool
-	streak  int           // checks in a row that speak against active
+	streak  int           // consecutive checks that call for a change of state
 	changed chan struct{} // closed, and replaced, when active changes
 }
 
-// StandbyConfig says for which assigner a Standby stands by.
+// StandbyConfig configures a Standby.
 type StandbyConfig struct {
-	Primary string                                          // base URL of the other assigner
-	Healthy func(ctx context.Context, baseURL string) error // asks whether it answers
+	Primary string                                          // base URL of the primary assigner
+	Healthy func(ctx context.Context, baseURL string) error // performs one health check
 	Changed func()                                          // called when the assigner is about to become active or passive
 	Metrics *Metrics
 	Logger  *slog.Logger
@@ -50,14 +48,13 @@ func NewStandby(cfg StandbyConfig) *Standby {
 	return &Standby{cfg: cfg, changed: make(chan struct{})}
 }
 
-// Active reports whether the assigner acts now.
+// Active reports whether the assigner is active.
 func (s *Standby) Active() bool {
 	active, _ := s.State()
 	return active
 }
 
-// State returns what Active does, and a channel that is closed when the assigner becomes active
-// or passive.
+// State reports whether the assigner is active, and returns a channel that is closed when that changes.
 func (s *Standby) State() (active bool, changed <-chan struct{}) {
 	if s == nil {
 		return true, nil
@@ -67,7 +64,7 @@ func (s *Standby) State() (active bool, changed <-chan struct{}) {
 	return s.active, s.changed
 }
 
-// Wait waits until the assigner is active, and reports whether ctx still goes on.
+// Wait blocks until the assigner is active. It returns false if ctx is canceled.
 func (s *Standby) Wait(ctx context.Context) bool {
 	for {
 		active, changed := s.State()
@@ -82,7 +79,7 @@ func (s *Standby) Wait(ctx context.Context) bool {
 	}
 }
 
-// run checks the other assigner until ctx ends.
+// run checks the primary's health until ctx is canceled.
 func (s *Standby) run(ctx context.Context) {
 	log := s.cfg.Logger.With("primary", redacted(s.cfg.Primary))
 	log.Info("assigner stands by: it acts when the other one does not answer")
@@ -93,7 +90,7 @@ func (s *Standby) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) { // the other assigner acts until it has left
+		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) { // a primary stays active while it shuts down
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
 				log.Warn("assigner becomes active: the other one does not answer", "err", pool.Cause(err))
@@ -105,7 +102,7 @@ func (s *Standby) run(ctx context.Context) {
 	}
 }
 
-// checked notes a check and reports whether it has changed the state.
+// checked records the result of a health check, and reports whether the state changed.
 func (s *Standby) checked(answered bool) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,14 +112,14 @@ func (s *Standby) checked(answered bool) (changed bool) {
 	if s.streak < checksNeeded {
 		return false
 	}
-	s.cfg.Changed() // before the assigner acts: the other assigner may have left newer pool maps
+	s.cfg.Changed() // must precede the change, because the primary may have written newer pool maps
 	s.active, s.streak = !s.active, 0
 	close(s.changed)
 	s.changed = make(chan struct{})
 	return true
 }
 
-// Leaving is what /health of an assigner says with status 503 while clients are to leave it.
+// Leaving is the body of the 503 response to /health while an assigner is shutting down.
 const Leaving = "assigner shutting down"
 
 // CutOffHeader is set in the response to /health by an assigner that reaches no indexer.
@@ -131,7 +128,7 @@ const CutOffHeader = "X-Signpost-Cut-Off"
 // ErrCutOff is returned by Healthy for an assigner that responds with CutOffHeader.
 var ErrCutOff = errors.New("it reaches no indexer")
 
-// Healthy returns an error unless the daemon at a base URL responds and can do its work.
+// Healthy returns an error unless the daemon at baseURL reports that it is healthy and not cut off.
 func Healthy(ctx context.Context, hc *http.Client, baseURL string) error {
 	s, err := fetch.At(baseURL, hc, "")
 	if err != nil {

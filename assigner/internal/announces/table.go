@@ -17,68 +17,66 @@ import (
 )
 
 const (
-	// keepUntaken is how long an announce that no owner has taken keeps its space, although
-	// another announce needs it. Publishers that every indexer refuses would fill the table
-	// for good otherwise. keepJournalled is that time for announces in the journal, as their
-	// senders count on them.
+	// keepUntaken is how long an undelivered announce is protected from eviction. Without eviction, publishers that
+	// every indexer refuses would fill the table permanently. keepJournalled replaces it for announces in an active
+	// assigner's journal, because their senders have been told that they were accepted.
 	keepUntaken    = 10 * time.Minute
 	keepJournalled = 24 * time.Hour
-	// takenBytes bounds the announces that an owner has taken. They are for indexers that get
-	// the publisher later.
+	// takenBytes limits the size of the announces that an owner has accepted. They are kept for indexers that get the
+	// publisher later.
 	takenBytes = 96 << 20
-	// seenAnnounces is how many announces are remembered so as to drop repetitions.
+	// seenAnnounces is the number of recent announces that are remembered to detect duplicates.
 	seenAnnounces = 4096
-	// gossipEcho is how long after an announce a repetition on gossip is taken for a copy of it.
+	// gossipEcho is how long after an announce an identical one from gossip is treated as a duplicate.
 	gossipEcho = time.Minute
-	// maxAddrBytes is how much of the addresses of an announce is kept: several dozens.
-	// Indexers try the first addresses only.
+	// maxAddrBytes limits the stored addresses of an announce to several dozen. Indexers try only the first few anyway.
 	maxAddrBytes = 4 << 10
 )
 
-// Table has the newest announce of each publisher. It is safe for concurrent use.
+// Table stores the newest announce of each publisher and delivers it. It is safe for concurrent use.
 type Table struct {
 	cfg     Config
 	log     *slog.Logger
 	outside []*queue           // to receivers outside the pool
-	primary *queue             // to the assigner that this one stands by for; nil: there is none
-	passing singleflight.Group // announces on their way to the other assigner
-	probes  chan struct{}      // one element each that is running
+	primary *queue             // to the primary assigner; nil unless this one is a standby
+	passing singleflight.Group // deduplicates concurrent calls of passToPrimary
+	probes  chan struct{}      // semaphore for running probes
 	seen    *message.Seen
-	journal *journal // nil: announces are in memory only
+	journal *journal // nil if announces are kept only in memory
 	closed  sync.Once
 
 	mu     sync.Mutex // guards all below, and the queues
 	by     map[peer.ID]*entry
-	seq    uint64 // of the newest announce
+	seq    uint64 // sequence number of the newest announce
 	queues map[Indexer]*queue
-	// Announces that no owner has taken wait in one of two parts, so that a flood of forged
-	// announces cannot displace real ones.
-	strangers part // of publishers that no indexer has
-	waiting   part // of others
-	taken     part // an owner has taken them
+	// Undelivered announces are split between two partitions, so that a flood of forged announces cannot displace those
+	// of assigned publishers.
+	strangers part // undelivered, from unassigned publishers
+	waiting   part // undelivered, from assigned publishers
+	taken     part // accepted by an owner
 
-	records []byte        // for the journal
-	onDisk  uint64        // the journal has all announces up to this one
+	records []byte        // write buffer of the journal
+	onDisk  uint64        // all announces up to this sequence number are durable
 	synced  chan struct{} // closed, and replaced, when onDisk grows; nil without a journal
 }
 
 // entry is the newest announce of a publisher.
 type entry struct {
 	message.Announce
-	seq    uint64 // grows with every announce, of any publisher
+	seq    uint64 // sequence number, counted across all publishers
 	at     time.Time
 	since  time.Time // arrival of the publisher's oldest announce that no owner has accepted
-	record []byte    // as the journal has it; nil without a journal, and once an owner has taken the announce
-	size   int       // of the record in the journal
+	record []byte    // journal payload; nil without a journal, or once an owner has accepted the announce
+	size   int       // size of the journal record in bytes
 	part   *part
 	place  *list.Element
-	// takenSeq is the newest announce of the publisher that an owner has taken since the
-	// start; 0: none. Changed is closed when it grows; nil: nothing waits for that.
+	// takenSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup, or
+	// 0. changed is closed when an owner accepts an announce, and is nil if no goroutine is waiting.
 	takenSeq uint64
 	changed  chan struct{}
 }
 
-// part is a bounded part of the table.
+// part is a partition of the table with its own size limit.
 type part struct {
 	most, bytes int
 	list        list.List // of *entry, the oldest first
@@ -98,7 +96,7 @@ func (p *part) remove(e *entry) {
 	e.part = nil
 }
 
-// Open returns a table with the announces that the journal has. The caller must call Close.
+// Open returns a table that contains the announces from the journal. The caller must call Close.
 func Open(cfg Config) (*Table, error) {
 	room := cmp.Or(cfg.Journal.Bytes, journalBytes) * 3 / 8
 	t := &Table{
@@ -120,9 +118,9 @@ func Open(cfg Config) (*Table, error) {
 	return t, nil
 }
 
-// put puts an announce in place of the publisher's last. It returns the announce's number.
-// Repeated is true if the announce came before; isNew if it has to be sent nevertheless. The
-// error is [ErrNoRoom] or [ErrJournalFull].
+// put stores an announce, replacing the publisher's previous one, and returns its sequence number. repeated is true if
+// the announce was seen before. isNew is true if it must be delivered, which can also apply to a repeated announce. If
+// there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
 func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
 	an, size := trim(an)
 	var record []byte
@@ -148,7 +146,7 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 		}
 		return 0, false, false, ErrNoRoom
 	}
-	if e == nil || e.part == nil { // dropped to make room
+	if e == nil || e.part == nil { // makeRoom may have evicted e
 		e = &entry{since: now}
 		t.by[an.Publisher.ID] = e
 	} else {
@@ -169,11 +167,11 @@ func (t *Table) resends(e *entry, an message.Announce, now time.Time) bool {
 	if an.Head == e.Head && an.Key() != e.Key() {
 		return true // the publisher has moved back to an earlier address
 	}
-	// The publisher may have fixed what kept the owner from reaching it.
+	// The publisher may have fixed a problem that prevented the owner from reaching it.
 	return e.part == &t.taken && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 
-// partFor is where announces wait for an owner. Known is true if an indexer has the publisher.
+// partFor returns the partition for an undelivered announce. known is true if an indexer has the publisher.
 func (t *Table) partFor(known bool) *part {
 	if known {
 		return &t.waiting
@@ -181,8 +179,8 @@ func (t *Table) partFor(known bool) *part {
 	return &t.strangers
 }
 
-// makeRoom drops what is old until p has room for so many bytes in place of e, which may be
-// nil or elsewhere.
+// makeRoom evicts the oldest announces until p can hold an entry of the given size that replaces e. e may be nil or in
+// another partition. makeRoom returns false if too few announces are old enough to evict. The caller holds mu.
 func (t *Table) makeRoom(p *part, e *entry, size int, now time.Time) bool {
 	for {
 		more := size
@@ -211,7 +209,7 @@ func (t *Table) keepFor() time.Duration {
 	return keepUntaken
 }
 
-// drop takes an announce out of the table.
+// drop removes an announce from the table. The caller holds mu.
 func (t *Table) drop(e *entry) {
 	if e.part != &t.taken {
 		t.cfg.Metrics.expired.Inc()
@@ -222,7 +220,7 @@ func (t *Table) drop(e *entry) {
 	delete(t.by, e.Publisher.ID)
 }
 
-// setTaken notes that an owner has taken the publisher's announce with that number.
+// setTaken records that an owner has accepted the publisher's announce with sequence number seq. The caller holds mu.
 func (t *Table) setTaken(publisher peer.ID, seq uint64) {
 	e := t.by[publisher]
 	if e == nil {
@@ -245,13 +243,13 @@ func (t *Table) setTaken(publisher peer.ID, seq uint64) {
 	}
 }
 
-// awaitSafe waits until an owner or the journal has the publisher's announce with that number,
-// or a newer one. If ctx ends before, the error is [ErrNotTaken].
+// awaitSafe waits until an owner or the journal has stored the publisher's announce with sequence number seq, or a
+// newer one. It returns [ErrNotTaken] if ctx is done first.
 func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) error {
 	for {
 		t.mu.Lock()
 		e := t.by[publisher]
-		if e == nil || e.takenSeq >= seq || t.onDisk >= seq { // without e, it was taken and dropped
+		if e == nil || e.takenSeq >= seq || t.onDisk >= seq { // nil e: it was delivered and then evicted
 			t.mu.Unlock()
 			return nil
 		}
@@ -269,7 +267,7 @@ func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) er
 	}
 }
 
-// Publishers are those with an announce here. Each wants an owner.
+// Publishers returns the publishers that have an announce in the table. Each of them needs an owner.
 func (t *Table) Publishers() []peer.ID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -308,8 +306,8 @@ func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
 	return b
 }
 
-// trim cuts the addresses of an announce to what the table keeps. Gossip and HTTP take
-// messages of a MiB, which no honest publisher sends. Size is about that of a record in the journal.
+// trim truncates an announce's address list to maxAddrBytes. Gossip and HTTP accept messages of up to 1 MiB, which no
+// honest publisher sends. size is the approximate size of the announce's journal record.
 func trim(an message.Announce) (_ message.Announce, size int) {
 	for i, addr := range an.Publisher.Addrs {
 		n := len(addr.Bytes()) + 3
