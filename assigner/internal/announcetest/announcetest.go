@@ -12,18 +12,17 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 )
 
-// Publisher is the n-th of the peer IDs that tests use. They look like those of Ed25519
-// keys, and have none.
+// Publisher returns the nth test peer ID. It has the format of an Ed25519 peer ID, but there is no private key for it.
 func Publisher(n int) peer.ID {
 	key := append([]byte{8, 1, 18, 32}, make([]byte, 32)...)
 	binary.BigEndian.PutUint64(key[4:], uint64(n))
 	return peer.ID(identity(key))
 }
 
-// Head is a CID that has the word in it.
+// Head returns a CID that embeds word.
 func Head(word string) cid.Cid { return cid.NewCidV1(cid.DagJSON, identity([]byte(word))) }
 
-// Word is the word in a Head.
+// Word returns the word that Head embedded in a CID.
 func Word(head cid.Cid) string {
 	mh, err := multihash.Decode(head.Hash())
 	if err != nil {
@@ -32,7 +31,7 @@ func Word(head cid.Cid) string {
 	return string(mh.Digest)
 }
 
-// Of is a direct announce of Head(word).
+// Of returns a direct announce of Head(word).
 func Of(publisher peer.ID, word string) message.Announce {
 	addr := multiaddr.StringCast("/ip4/192.0.2.1/tcp/3104/http")
 	return message.Announce{
