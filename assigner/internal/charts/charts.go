@@ -1,5 +1,5 @@
-// Package charts keeps what the charts of the pool page show. The assigner takes a sample
-// every minute, and the page gets up to a day of them, also after a restart.
+// Package charts stores the time series for the charts on the pool page. The assigner takes a sample every minute, and
+// keeps up to a day of history across restarts.
 package charts
 
 import (
@@ -15,37 +15,36 @@ import (
 )
 
 const (
-	// A chart has so many values. Each is of a minute at first, and of twice the time whenever
-	// there are too many, until they are of a day.
+	// most is the maximum number of points in a chart. Each point initially covers one minute. Whenever the chart is
+	// full, that interval doubles, until the chart spans a day.
 	most        = 90
 	sampleEvery = time.Minute
 	day         = 24 * time.Hour
 	writeEvery  = 15 // samples
-	// suffix is added to the name of the intents file.
+	// suffix is appended to the path of the intents file to give the path of the charts file.
 	suffix = ".charts"
 )
 
-// Day has the charts of a day: in memory, and in a file that is written each quarter of an
-// hour and at the end. Without the file, or if it is damaged, charts begin anew, and nothing
-// else is lost. Its methods are safe for concurrent use.
+// Day holds a day of charts in memory, and saves them to a file every 15 minutes and at shutdown. If the file is
+// missing or damaged, the charts start empty. It is safe for concurrent use.
 type Day struct {
-	file string // empty: in memory only
+	file string // empty if the charts are not saved
 	log  *slog.Logger
 
 	mu sync.Mutex
 	saved
 }
 
-// saved is what the file has, as JSON.
+// saved is the JSON content of the file.
 type saved struct {
-	Every time.Duration // that a value is of
-	Next  time.Time     // when the newest value is complete
-	Count int           // values since the first sample
-	// Charts have the greatest sample of each time, the newest last; negative: it is not known.
+	Every time.Duration // interval that each point covers
+	Next  time.Time     // end of the newest point's interval
+	Count int           // number of points
+	// Charts holds the maximum sample of each interval, oldest first. A negative value means unknown.
 	Charts map[string][]float32
 }
 
-// Open reads the file beside the intents file, if there is one.
+// Open loads the charts from the file next to the intents file, if there is one.
 func Open(intentsFile string, log *slog.Logger) *Day {
 	d := &Day{log: log}
 	if intentsFile != "" {
@@ -61,7 +60,7 @@ func Open(intentsFile string, log *slog.Logger) *Day {
 	return d
 }
 
-// Run takes samples until ctx ends.
+// Run takes samples until ctx is canceled.
 func (d *Day) Run(ctx context.Context, samples func() map[string]float64) error {
 	tick := time.Tick(sampleEvery)
 	for n := 1; ; n++ {
@@ -78,7 +77,7 @@ func (d *Day) Run(ctx context.Context, samples func() map[string]float64) error 
 	}
 }
 
-// Add takes a sample of each chart, negative if it is not known, and forgets other charts.
+// Add records one sample per chart, and deletes the charts that are not in samples. A negative sample means unknown.
 func (d *Day) Add(now time.Time, samples map[string]float64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -89,7 +88,7 @@ func (d *Day) Add(now time.Time, samples map[string]float64) {
 		if len(c) == 0 {
 			c = []float32{-1}
 		}
-		if value <= math.MaxFloat32 { // which NaN is not
+		if value <= math.MaxFloat32 { // false for NaN
 			c[len(c)-1] = max(c[len(c)-1], float32(value))
 		}
 		charts[name] = c
@@ -97,7 +96,7 @@ func (d *Day) Add(now time.Time, samples map[string]float64) {
 	d.Charts = charts
 }
 
-// reach begins new values until the newest is of now.
+// reach appends unknown points until the newest one covers now.
 func (d *Day) reach(now time.Time) {
 	if now.Sub(d.Next) > day {
 		d.saved = saved{Every: sampleEvery, Next: now.Truncate(sampleEvery)}
@@ -118,7 +117,7 @@ func (d *Day) reach(now time.Time) {
 	}
 }
 
-// halved has a value for each two of c.
+// halved replaces each pair of points with their maximum.
 func halved(c []float32) (half []float32) {
 	if len(c)%2 == 1 {
 		c = append([]float32{-1}, c...)
@@ -129,7 +128,7 @@ func halved(c []float32) (half []float32) {
 	return half
 }
 
-// Of has the chart with a name.
+// Of returns the named chart.
 func (d *Day) Of(name string) page.Chart {
 	d.mu.Lock()
 	defer d.mu.Unlock()
