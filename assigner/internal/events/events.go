@@ -1,5 +1,5 @@
-// Package events remembers what happens in a pool: the last events of all kinds, and for
-// longer the states that each member was in. It also logs them, and writes them to files.
+// Package events records the history of a pool. It keeps recent events in memory, with a longer history for the state
+// changes of members. It also logs events and appends them to files.
 package events
 
 import (
@@ -14,26 +14,26 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// How many events are remembered, how many changes of state, and how many events wait for the disk.
+// Limits on the events in memory, the state changes in memory, and the events that are waiting to be written.
 const (
 	maxEvents = 10_000
 	maxStates = 20_000
 	maxQueue  = 1024
 )
 
-// State is the state of a member in a word.
+// State is the name of a member's state.
 type State string
 
 // Event is an operator request, a step, or a change of an indexer's state.
 type Event struct {
-	Seq       uint64 // grows by one; goes on after a restart if events are kept in a file
+	Seq       uint64 // sequence number; continues after a restart if events are written to a file
 	Time      time.Time
 	Kind      string
 	Publisher peer.ID `json:",omitempty"`
-	Indexer   peer.ID `json:",omitempty"` // that got something to do
-	From      peer.ID `json:",omitempty"` // that gave something away
-	Text      string  `json:",omitempty"` // what is so now, in words
-	Error     string  `json:",omitempty"` // why it is not
+	Indexer   peer.ID `json:",omitempty"` // the indexer concerned; for a handoff, the target
+	From      peer.ID `json:",omitempty"` // the source of a handoff
+	Text      string  `json:",omitempty"` // description of what happened
+	Error     string  `json:",omitempty"` // why the operation failed
 	// State is the new state of the member at Admin; empty if the event changes none. By
 	// names the operator that set the state, and Reason gives the operator's reason.
 	State  State  `json:",omitempty"`
@@ -42,25 +42,24 @@ type Event struct {
 	Reason string `json:",omitempty"`
 }
 
-// Log has the last events. Its methods are safe for concurrent use. Add, Find and LastState do
-// no I/O but for log lines, so that they can be called under any lock.
+// Log holds the recent events. It is safe for concurrent use. Add, Find and LastState perform no I/O other than
+// logging, so they may be called with any lock held.
 type Log struct {
 	failing failingSteps
 
 	log     *slog.Logger
-	files   []*file // none: events are in memory only
+	files   []*file // empty if events are kept only in memory
 	queue   chan Event
 	dropped prometheus.Counter
 
 	mu     sync.Mutex
-	seq    uint64  // of the newest
-	events []Event // oldest first, as states
-	states []Event // those with a State, remembered for longer
+	seq    uint64  // sequence number of the newest event
+	events []Event // oldest first
+	states []Event // the events with a State, oldest first; kept longer
 }
 
-// Open returns a log that writes all events to one file, and changes of members' states to
-// another one. It reads the states of earlier processes from there. Either path may be
-// empty. Dropped counts events that could not be written.
+// Open returns a log that appends all events to path, and the state changes of members to statesPath. It loads earlier
+// state changes from statesPath. Either path may be empty. dropped counts the events that could not be written.
 func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger) (*Log, error) {
 	l := &Log{log: log, queue: make(chan Event, 2*maxQueue), dropped: dropped}
 	for _, f := range []*file{{path: path, limit: maxBytes}, {path: statesPath, limit: maxBytes, states: true}} {
@@ -82,10 +81,10 @@ func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger)
 	return l, nil
 }
 
-// last are the newest of a list, at most so many.
+// last returns up to most elements from the end of list.
 func last(list []Event, most int) []Event { return list[max(0, len(list)-most):] }
 
-// Run writes the files until ctx ends and nothing is left to write.
+// Run writes queued events to the files. When ctx is canceled, it flushes the queue and returns.
 func (l *Log) Run(ctx context.Context) error {
 	for {
 		select {
@@ -100,8 +99,8 @@ func (l *Log) Run(ctx context.Context) error {
 	}
 }
 
-// write appends an event to the files. They are a convenience: a disk that fails or is slow costs lines,
-// which are counted, and nothing else.
+// write appends an event to the files. This is best effort: if the disk fails or is slow, events are omitted from the
+// files and counted.
 func (l *Log) write(e Event) {
 	for _, f := range l.files {
 		if f.states && e.State == "" {
@@ -118,7 +117,7 @@ func (l *Log) write(e Event) {
 	}
 }
 
-// logged is an event as a log line has it.
+// logged returns the log level and attributes for the event.
 func (e Event) logged() (level slog.Level, attrs []slog.Attr) {
 	if e.Error != "" {
 		level = slog.LevelWarn
@@ -151,33 +150,34 @@ func (l *Log) Add(e Event) {
 	if len(l.files) == 0 {
 		return
 	}
-	// States have room of their own: an indexer that is lost makes an event for each of its publishers.
+	// Half of the queue is reserved for state changes, because a lost indexer causes an event for each of its
+	// publishers.
 	if n := len(l.queue); n < maxQueue || e.State != "" && n < cap(l.queue) {
-		l.queue <- e // under the lock, so that lines are in order, and nothing else takes the room
+		l.queue <- e // the lock keeps events in order, and guarantees that the send does not block
 	} else {
 		l.dropped.Inc()
 	}
 }
 
-// Query says which events are wanted.
+// Query selects events.
 type Query struct {
-	Since     uint64  // those with a greater Seq
-	Publisher peer.ID // empty: any
-	Indexer   peer.ID // as Indexer or From; empty: any
-	Limit     int     // the newest so many; 0: all there are
-	States    bool    // only changes of an indexer's state, which are remembered for longer
+	Since     uint64  // only events with a greater Seq
+	Publisher peer.ID // empty matches any
+	Indexer   peer.ID // matches Event.Indexer or Event.From; empty matches any
+	Limit     int     // return only this many of the newest matches; 0 means all
+	States    bool    // only state changes, which have a longer history
 }
 
-// Find returns the events that q wants, the oldest first, and the number of the newest event
-// there is. A Since that is still to come is from before a restart, and counts as 0. States of a member
-// from before its peer ID was known count as the indexer's.
+// Find returns the events that match q, oldest first, and the sequence number of the newest event in the log. A Since
+// beyond that number must predate a restart, and is treated as 0. A query for an indexer's state changes includes those
+// recorded at its admin URL before its peer ID was known.
 func (l *Log) Find(q Query) (found []Event, newest uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if q.Since > l.seq {
 		q.Since = 0
 	}
-	all, at := l.events, "" // at is the admin URL of q.Indexer at the time looked at
+	all, at := l.events, "" // at is the admin URL of q.Indexer at the current point in the history
 	if q.States {
 		all = l.states
 	}
@@ -189,7 +189,7 @@ func (l *Log) Find(q Query) (found []Event, newest uint64) {
 		if about {
 			at = e.Admin
 		} else if q.States && e.Admin == at {
-			if about = e.Indexer == ""; !about { // it was not read yet, or another indexer was there before
+			if about = e.Indexer == ""; !about { // either its ID was not known yet, or another indexer had this URL
 				at = ""
 			}
 		}
@@ -201,8 +201,7 @@ func (l *Log) Find(q Query) (found []Event, newest uint64) {
 	return found, l.seq
 }
 
-// LastState is the last known state of the member at an admin URL, "" if there was
-// none.
+// LastState returns the last recorded state of the member with the given admin URL, or "".
 func (l *Log) LastState(adminURL string) State {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,24 +11,22 @@ import (
 )
 
 const (
-	// maxBytes is the size at which the file becomes FILE.old and a new one
-	// begins, bytes.
+	// maxBytes is the size at which the file is rotated to FILE.old.
 	maxBytes = 16 << 20
-	// maxLine is more than any line, bytes.
+	// maxLine limits the length of a line, in bytes.
 	maxLine = 64 << 10
 )
 
-// file gets events as JSON, one a line. It is open only while a line is written, so other programs may
-// move it away.
+// file stores events as JSON, one per line. It is opened for each write, so other programs may rotate it.
 type file struct {
 	path    string
-	states  bool  // it gets only events with a State
-	limit   int64 // maxBytes, less in tests
+	states  bool  // write only events with a State
+	limit   int64 // maxBytes, except in tests
 	failing bool  // the last line could not be written
 }
 
-// read returns the events that the file and the one before it have. It makes the file if it is absent, and
-// ends a line that a crash has cut off.
+// read returns the events in the rotated file and the current one. It creates the current file if necessary, and
+// terminates a last line that a crash has truncated.
 func (f *file) read() (kept []Event, err error) {
 	end := ""
 	for _, name := range []string{f.path + ".old", f.path} {
@@ -38,7 +36,7 @@ func (f *file) read() (kept []Event, err error) {
 		}
 		for line := range bytes.Lines(b) {
 			var e Event
-			if json.Unmarshal(line, &e) == nil { // a line that is cut off or of another program says nothing
+			if json.Unmarshal(line, &e) == nil { // skip truncated and foreign lines
 				kept = append(kept, e)
 			}
 		}
@@ -49,7 +47,7 @@ func (f *file) read() (kept []Event, err error) {
 	return kept, f.append(end)
 }
 
-// tail reads the end of a file: all of it, if this program has written it.
+// tail returns the last maxBytes of a file, which is the whole file if this package wrote it.
 func tail(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
