@@ -27,12 +27,12 @@ const (
 	stampOfClock = 2e14
 )
 
-// kinds are the first words of the lines, in the order in which entries are applied. "add" follows "remove", so that
-// a member stays in the pool if one assigner added it while the other removed it.
+// kinds lists the keywords of the intents file in the order in which their entries are applied. "add" follows "remove",
+// so that a member stays in the pool if one assigner added it while the other removed it.
 var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
 
-// underDeny ends the value of an exception to "policy deny". An exception only applies under the policy for which it
-// was made. Otherwise a concurrent change of the policy would invert its meaning.
+// underDeny is the suffix of the value of an exception to "policy deny". An exception applies only under the policy for
+// which it was made. Otherwise a concurrent change of the policy would invert its meaning.
 const underDeny = " (allowed)"
 
 // values returns the intents as values by key.

@@ -1,5 +1,5 @@
-// Package intents has the operator's requests: the state that a pool should have. It keeps
-// them in a file for people to read.
+// Package intents stores the operators' intents, which describe the desired state of a pool. It writes them to a
+// human-readable file, and converts them to and from the versioned entries that assigners replicate.
 package intents
 
 import (
@@ -14,95 +14,93 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Intents are the operator's requests: the state that the pool should have. The
-// indexers know the state that it has. Lists are sorted by publisher or indexer, added
-// members and proposals by time.
+// Intents is the state that operators have requested for the pool. The actual state is stored at the indexers. Added
+// and Proposals are sorted by time, Removed by admin URL, and the other lists by peer ID.
 type Intents struct {
-	// Added are members besides those of the pool file, Removed members of either
-	// that are left out.
+	// Added lists members in addition to those in the pool file. Removed lists members that are excluded from the pool
+	// although the pool file or DNS names them.
 	Added   []admin.PoolLine `json:",omitempty"`
 	Removed []Removal        `json:",omitempty"`
-	// Drains are indexers to be emptied.
+	// Drains lists the indexers to empty.
 	Drains []Drain `json:",omitempty"`
-	// Copies are publishers with a replication of their own.
+	// Copies overrides the number of replicas for individual publishers.
 	Copies []Copies `json:",omitempty"`
-	// Pins are publishers that go to certain indexers and to no other.
+	// Pins restricts publishers to specific indexers.
 	Pins []Pin `json:",omitempty"`
-	// Names are what pages and lists call publishers.
+	// Names holds the display names of publishers.
 	Names  []Name `json:",omitempty"`
 	Policy Policy `json:",omitzero"`
-	// NoRebalance: publishers are not moved to even out load.
+	// NoRebalance disables moving publishers to balance load.
 	NoRebalance bool `json:",omitzero"`
-	// Exempt are indexers that are never said to be dispensable.
+	// Exempt lists the indexers that the assigner never suggests removing.
 	Exempt []Exemption `json:",omitempty"`
-	// Proposals wait for a second operator.
+	// Proposals lists the commands that await a second operator's approval.
 	Proposals []Proposal `json:",omitempty"`
 }
 
-// Removal is a member that is left out of the pool, by its admin URL, its ID or both.
+// Removal excludes a member from the pool. It identifies the member by admin URL, peer ID or both.
 type Removal struct {
 	Admin   string  `json:",omitempty"`
 	Indexer peer.ID `json:",omitempty"`
 	Wish
 }
 
-// Drain is an indexer that the assigner empties.
+// Drain is a request to move all publishers and content off an indexer.
 type Drain struct {
 	Indexer peer.ID
-	Paused  bool `json:",omitzero"` // nothing moves, and nothing comes
+	Paused  bool `json:",omitzero"` // nothing moves off the indexer, and it still gets no new publishers
 	Wish
 }
 
-// Copies is the replication of one publisher, from 1 to 64.
+// Copies sets the number of replicas for one publisher, from 1 to 64.
 type Copies struct {
 	Publisher peer.ID
 	Copies    int
 }
 
-// Pin binds a publisher to indexers, 1 to 64.
+// Pin restricts a publisher to between 1 and 64 indexers.
 type Pin struct {
 	Publisher peer.ID
 	Indexers  []peer.ID
 }
 
-// Name is what operators call a publisher: one line of at most 64 bytes.
+// Name is a publisher's display name: one line of at most 64 bytes.
 type Name struct {
 	Publisher peer.ID
 	Name      string
 }
 
-// Policy says which publishers the pool takes: all except the listed ones or, with
-// Deny, only the listed ones.
+// Policy determines which publishers the pool accepts: all except those in Except or, if Deny is true, only those in
+// Except.
 type Policy struct {
 	Deny   bool      `json:",omitzero"`
 	Except []peer.ID `json:",omitempty"`
 }
 
-// Exemption is an indexer that the operator wants to keep.
+// Exemption marks an indexer that the assigner should never suggest removing.
 type Exemption struct {
 	Indexer peer.ID
 	Wish
 }
 
-// Proposal is an operator request that waits until a second operator confirms it. By is
-// the name that the first operator has in the file of callers.
+// Proposal is a command that awaits a second operator's approval. By is the first operator's authenticated name.
 type Proposal struct {
 	ID   string
-	Ask  string // the request: method, path and query of the operator's API
-	Text string // what the confirmed request has done
+	Ask  string // the command's HTTP method, path and query
+	Text string // description of the command's effect
 	Wish
 }
 
-// Allows reports whether the pool takes the publisher.
+// Allows reports whether the pool accepts the publisher.
 func (p Policy) Allows(publisher peer.ID) bool {
 	_, except := slices.BinarySearch(p.Except, publisher)
 	return p.Deny == except
 }
 
-// Drained reports whether the indexer is to be emptied.
+// Drained reports whether a drain has been requested for the indexer.
 func (in Intents) Drained(indexer peer.ID) bool { return find(in.Drains, indexer) != nil }
 
-// CopiesOf is the replication of the publisher, or def if it has none of its own.
+// CopiesOf returns the publisher's number of replicas, or def if it has no override.
 func (in Intents) CopiesOf(publisher peer.ID, def int) int {
 	if c := find(in.Copies, publisher); c != nil {
 		return c.Copies
@@ -110,8 +108,8 @@ func (in Intents) CopiesOf(publisher peer.ID, def int) int {
 	return def
 }
 
-// PinnedTo returns the indexers the publisher goes to and no other, or nil if it
-// may go anywhere. The caller does not change them.
+// PinnedTo returns the indexers that the publisher is pinned to, or nil if it is not pinned. The caller must not modify
+// the slice.
 func (in Intents) PinnedTo(publisher peer.ID) []peer.ID {
 	if p := find(in.Pins, publisher); p != nil {
 		return p.Indexers
@@ -119,11 +117,11 @@ func (in Intents) PinnedTo(publisher peer.ID) []peer.ID {
 	return nil
 }
 
-// Requests are Intents as the assigner works with them. A change makes new lists, so a
-// copy of older Requests stays as it is.
+// Requests extends Intents with methods for the assigner's internal use. Changes are copy-on-write: they replace a list
+// instead of modifying it, so earlier copies of a Requests are unaffected.
 type Requests struct{ Intents }
 
-// DrainOf is the request to empty the indexer; ok is false if there is none.
+// DrainOf returns the indexer's drain. ok is false if there is none.
 func (in Requests) DrainOf(indexer peer.ID) (d Drain, ok bool) {
 	if found := find(in.Drains, indexer); found != nil {
 		return *found, true
@@ -131,11 +129,11 @@ func (in Requests) DrainOf(indexer peer.ID) (d Drain, ok bool) {
 	return d, false
 }
 
-// Exempts reports whether the indexer is never said to be dispensable.
+// Exempts reports whether the indexer has an Exemption.
 func (in Requests) Exempts(indexer peer.ID) bool { return find(in.Exempt, indexer) != nil }
 
-// Removes reports whether an operator removed the member at the admin URL. Its ID may not be known yet.
-// An operator may have added a removed indexer again, at another address.
+// Removes reports whether an operator has removed the member with the given admin URL or peer ID. id may be empty. The
+// result is false if the operator has added that URL, even for an indexer that was removed at another address.
 func (in Requests) Removes(adminURL string, id peer.ID) bool {
 	added := slices.ContainsFunc(in.Added, func(l admin.PoolLine) bool { return l.Admin != "" && l.Admin == adminURL })
 	return !added && slices.ContainsFunc(in.Removed, func(r Removal) bool {
@@ -143,7 +141,7 @@ func (in Requests) Removes(adminURL string, id peer.ID) bool {
 	})
 }
 
-// about is a request about one indexer or publisher. A list has at most one about each.
+// about is an intent that concerns one indexer or publisher. Each list has at most one element per peer ID.
 type about interface{ about() peer.ID }
 
 func (d Drain) about() peer.ID     { return d.Indexer }
@@ -163,43 +161,42 @@ func find[T about](list []T, id peer.ID) *T {
 	return nil
 }
 
-// MaxText is the length of a text of a Wish, in bytes.
+// MaxText is the maximum length of Wish.By and Wish.Reason, in bytes.
 const MaxText = 256
 
-// Wish says when, why and by whom an operator request was made. The two texts are for
-// people: one line of at most 256 bytes each, or empty.
-type Wish struct { // without methods, since the types that embed it would have them too
+// Wish records when, by whom and why an intent was requested. By and Reason are optional free text: one line of at most
+// 256 bytes each.
+type Wish struct { // no exported methods, because the types that embed it would inherit them
 	Since  time.Time `json:",omitzero"`
 	By     string    `json:",omitempty"`
 	Reason string    `json:",omitempty"`
 }
 
-// Plain is w as it can be written into a line.
+// Plain returns w normalized for the intents file.
 func Plain(w Wish) Wish {
 	w.By, w.Reason = PlainText(w.By), PlainText(w.Reason)
 	w.Since = w.Since.UTC().Truncate(time.Second)
 	return w
 }
 
-// PlainText is s on one line, printable, and at most MaxText long.
+// PlainText returns s as a single printable line of at most MaxText bytes.
 func PlainText(s string) string {
 	s = api.PlainText(s, MaxText)
-	return api.PlainText(s[:min(len(s), MaxText)], 0) // a character cut in two is gone
+	return api.PlainText(s[:min(len(s), MaxText)], 0) // drops a rune that the truncation split
 }
 
-// Bounds of Requests.
+// Limits on the intents.
 const (
 	maxAddedLines = 1000
-	maxRequests   = 10_000 // of each other kind
+	maxRequests   = 10_000 // for each of the other lists
 	maxProposals  = 100
-	maxAsk        = 16 << 10 // bytes of a proposal
-	MaxPinned     = 64       // indexers of one pin
+	maxAsk        = 16 << 10 // bytes in Proposal.Ask
+	MaxPinned     = 64       // indexers per pin
 	MaxCopies     = 64
 	maxName       = 64 // bytes
 )
 
-// Add puts a line into the pool. A member that was removed, and is named by the
-// same admin URL, comes back.
+// Add adds a line to the pool. It cancels an earlier removal of the same admin URL.
 func (in *Requests) Add(l admin.PoolLine) error {
 	for _, old := range in.Added {
 		if old.String() == l.String() || l.Admin != "" && old.Admin == l.Admin || l.Name() != "" && old.Name() == l.Name() {
@@ -214,11 +211,11 @@ func (in *Requests) Add(l admin.PoolLine) error {
 	return nil
 }
 
-// Unadd takes back the lines of which so returns true.
+// Unadd deletes the added lines for which the predicate returns true.
 func (in *Requests) Unadd(so func(admin.PoolLine) bool) { in.Added = without(in.Added, so) }
 
-// Remove leaves a member out. It takes back a line that added the member. If elsewhere is true, the pool
-// file or a DNS name brings the member as well, and the assigner passes it over there.
+// Remove removes a member, and deletes the line that added it, its drain and its exemption. elsewhere must be true if
+// the pool file or a DNS name also lists the member. Remove then records r, so that the assigner ignores that listing.
 func (in *Requests) Remove(r Removal, elsewhere bool) error {
 	if r.Admin == "" && r.Indexer == "" {
 		return fmt.Errorf("%w: name the indexer by its admin URL or its peer ID", admin.ErrBadRequest)
@@ -242,7 +239,7 @@ func (in *Requests) Remove(r Removal, elsewhere bool) error {
 	return nil
 }
 
-// Drain has an indexer emptied.
+// Drain requests a drain of an indexer.
 func (in *Requests) Drain(d Drain) error {
 	d.Wish = Plain(d.Wish)
 	return put(&in.Drains, d)
@@ -256,7 +253,7 @@ func (in *Requests) Undrain(indexer peer.ID) error {
 	return nil
 }
 
-// PauseDrain has a drain stop, or go on.
+// PauseDrain pauses or resumes a drain.
 func (in *Requests) PauseDrain(indexer peer.ID, paused bool) error {
 	d, ok := in.DrainOf(indexer)
 	if !ok {
@@ -266,13 +263,13 @@ func (in *Requests) PauseDrain(indexer peer.ID, paused bool) error {
 	return put(&in.Drains, d)
 }
 
-// AddExemption has an indexer never said to be dispensable.
+// AddExemption excludes an indexer from suggestions for removal.
 func (in *Requests) AddExemption(e Exemption) error {
 	e.Wish = Plain(e.Wish)
 	return put(&in.Exempt, e)
 }
 
-// DropExemption ends an exemption.
+// DropExemption deletes an exemption.
 func (in *Requests) DropExemption(indexer peer.ID) error {
 	if !drop(&in.Exempt, indexer) {
 		return fmt.Errorf("%w: indexer %s is not exempt", admin.ErrNotFound, indexer)
@@ -280,7 +277,7 @@ func (in *Requests) DropExemption(indexer peer.ID) error {
 	return nil
 }
 
-// SetCopies gives a publisher a replication of its own; 0 takes it away.
+// SetCopies overrides the number of replicas for a publisher. A value of 0 restores the default.
 func (in *Requests) SetCopies(publisher peer.ID, copies int) error {
 	switch {
 	case copies == 0:
@@ -292,7 +289,7 @@ func (in *Requests) SetCopies(publisher peer.ID, copies int) error {
 	return put(&in.Copies, Copies{publisher, copies})
 }
 
-// Pin binds a publisher to indexers; none frees it.
+// Pin pins a publisher to indexers. An empty list unpins it.
 func (in *Requests) Pin(publisher peer.ID, indexers []peer.ID) error {
 	indexers = slices.Compact(slices.Sorted(slices.Values(indexers)))
 	switch {
@@ -305,7 +302,7 @@ func (in *Requests) Pin(publisher peer.ID, indexers []peer.ID) error {
 	return put(&in.Pins, Pin{publisher, indexers})
 }
 
-// SetName gives a publisher a name; an empty one takes it away.
+// SetName sets a publisher's display name. An empty name deletes it.
 func (in *Requests) SetName(n Name) error {
 	switch n.Name = PlainText(n.Name); {
 	case n.Name == "":
@@ -333,7 +330,7 @@ func (in *Requests) SetAllowed(publisher peer.ID, allowed bool) error {
 	return nil
 }
 
-// Propose adds p. If the same is proposed already, it returns that instead.
+// Propose adds p. If the same command has already been proposed, it returns the existing proposal instead.
 func (in *Requests) Propose(p Proposal) (Proposal, error) {
 	for _, old := range in.Proposals {
 		if old.Ask == p.Ask {
@@ -351,7 +348,7 @@ func (in *Requests) Propose(p Proposal) (Proposal, error) {
 	return p, nil
 }
 
-// TakeProposal takes a proposal out.
+// TakeProposal removes and returns the proposal with the given ID.
 func (in *Requests) TakeProposal(id string) (Proposal, error) {
 	n := slices.IndexFunc(in.Proposals, func(p Proposal) bool { return p.ID == id })
 	if n < 0 {
@@ -364,7 +361,7 @@ func (in *Requests) TakeProposal(id string) (Proposal, error) {
 
 var errFull = fmt.Errorf("%w: there are %d such requests already, which is all there is room for", admin.ErrRefused, maxRequests)
 
-// put replaces list by one that has t, in place of the element about the same peer.
+// put replaces *list with a copy that contains t, overwriting any element with the same peer ID.
 func put[T about](list *[]T, t T) error {
 	i, found := search(*list, t.about())
 	if !found && len(*list) >= maxRequests {
@@ -379,7 +376,7 @@ func put[T about](list *[]T, t T) error {
 	return nil
 }
 
-// drop replaces list by one without its element about id, and reports whether there was one.
+// drop replaces *list with a copy without the element for id, and reports whether there was one.
 func drop[T about](list *[]T, id peer.ID) bool {
 	i, found := search(*list, id)
 	if found {

@@ -22,7 +22,7 @@ import (
 type Config struct {
 	// File is the intents file. If it is empty, the Store is in memory only.
 	File string
-	// Standby makes the lines of a file without versions lose against those of the primary's file.
+	// Standby gives the lines of an unversioned intents file lower precedence than those of the primary's file.
 	Standby bool
 	// ReadToken returns the token in a member's token file. It may be nil.
 	ReadToken func(file string) (string, error)
@@ -32,8 +32,9 @@ type Config struct {
 
 // Store is one assigner's copy of the pool's intents. It is safe for concurrent use.
 //
-// It writes two files. The intents file is for people, who may edit it while the assigner is stopped. The versions
-// file beside it has the replicated entries. A difference between the two at startup is such an edit.
+// It writes two files. The intents file is human-readable, and may be edited while the assigner is stopped. The
+// versions file next to it holds the replicated entries. Any difference between the two at startup is treated as a
+// manual edit.
 type Store struct {
 	cfg  Config
 	lost bool
@@ -53,7 +54,7 @@ type state struct {
 
 const versionsSuffix = ".versions"
 
-// Open is OpenConfig for a file and no other setting.
+// Open calls OpenConfig with only the file set.
 func Open(file string) (*Store, error) { return OpenConfig(Config{File: file}) }
 
 // OpenConfig reads the intents file, if it exists. Otherwise the first change creates it. A file with an invalid line
@@ -97,7 +98,7 @@ func (s *Store) load(in Requests) error {
 	if s.cfg.Standby {
 		stamp = stampOfFile
 		if entries == nil {
-			// A standby of an earlier release copied drains from the pool map, and never learned of their end.
+			// An unversioned standby file may contain drains that were copied from a pool map and have since ended.
 			in.Drains = without(in.Drains, func(d Drain) bool { return d.Reason == reasonOfMap })
 		}
 	}
@@ -156,13 +157,13 @@ func (s *Store) Merge(entries poolstate.Set) error {
 	return s.commit(merged, nil)
 }
 
-// Values returns the replicated values whose keys begin with prefix.
+// Values returns the replicated values whose keys have the given prefix.
 func (s *Store) Values(prefix string) map[string]string { return s.now.Load().entries.Values(prefix) }
 
 // Value returns the replicated value of a key, or "".
 func (s *Store) Value(key string) string { return s.now.Load().entries[key].Value }
 
-// ChangeValues applies f to the values whose keys begin with prefix. It is for state that is replicated with the
+// ChangeValues applies f to the values whose keys have the given prefix. It is for state that is replicated with the
 // intents but has no line in the intents file. If f or the write fails, nothing changes.
 func (s *Store) ChangeValues(prefix string, f func(values map[string]string) error) error {
 	s.mu.Lock()
@@ -189,8 +190,8 @@ func (s *Store) Identify() error {
 // reasonOfMap is the reason of a drain that is known only from a pool map.
 const reasonOfMap = "known from an indexer's pool map"
 
-// MergeMap merges the added members and the drains in a pool map. Releases that do not replicate intents record nothing
-// else. They rank below all other intents, and a later map that lacks them withdraws them.
+// MergeMap merges the added members and the drains from a pool map. They are the only intents that are shared by
+// releases that do not replicate intents. They have the lowest precedence, and are withdrawn if a later map omits them.
 //
 // An added member keeps its token file only if it equals tokenFile, that of the indexer which stored the map.
 func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {

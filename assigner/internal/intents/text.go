@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// The intents file has one request a line, for people to read:
+// The intents file is human-readable, with one intent per line:
 //
 //	# signpost intents 1
 //	add find=http://10.0.0.3:3000 ingest=http://10.0.0.3:3001 admin=http://10.0.0.3:3002
@@ -33,8 +33,8 @@ import (
 //	exempt 12D3KooW... since=2026-11-27T03:00:00Z reason="it is the newest"
 //	proposal k3jf7a ask="PUT /signpost/v1/pool/drain?indexer=12D3KooW..." text="indexer 12D3KooW... is drained" since=2026-11-27T03:00:00Z by="alice"
 //
-// The first line is the version; other lines beginning with "#" mean nothing.
-// Time is RFC 3339; texts are quoted as Go quotes them.
+// The first line gives the format version. Other lines that start with "#" are comments. Times are in RFC 3339 format,
+// and strings use Go's quoting rules.
 const (
 	version = "# signpost intents 1"
 	header  = "# What the operator of this pool asked for; written by the assigner. Edit it only while no assigner runs."
@@ -42,11 +42,11 @@ const (
 
 const (
 	maxBytes = 16 << 20
-	// MaxLine bounds one request, in bytes.
+	// MaxLine is the maximum length of a line, in bytes.
 	MaxLine = 64 << 10
 )
 
-// text is the file's content.
+// text returns the contents of the intents file.
 func (in Requests) text() []byte {
 	b := bytes.NewBufferString(version + "\n" + header + "\n")
 	for _, l := range in.Added {
@@ -71,7 +71,7 @@ func (in Requests) text() []byte {
 	return b.Bytes()
 }
 
-// parse reads what text or a person wrote. The error names the line.
+// parse parses an intents file. Errors include the line number.
 func parse(r io.Reader) (in Requests, err error) {
 	b, err := userinput.ReadAll(r, maxBytes)
 	if err != nil {
@@ -100,7 +100,7 @@ func parse(r io.Reader) (in Requests, err error) {
 	return in, nil
 }
 
-// read adds the request of one line.
+// read adds the intent from one line, given its keyword and the rest of the line.
 func (in *Requests) read(word, rest string) error {
 	switch word {
 	case "add":
@@ -161,14 +161,14 @@ func (in *Requests) readSwitch(line string) error {
 	return nil
 }
 
-// field is a part of a request as its line in the file has it: a word or, with a key,
-// key=value. The value is a pointer, by which it is written and read.
+// field is one element of a line: a positional word if key is empty, and key=value otherwise. value points to the
+// variable that is formatted or parsed.
 type field struct {
 	key   string
 	value any
 }
 
-// Each type of request says here what its line has.
+// The line methods list the fields of each kind of intent, for both formatting and parsing.
 
 func (r *Removal) line() []field {
 	return append([]field{{"admin", (*url)(&r.Admin)}, {"indexer", &r.Indexer}}, r.Wish.line()...)
@@ -194,9 +194,9 @@ func (w *Wish) line() []field {
 	return []field{{"since", &w.Since}, {"by", &w.By}, {"reason", &w.Reason}}
 }
 
-// Texts that are written without quotes.
+// These string types are written without quotes.
 type (
-	url  string // of a server
+	url  string // a server's URL
 	name string
 )
 
@@ -205,7 +205,7 @@ type request[T any] interface {
 	line() []field
 }
 
-// write writes a line for each request of a list.
+// write writes one line for each element of list.
 func write[T any, P request[T]](w io.Writer, word string, list []T) {
 	for i := range list {
 		words := []string{word}
@@ -221,7 +221,7 @@ func write[T any, P request[T]](w io.Writer, word string, list []T) {
 	}
 }
 
-// read reads a request from its line, and makes the change that it asks for.
+// read parses the fields of a line into a T, and passes it to change.
 func read[T any, P request[T]](rest string, change func(T) error) error {
 	var t T
 	fields := P(&t).line()
@@ -254,8 +254,7 @@ func read[T any, P request[T]](rest string, change func(T) error) error {
 	return change(t)
 }
 
-// cutValue splits what follows a key into its value, which may be quoted as Go quotes
-// texts, and the rest of the line.
+// cutValue splits the text after "key=" into the value, which may be a quoted Go string, and the rest of the line.
 func cutValue(s string) (value, rest string, err error) {
 	quoted, err := strconv.QuotedPrefix(s)
 	if err != nil {
@@ -266,7 +265,7 @@ func cutValue(s string) (value, rest string, err error) {
 	return value, s[len(quoted):], err
 }
 
-// textOf is the value behind a pointer as a line has it, empty for a zero value.
+// textOf formats the variable that value points to. It returns "" for a zero value, except for an int.
 func textOf(value any) string {
 	switch v := value.(type) {
 	case *peer.ID:
@@ -295,7 +294,7 @@ func textOf(value any) string {
 	return ""
 }
 
-// set reads text into the value behind a pointer.
+// set parses text into the variable that value points to.
 func set(value any, text string) (err error) {
 	switch v := value.(type) {
 	case *peer.ID:
@@ -328,10 +327,10 @@ func set(value any, text string) (err error) {
 	return err
 }
 
-// PeerList is a list of peer IDs as a pin has it.
+// PeerList formats peer IDs as a comma-separated list.
 func PeerList(ids []peer.ID) string { return strings.Join(text.All(ids), ",") }
 
-// DecodePeer reads the text of a peer ID.
+// DecodePeer parses a peer ID.
 func DecodePeer(s string) (peer.ID, error) {
 	id, err := userinput.PeerID(s)
 	if err != nil {
