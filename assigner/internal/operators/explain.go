@@ -19,10 +19,10 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// maxNamed is how many publishers, or events about one, an answer names.
+// maxNamed limits the number of items, such as publishers or events, that a response lists.
 const maxNamed = 20
 
-// PlannedStep is a step of a plan as the API shows it.
+// PlannedStep is the API representation of a plan step.
 type PlannedStep struct {
 	Kind      string
 	Publisher peer.ID
@@ -35,17 +35,15 @@ func planned(s plan.Step) PlannedStep {
 	return PlannedStep{s.Kind.String(), s.Publisher, s.Indexer, s.From, string(s.Why)}
 }
 
-// PlanPage is the answer of GET /signpost/v1/pool/plan: what the assigner would do
-// now.
+// PlanPage is the response to GET /signpost/v1/pool/plan. It lists the steps that the assigner would take now.
 type PlanPage struct {
 	Time  time.Time
 	Steps []PlannedStep
-	// Underway are the steps begun whose effect the assigner has not seen yet.
+	// Underway lists the dispatched steps whose effect the assigner has not observed yet.
 	Underway []PlannedStep
-	// Unplaced are the publishers without an owner, which no indexer can take now.
+	// Unplaced is the number of publishers that have no owner and that no indexer can accept now.
 	Unplaced int
-	// Unread are the members that the assigner waits for before it assigns new
-	// publishers.
+	// Unread is the number of members that the assigner is waiting for before it assigns new publishers.
 	Unread int `json:",omitzero"`
 }
 
@@ -64,50 +62,48 @@ func (o *Operators) askPlan(*http.Request) (any, error) {
 	return p, nil
 }
 
-// Explanation says which indexers have a publisher, why, and what the assigner does
-// next.
+// Explanation describes which indexers have a publisher, why, and what the assigner will do next.
 type Explanation struct {
 	Publisher peer.ID
-	// Standing says whether clients find all of its content.
+	// Standing describes whether clients can find all of the publisher's content.
 	Standing judge.Judgement
-	// Wished is how many owners and whole copies the publisher should have. Whole is
-	// how many whole copies there are, or -1 if an indexer without the roles API has a
-	// part.
+	// Wished is the desired number of owners and complete replicas. Whole is the actual number of complete replicas, or
+	// -1 if that is unknown because an indexer without the roles API has part of the chain.
 	Wished, Whole int
 	Places        []Place
-	// Steps are what a plan would do now; Waiting says why it does no more.
+	// Steps lists what a plan would do now. Waiting explains what prevents further steps.
 	Steps   []PlannedStep `json:",omitempty"`
 	Waiting string        `json:",omitempty"`
-	// Underway are the steps begun whose effect the assigner has not seen yet.
+	// Underway lists the dispatched steps whose effect the assigner has not observed yet.
 	Underway []PlannedStep  `json:",omitempty"`
 	Refused  []pool.Refusal `json:",omitempty"`
-	// Events are the last events about the publisher.
+	// Events lists the most recent events about the publisher.
 	Events []events.Event `json:",omitempty"`
 	// Bound are the indexers that the publisher is pinned to.
 	Bound []peer.ID `json:",omitempty"`
 }
 
-// Place is what one indexer is to a publisher.
+// Place describes one indexer's role and progress for a publisher.
 type Place struct {
 	Indexer   peer.ID
 	State     pool.State
 	Role      admin.Role
 	Continued peer.ID `json:",omitempty"`
-	// Plain is true if the indexer has no roles API: what follows is not known of it.
+	// Plain is true if the indexer has no roles API and so does not report the fields below.
 	Plain   bool `json:",omitzero"`
 	Ranges  []admin.Range
-	Since   time.Time `json:",omitzero"` // of the role
+	Since   time.Time `json:",omitzero"` // when it got the role
 	Mark    string    `json:",omitempty"`
 	Height  uint64
 	Pending int
 	Filling bool    `json:",omitzero"`
-	Load    float64 // multihashes a second
-	// NeverFetched: the indexer tried it and never got a valid head; LastError says why.
+	Load    float64 // multihashes per second
+	// NeverFetched is true if the indexer has tried the publisher but never got a valid head. LastError is the cause.
 	NeverFetched bool   `json:",omitzero"`
 	LastError    string `json:",omitempty"`
 }
 
-// Explain is plan.Plan for one publisher, in words.
+// Explain returns the part of the plan for v that concerns one publisher, with the reasons.
 func Explain(v plan.View, p peer.ID) Explanation {
 	is := plan.AccountOf(v, p)
 	x := Explanation{Publisher: p, Wished: is.Wished, Whole: is.Whole, Bound: is.Bound, Waiting: string(is.Waiting)}
@@ -162,7 +158,7 @@ func (o *Operators) askExplain(hr *http.Request) (any, error) {
 	return x, nil
 }
 
-// Explain is Look, together with what a plan says of the publisher.
+// Explain combines the result of Look with the planner's view of the publisher.
 func (o *Operators) Explain(id peer.ID) Explanation {
 	now := time.Now()
 	x, seen := Explain(o.Pool.Peek(now), id), o.Look(id)
@@ -178,7 +174,7 @@ func (o *Operators) Explain(id peer.ID) Explanation {
 	}
 	x.Refused = o.Pool.Refusals(id, now)
 	switch plan.Reason(x.Waiting) {
-	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner: // for an indexer
+	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner: // all of these wait for an indexer
 		if silent := o.silent(now); silent != "" {
 			x.Waiting += "; " + silent
 		}
@@ -186,7 +182,7 @@ func (o *Operators) Explain(id peer.ID) Explanation {
 	return x
 }
 
-// Look is what the members say of a publisher, and what happened.
+// Look returns the members' reports and the recent events for a publisher. It does not run the planner.
 func (o *Operators) Look(id peer.ID) Explanation {
 	members := o.Pool.Members(time.Now())
 	x := Explanation{Publisher: id, Standing: pool.Standing(members, id)}
@@ -211,7 +207,7 @@ func (o *Operators) Look(id peer.ID) Explanation {
 	return x
 }
 
-// clean has surplus freed, by steps of the plans to come.
+// clean makes subsequent plans release surplus replicas. A dry run only lists them.
 func (o *Operators) clean(r *request) (Done, error) {
 	dry := r.yes("dry-run", true)
 	if r.err != nil {
@@ -238,10 +234,10 @@ func (o *Operators) askAdvice(*http.Request) (any, error) {
 	return advice, nil
 }
 
-// silentNamed is how many indexers a condition names.
+// silentNamed limits the number of indexers that a health condition lists.
 const silentNamed = 5
 
-// Checks are the health conditions of the pool.
+// Checks returns the health checks of the pool.
 func (o *Operators) Checks() []health.Check {
 	return []health.Check{
 		{Code: health.PoolNodeSilent, Look: o.silent},
@@ -252,8 +248,8 @@ func (o *Operators) Checks() []health.Check {
 	}
 }
 
-// silent says in words which members cannot be read, or only between two crashes.
-// Those that are still starting are left out.
+// silent describes the members that are unreachable, misconfigured or in a crash loop, except for those that may still
+// be starting.
 func (o *Operators) silent(now time.Time) string {
 	var names []string
 	broken := []pool.State{pool.StateCrashing, pool.StateLost, pool.StateStandalone, pool.StateRefusing}

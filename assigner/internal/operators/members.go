@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// memberTimeout bounds a call to one indexer for an operator.
+// memberTimeout is the timeout for a call to an indexer on behalf of an operator.
 const memberTimeout = 20 * time.Second
 
 func (o *Operators) addMember(r *request) (Done, error) {
@@ -39,7 +39,7 @@ func (o *Operators) addMember(r *request) (Done, error) {
 	return Done{Text: "added to the pool: " + l.String()}, o.wantMembers(r, func(in *intents.Requests) error { return in.Add(l) })
 }
 
-// wantMembers changes the intents about members for r, and puts them into effect.
+// wantMembers applies f to the intents on behalf of r, and then updates the pool's member list.
 func (o *Operators) wantMembers(r *request, f func(*intents.Requests) error) error {
 	if err := o.want(r, f); err != nil {
 		return err
@@ -47,8 +47,8 @@ func (o *Operators) wantMembers(r *request, f func(*intents.Requests) error) err
 	return o.inForce()
 }
 
-// inForce makes the members that are wanted the pool's. If that does not work, such
-// as for want of another member's token, it is tried again every two seconds.
+// inForce updates the pool's member list from the intents. If that fails, for example because a member's token cannot
+// be read, the roster retries every two seconds.
 func (o *Operators) inForce() error {
 	if err := o.Roster.Update(); err != nil {
 		return fmt.Errorf("%w: the request is kept, and not in force yet: %w", admin.ErrUnavailable, err)
@@ -56,8 +56,8 @@ func (o *Operators) inForce() error {
 	return nil
 }
 
-// addable says why a line cannot be added. The assigner sends the token to the server that the line
-// names, so the pool file has to name the token file, or lie beside it.
+// addable returns an error if the line cannot be added to the pool. The assigner sends the token file's contents to the
+// server in the line, so it accepts only a token file that the pool file names or that is in the pool file's directory.
 func (o *Operators) addable(l admin.PoolLine) error {
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
@@ -110,7 +110,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		done.Note = fmt.Sprintf("other indexers follow its %s", text.Count(m.Publishers(), "publisher"))
 	}
 	if dry {
-		// Scripts repeat a dry run until the drain is complete, as the Helm chart does before it stops the pod.
+		// Scripts repeat a dry run until the drain is complete. The Helm chart does so before it stops the pod.
 		if m.Up && m.Publishers() > 0 && o.Requests.Current().Drained(m.ID()) {
 			return done, fmt.Errorf("%w: indexer %s is drained, and still has a part in %s", admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
 		}
@@ -129,7 +129,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	return done, o.wantMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere) })
 }
 
-// missedNote says what becomes of the publishers that have content only on removed indexers.
+// missedNote explains what happens to publishers that have content only on removed indexers.
 func missedNote(publishers int) string {
 	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers fetch it now; until they have it, "+
 		"signpost pool list shows the removed indexer as lost, and lookups that find nothing are 503; to give that content up, remove the indexer again",
@@ -165,8 +165,8 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 	})
 }
 
-// Removable returns an error if removing a member would leave a publisher with too few complete
-// replicas, or would take content out of lookups that no role accounts for.
+// Removable returns an error if removing the member would leave a publisher with too few complete replicas, or if the
+// member serves content that belongs to none of its roles.
 func (o *Operators) Removable(m pool.Seen) error {
 	if m.State == pool.StateStandalone {
 		if err := standaloneRemovable(m); err != nil {
@@ -214,7 +214,7 @@ func standaloneRemovable(m pool.Seen) error {
 		"restart it with --assigned-only and drain it, or stop it to give that content up", admin.ErrRefused, m.Name())
 }
 
-// callMember is the action that makes one call to an indexer. done says what then holds of the indexer.
+// callMember returns an action that makes one call to an indexer. done describes the indexer's state after the call.
 func (o *Operators) callMember(done string, call func(pool.Client, context.Context) error) func(*request) (Done, error) {
 	return func(r *request) (Done, error) {
 		m := r.anyMember(r.value("indexer"))
@@ -236,8 +236,9 @@ func (o *Operators) callMember(done string, call func(pool.Client, context.Conte
 	}
 }
 
-// MergeMap merges the intents in a pool map, and reports indexers with content that the map names and the pool lacks.
-// tokenFile is that of the indexer which stored the map.
+// MergeMap merges the intents from a pool map. If the intents file was lost, the first call also records an event for
+// each indexer that has content according to the map but is not in the pool. tokenFile is the token file of the indexer
+// that stored the map.
 func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 	err := o.Requests.MergeMap(m, tokenFile)
 	if err == nil {

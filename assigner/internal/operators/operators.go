@@ -1,11 +1,37 @@
-// Package operators has what operators ask of the assigner: settings of the pool, tasks that
-// take one indexer after the other, and questions about plans.
+// Package operators implements the assigner's operator API: commands that change the pool, long-running tasks such as
+// rolling upgrades, and queries about plans.
 //
 //	HTTP ─▶ request ─┬─▶ intents.Store ─▶ the plans of the pool
-//	                 ├─▶ task ─▶ a look at its step each second ─▶ calls to the indexer
+//	                 ├─▶ task ─▶ current step, checked every second ─▶ calls to the indexer
 //	                 └─▶ proposal, until a second operator confirms it
 //
-// Requests and tasks are on disk before they take effect, and at the indexers before they are acknowledged.
+// # Goals
+//
+// An acknowledged command should survive a restart or the loss of an assigner, and should apply to the whole pool no
+// matter which assigner received it. Maintenance should not make content disappear from lookups by accident. The event
+// log should show who changed what, and why.
+//
+// # Design
+//
+// Most commands only change the intents, which describe the desired state of the pool; the planner then works toward
+// that state. Freeze and unfreeze are direct calls to an indexer. Every command runs inside Operators.action, which
+// first merges the commands that the other assigner has received, and afterwards replicates the change and records an
+// event.
+//
+// A [Task] is a state machine with one step per indexer. Tasks are stored and replicated with the intents. On the
+// active assigner, [Operators.Run] advances the current step based on its stored state and the indexer's latest facts,
+// so a task resumes after a restart or a failover.
+//
+// With [Config.SecondApproval], a drain, a removal, a policy change or an upgrade is stored as a proposal, and runs
+// when another operator confirms it.
+//
+// # Invariants
+//
+//   - If there is an intents file, a change is written to it before it takes effect.
+//   - A change is sent to the indexers before it is acknowledged. If none stores it, and it would therefore be missing
+//     at the other assigner or lost on restart, the response says so.
+//   - Only one upgrade or re-index runs at a time, and it works on one indexer at a time.
+//   - A dry run changes nothing and records no event.
 package operators
 
 import (
@@ -33,44 +59,44 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Config of Operators.
+// Config holds the settings and dependencies of Operators.
 type Config struct {
 	Pool     *pool.Pool
 	Roster   *roster.Roster
 	Requests *intents.Store
 	Events   *events.Log
-	// Active reports whether this assigner acts, and stands by for no other.
+	// Active reports whether this assigner is active, as opposed to a passive standby.
 	Active func() bool
 	// Shared reports whether the pool is known to have another assigner.
 	Shared func() bool
-	// TasksFile is where earlier releases kept tasks. It may be empty.
+	// TasksFile is the path of a legacy tasks file, which Open migrates into the intents store. It may be empty.
 	TasksFile string
-	// PoolFile is the file beside which token files may lie, and ReadToken reads one. It may
-	// be nil.
+	// PoolFile is the path of the pool file. Added members may use token files in its directory. ReadToken reads a
+	// token file, and may be nil.
 	PoolFile  string
 	ReadToken func(file string) (string, error)
-	// SecondApproval has some requests wait until another operator confirms them.
+	// SecondApproval makes risky commands wait until another operator confirms them.
 	SecondApproval bool
-	Replication    int // of publishers without a number of their own
+	Replication    int // default number of replicas per publisher
 	PollInterval   time.Duration
 	CallTimeout    time.Duration
-	// Healthy asks the server at a URL whether it answers lookups.
+	// Healthy returns an error unless the server at baseURL is ready to serve lookups.
 	Healthy func(ctx context.Context, baseURL string) error
 	Logger  *slog.Logger
 }
 
-// Operators carries out what operators ask for. It is safe for concurrent use.
+// Operators executes operator commands and tasks. It is safe for concurrent use.
 type Operators struct {
 	Config
 	taskStore
-	began time.Time // of this process: no indexer was silent to it before
-	// mapMerged is true after the first call of MergeMap, which one goroutine makes.
+	began time.Time // process start; an indexer's downtime is measured from here at the earliest
+	// mapMerged is true after the first call of MergeMap. Only one goroutine calls MergeMap.
 	mapMerged bool
 
-	taskFailures wait.Streak // of saving the progress of a task
+	taskFailures wait.Streak // consecutive failures to save a task's progress
 }
 
-// Open reads the tasks of earlier processes. Run goes on with them.
+// Open returns an Operators with the stored tasks. Run resumes them.
 func Open(cfg Config) (*Operators, error) {
 	o := &Operators{Config: cfg, began: time.Now()}
 	return o, o.open(cfg.Requests, cfg.TasksFile)
@@ -100,29 +126,28 @@ const (
 
 // Kinds of events.
 const (
-	EventOperator = "operator"  // something was asked for
-	EventOverride = "override"  // a request that needs two operators was carried out for one
-	EventPoolFile = "pool-file" // the pool file was read, or cannot be
+	EventOperator = "operator"  // an operator gave a command
+	EventOverride = "override"  // one operator overrode the requirement for a second approval
+	EventPoolFile = "pool-file" // the pool file was reloaded, or could not be read
 )
 
-// Done is the answer to an action.
+// Done is the response to a command.
 type Done struct {
-	Text   string // what the action has done, or would do
+	Text   string // what the command did, or would do in a dry run
 	DryRun bool   `json:",omitzero"`
-	// Note is a further remark, such as that the request ends with the process.
+	// Note is an additional remark, for example that the change will not survive a restart.
 	Note string `json:",omitempty"`
-	// Proposal is the ID of the request if it waits for a second operator, and is not
-	// done.
+	// Proposal is set if the command was not executed because it awaits a second operator. It is the proposal's ID.
 	Proposal string `json:",omitempty"`
 }
 
 // catchUpTimeout bounds how long a command waits for the indexers' copies of the intents.
 const catchUpTimeout = 2 * time.Second
 
-// NotKept is the note on a request that is neither in a file nor at an indexer.
+// NotKept is the note for a change that is stored neither in a file nor at an indexer.
 const NotKept = "not kept: no --intents file"
 
-// methods are the functions that answer a path, by HTTP method.
+// methods maps the HTTP methods of a path to their handlers.
 type methods map[string]func(*http.Request) (any, error)
 
 // Routes registers the operator's API.
@@ -146,7 +171,7 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(RebalancePath, o.answer(methods{http.MethodPut: o.setting(rebalance)}))
 }
 
-// answer serves what the method's function returns as JSON, or its error.
+// answer returns an HTTP handler that dispatches on the request method, and writes the result as JSON, or the error.
 func (o *Operators) answer(by methods) http.HandlerFunc {
 	allowed := slices.Sorted(maps.Keys(by))
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -169,27 +194,27 @@ func (o *Operators) answer(by methods) http.HandlerFunc {
 	}
 }
 
-// request is an action that was asked for, with what its event will say.
+// request is an operator's HTTP request, together with the event that will record it.
 type request struct {
 	*http.Request
 	o     *Operators
 	event events.Event
-	kept  bool // it changes what is in a file, if there is one
-	// confirmed names both operators, or is nil if the request did not need a second one.
+	kept  bool // the command changes the intents store, which must then be replicated
+	// confirmed names both operators while a proposal is being executed. Otherwise it is nil.
 	confirmed *intents.Wish
-	// err is the first fault that reading the request's values has found. The caller checks it before it acts.
+	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
 	err error
 }
 
-// bad notes a fault in the request's values.
+// bad records an invalid parameter in r.err.
 func (r *request) bad(format string, args ...any) {
 	r.err = cmp.Or(r.err, fmt.Errorf("%w: %w", admin.ErrBadRequest, fmt.Errorf(format, args...)))
 }
 
 func (r *request) value(key string) string { return r.URL.Query().Get(key) }
 
-// why says when, why and by which operator. The name of a known caller counts for more than what
-// the caller says.
+// why returns who made the request, when and why. An authenticated caller's name takes precedence over the "by"
+// parameter.
 func (r *request) why() intents.Wish {
 	if r.confirmed != nil {
 		return *r.confirmed
@@ -197,7 +222,7 @@ func (r *request) why() intents.Wish {
 	return intents.Plain(intents.Wish{Since: time.Now(), By: cmp.Or(admin.NameOf(r.Request), r.value("by")), Reason: r.value("reason")})
 }
 
-// peer reads a peer ID. Errors begin with what.
+// peer parses a peer ID. what is the prefix of the error message.
 func (r *request) peer(what, text string) peer.ID {
 	id, err := intents.DecodePeer(text)
 	if err != nil {
@@ -206,20 +231,20 @@ func (r *request) peer(what, text string) peer.ID {
 	return id
 }
 
-// publisher reads the publisher the request is about.
+// publisher parses the "publisher" parameter and records it in the event.
 func (r *request) publisher() peer.ID {
 	r.event.Publisher = r.peer("publisher: ", r.value("publisher"))
 	return r.event.Publisher
 }
 
-// indexer reads the indexer the request is about.
+// indexer returns the member named by the "indexer" parameter and records it in the event.
 func (r *request) indexer() pool.Seen {
 	m := r.member(r.value("indexer"))
 	r.event.Indexer = m.ID()
 	return m
 }
 
-// yes reads a value that is true or false; "" is false if it may be left out.
+// yes parses a boolean parameter. An optional parameter defaults to false.
 func (r *request) yes(key string, optional bool) bool {
 	text := r.value(key)
 	yes, err := strconv.ParseBool(text)
@@ -229,7 +254,9 @@ func (r *request) yes(key string, optional bool) bool {
 	return yes
 }
 
-// action runs f, and keeps and logs that it was asked for and what came of it.
+// action wraps the command f with the steps common to all commands. It merges the other assigner's changes, runs f, and
+// creates a proposal if f requires a second operator. Except in a dry run, it then replicates the change and records an
+// event with the outcome.
 func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (any, error) {
 	return func(hr *http.Request) (any, error) {
 		r := &request{Request: hr, o: o, event: events.Event{Kind: EventOperator}}
@@ -262,7 +289,7 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 	}
 }
 
-// want changes the requests for r.
+// want applies f to the intents on behalf of r.
 func (o *Operators) want(r *request, f func(*intents.Requests) error) error {
 	r.kept = true
 	return o.Requests.Change(f)
@@ -271,7 +298,7 @@ func (o *Operators) want(r *request, f func(*intents.Requests) error) error {
 // catchUp reads the commands that the other assigner has acknowledged since the last poll.
 func (o *Operators) catchUp(ctx context.Context) {
 	if !o.Shared() {
-		return // there is nothing to read, and a hung indexer would delay the command
+		return // nothing to read, and a hung indexer would delay the command
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -303,7 +330,7 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 	return "", nil
 }
 
-// anyMember is the member of the pool that indexer, a peer ID or an admin URL, names.
+// anyMember returns the member with the given peer ID or admin URL. If there is none, it sets r.err.
 func (r *request) anyMember(indexer string) pool.Seen {
 	if indexer == "" {
 		r.bad("no indexer: give its peer ID or admin URL")
@@ -316,7 +343,7 @@ func (r *request) anyMember(indexer string) pool.Seen {
 	return m
 }
 
-// member is anyMember, which has to have been read once, as it is known by ID.
+// member is like anyMember, but also requires that the member's peer ID is known.
 func (r *request) member(indexer string) pool.Seen {
 	m := r.anyMember(indexer)
 	if m.ID() == "" {
@@ -325,7 +352,7 @@ func (r *request) member(indexer string) pool.Seen {
 	return m
 }
 
-// indexers reads the list of indexers that the request is about.
+// indexers parses the "indexer" parameter as a comma-separated list of members.
 func (r *request) indexers() (ids []peer.ID) {
 	if r.value("indexer") == "" {
 		return nil
@@ -340,9 +367,9 @@ func (r *request) indexers() (ids []peer.ID) {
 	return ids
 }
 
-// IntentsPage is the answer of GET /signpost/v1/intents.
+// IntentsPage is the response to GET /signpost/v1/intents.
 type IntentsPage struct {
-	Kept    bool // in a file
+	Kept    bool // the intents are stored in a file
 	Intents intents.Intents
 }
 
@@ -351,9 +378,8 @@ func (o *Operators) askIntents(r *http.Request) (any, error) {
 	return IntentsPage{Kept: o.Requests.Kept(), Intents: o.Requests.Current().Intents}, nil
 }
 
-// EventPage is the answer of GET /signpost/v1/events: events from the oldest to
-// the newest. Newest is the number of the newest event there is, to ask from the
-// next time.
+// EventPage is the response to GET /signpost/v1/events. Events are ordered oldest first. Newest is the sequence number
+// of the newest event in the log; pass it as "since" in the next request.
 type EventPage struct {
 	Events []events.Event
 	Newest uint64

@@ -15,10 +15,10 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// ProposalAge is how long a proposal waits.
+// ProposalAge is how long a proposal waits for confirmation before it expires.
 const ProposalAge = 24 * time.Hour
 
-// errSecond: the request needs a second operator.
+// errSecond is returned by a command that needs a second operator's approval.
 var errSecond = errors.New("this takes a second operator")
 
 // together returns errSecond if r has to wait for a second operator.
@@ -29,7 +29,7 @@ func (o *Operators) together(r *request) error {
 	return nil
 }
 
-// propose keeps r until another operator confirms it. text says what the request does.
+// propose stores r as a proposal for another operator to confirm. text describes the command.
 func (o *Operators) propose(r *request, text string) (Done, error) {
 	if admin.NameOf(r.Request) == "" {
 		return Done{}, fmt.Errorf("%w: this takes two operators with names, and yours is not known: show the token of an operator that the assigner's --admin-token-file names", admin.ErrRefused)
@@ -39,7 +39,7 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 		q.Del(key)
 	}
 	if id := r.event.Indexer; id != "" {
-		q.Set("indexer", id.String()) // and not another one that is at that address by then
+		q.Set("indexer", id.String()) // by then, another indexer may be at the same address
 	}
 	p := intents.Proposal{ID: strings.ToLower(rand.Text()[:6]), Ask: r.Method + " " + r.URL.Path + "?" + q.Encode(), Text: text, Wish: r.why()}
 	err := o.want(r, func(in *intents.Requests) (err error) {
@@ -52,8 +52,7 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 	return Done{Text: "waits for a second operator; confirm with signpost pool confirm " + p.ID, Note: p.Text, Proposal: p.ID}, nil
 }
 
-// confirm carries out a proposal of another operator or, with override and a reason,
-// of any.
+// confirm executes another operator's proposal. With override and a reason, operators can confirm their own.
 func (o *Operators) confirm(r *request) (Done, error) {
 	override := r.value("override") == "true"
 	p, err := o.takeProposal(r, func(p intents.Proposal) error {
@@ -70,7 +69,7 @@ func (o *Operators) confirm(r *request) (Done, error) {
 		why.By, why.Reason = p.By+", confirmed by "+why.By, strings.Trim(p.Reason+"; "+why.Reason, "; ")
 	}
 	done, err := o.doProposal(r, p, intents.Plain(why))
-	if err != nil { // it waits on
+	if err != nil { // keep the proposal for another attempt
 		err = errors.Join(err, o.want(r, func(in *intents.Requests) error {
 			_, err := in.Propose(p)
 			return err
@@ -79,7 +78,7 @@ func (o *Operators) confirm(r *request) (Done, error) {
 	return done, err
 }
 
-// takeProposal takes out the proposal that r names, unless refused says why not.
+// takeProposal removes and returns the proposal that r names. If refused returns an error, the proposal stays.
 func (o *Operators) takeProposal(r *request, refused func(intents.Proposal) error) (p intents.Proposal, err error) {
 	err = o.want(r, func(in *intents.Requests) (err error) {
 		if p, err = in.TakeProposal(r.value("id")); err != nil {
@@ -90,7 +89,7 @@ func (o *Operators) takeProposal(r *request, refused func(intents.Proposal) erro
 	return p, err
 }
 
-// confirmable says why the operator with that name must not have p carried out.
+// confirmable returns an error if the named operator may not confirm p.
 func confirmable(p intents.Proposal, name string, override bool, reason string) error {
 	switch {
 	case time.Since(p.Since) >= ProposalAge:
@@ -105,7 +104,7 @@ func confirmable(p intents.Proposal, name string, override bool, reason string) 
 	return nil
 }
 
-// doProposal does what p asks for, in the name of both operators.
+// doProposal executes the command in p on behalf of both operators.
 func (o *Operators) doProposal(r *request, p intents.Proposal, why intents.Wish) (Done, error) {
 	method, target, _ := strings.Cut(p.Ask, " ")
 	u, err := neturl.Parse(target)
@@ -127,13 +126,13 @@ func (o *Operators) doProposal(r *request, p intents.Proposal, why intents.Wish)
 	return Done{}, fmt.Errorf("%w: this version knows no request %.100q", admin.ErrBadRequest, p.Ask)
 }
 
-// withdraw forgets a proposal.
+// withdraw deletes a proposal.
 func (o *Operators) withdraw(r *request) (Done, error) {
 	p, err := o.takeProposal(r, func(intents.Proposal) error { return nil })
 	return Done{Text: "withdrawn, and not done: " + p.Text}, err
 }
 
-// ExpireProposals forgets those that have waited for too long.
+// ExpireProposals deletes the proposals that are older than ProposalAge.
 func (o *Operators) ExpireProposals(now time.Time) {
 	old := func(p intents.Proposal) bool { return now.Sub(p.Since) >= ProposalAge }
 	waiting := o.Requests.Current().Proposals
@@ -145,7 +144,7 @@ func (o *Operators) ExpireProposals(now time.Time) {
 		return nil
 	})
 	for _, p := range waiting {
-		if err == nil && old(p) { // else it is tried again
+		if err == nil && old(p) { // after an error, the next call retries
 			o.Events.Add(events.Event{Kind: EventOperator, Text: "not done, as no second operator has confirmed it within a day: " + p.Text + " (" + p.By + ")"})
 		}
 	}

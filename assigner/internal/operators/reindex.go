@@ -12,21 +12,20 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// ReindexSettings are those of a re-index: indexers apply all ads again, one indexer
-// after the other, to restore postings that a repair has lost.
+// ReindexSettings configures a re-index, in which one indexer after another reprocesses all ads to restore postings
+// that were lost in a repair.
 type ReindexSettings struct {
-	// BackWithin is how long an indexer may be silent before its step has failed.
+	// BackWithin is how long an indexer may be unresponsive before its step fails.
 	BackWithin time.Duration
-	// MarkWhole makes each indexer forget, once it is done, that it had lost postings.
+	// MarkWhole clears each indexer's record of lost postings when it has finished.
 	MarkWhole bool `json:",omitzero"`
 }
 
-// reindexTimeout bounds asking an indexer for it, which notes a request for each of its
-// publishers, and syncs.
+// reindexTimeout is the timeout for starting a re-index. The indexer has to write and sync a record for each of its
+// publishers.
 const reindexTimeout = time.Minute
 
-// reindex takes one look at a step of a re-index. The indexer has on disk what it was asked
-// for, and asking twice does no harm.
+// reindex advances a step of a re-index. The request to the indexer is durable and idempotent, so it is safe to repeat.
 func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep {
 	asked := s.State == StepRunning
 	if !asked && (s.State != StepPending || t.State != TaskRunning) {
@@ -38,8 +37,8 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 	}
 	m, inPool := o.Pool.Find("", s.Indexer)
 	if !m.Up {
-		silent := m.Failing // the zero time: it was not looked at yet
-		if !inPool {        // or not read since this process began
+		silent := m.Failing // zero if it has not been polled yet
+		if !inPool {        // or not polled successfully since this process started
 			silent = o.began
 		}
 		if !silent.IsZero() && min(now.Sub(silent), now.Sub(s.Since)) > t.Reindex.BackWithin {
@@ -65,7 +64,7 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 	return endReindex(ctx, m, s, *t.Reindex, now)
 }
 
-// askReindex asks an indexer to apply all ads again.
+// askReindex tells an indexer to reprocess all ads.
 func askReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Duration, now time.Time) TaskStep {
 	ctx, cancel := context.WithTimeout(ctx, reindexTimeout)
 	defer cancel()
@@ -80,12 +79,12 @@ func askReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Durati
 	return s.to(StepFailed, now, "%s", intents.PlainText("it was asked, and refused: "+pool.Cause(err)))
 }
 
-// endReindex asks whether an indexer is done, which it may have seemed to be before
-// it was asked, and ends the step.
+// endReindex finishes a step if a fresh status confirms that the indexer is done. The pool's facts are not sufficient,
+// because they may predate the re-index request.
 func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSettings, now time.Time) TaskStep {
 	node, err := m.Client.Node(ctx)
 	if err != nil || node.Frozen || node.Reindexing == nil || *node.Reindexing > node.ReindexPassedOver {
-		return s // so the next look says
+		return s // check again in the next round
 	}
 	s.PassedOver = max(s.PassedOver, node.ReindexPassedOver)
 	over := ""
@@ -100,7 +99,7 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 	case over != "":
 		return s.to(StepFailed, now, "%s, so it is not marked as whole; signpost store mark-whole --force at that indexer does it anyway", over)
 	}
-	// By force: what else is synced now has nothing to do with what was lost.
+	// Use force, because any syncs that are still running are unrelated to the lost postings.
 	if err := m.Client.MarkWhole(ctx, true); err != nil {
 		state := StepFailed
 		if errors.Is(err, admin.ErrUnavailable) {

@@ -18,14 +18,14 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// setting is a change of the requests that the pool's plans go by.
+// setting is a parsed command that changes the intents.
 type setting struct {
-	said   string // what the change does, in words
+	said   string // description of the change
 	change func(*intents.Requests) error
-	second bool // it takes a second operator, if that is configured
+	second bool // requires a second operator if Config.SecondApproval is set
 }
 
-// setting answers with a setting that read makes of the request.
+// setting returns the handler for a command that read parses into a setting.
 func (o *Operators) setting(read func(*request) setting) func(*http.Request) (any, error) {
 	return o.action(func(r *request) (Done, error) { return o.set(r, read) })
 }
@@ -60,11 +60,11 @@ func drain(r *request) setting {
 	return s
 }
 
-// whereTo says which indexers would take the publishers of an indexer that is drained now, and how much room
-// they would have left.
+// whereTo describes which indexers would take over the given indexer's publishers if it were drained now, and how much
+// space they would have left.
 func (o *Operators) whereTo(id peer.ID) string {
 	v, to := o.Pool.Peek(time.Now()), make(map[peer.ID]int)
-	var each int64 // bytes of a publisher
+	var each int64 // average bytes per publisher
 	for i := range v.Indexers {
 		if ix := &v.Indexers[i]; ix.ID == id {
 			ix.Draining, each = true, ix.Stored/int64(max(len(ix.Held), 1))
@@ -90,7 +90,7 @@ func (o *Operators) whereTo(id peer.ID) string {
 
 func undrain(r *request) setting {
 	id, err := intents.DecodePeer(r.value("indexer"))
-	if err != nil { // else it need not be in the pool any more
+	if err != nil { // an admin URL; a peer ID is accepted even if it has left the pool
 		id = r.indexer().ID()
 	}
 	if r.event.Indexer = id; r.err == nil {
@@ -136,8 +136,8 @@ func replication(r *request) setting {
 	return s
 }
 
-// pin binds a publisher to indexers. With from it moves one copy: it is bound to
-// those it was bound to, or else to those that have it, with indexer for from.
+// pin pins a publisher to indexers, or unpins it. With the "from" parameter it moves one replica: it takes the
+// publisher's pinned indexers, or its owners if it is not pinned, replaces "from" with "indexer", and pins the result.
 func pin(r *request) setting {
 	publisher, to := r.publisher(), r.indexers()
 	if from := r.value("from"); from != "" {
@@ -185,7 +185,7 @@ func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 	}
 }
 
-// AllPublishers stands for every publisher in a request about the policy.
+// AllPublishers is the parameter value that selects every publisher in a policy command.
 const AllPublishers = "all"
 
 func name(r *request) setting {

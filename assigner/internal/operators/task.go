@@ -11,39 +11,38 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// Task is long work on several indexers, step by step. Upgrades and re-indexes are
-// requested by an operator and kept on disk. Drains and backfills are shown as the
-// assigner sees them.
+// Task is a long-running operation with one step per indexer. Upgrades and re-indexes are requested by an operator and
+// stored. Tasks for drains and backfills are derived from the state of the pool, for display.
 type Task struct {
 	ID    string // such as "upgrade-3"
 	Kind  TaskKind
 	State TaskState
 	intents.Wish
-	Settings *UpgradeSettings `json:",omitempty"` // of an upgrade
-	Reindex  *ReindexSettings `json:",omitempty"` // of a re-index
+	Settings *UpgradeSettings `json:",omitempty"` // set for an upgrade
+	Reindex  *ReindexSettings `json:",omitempty"` // set for a re-index
 	Steps    []TaskStep
 	Ended    time.Time `json:",omitzero"`
 }
 
-// TaskKind is what a task is about.
+// TaskKind is the type of a task.
 type TaskKind string
 
 const (
-	TaskUpgrade TaskKind = "upgrade" // indexers are restarted, one after the other
-	TaskReindex TaskKind = "reindex" // indexers apply all ads again, one after the other
-	TaskDrain   TaskKind = "drain"   // an indexer's publishers go to others
-	TaskFill    TaskKind = "fill"    // an indexer fetches older ads
+	TaskUpgrade TaskKind = "upgrade" // restarts indexers one at a time
+	TaskReindex TaskKind = "reindex" // reprocesses all ads, one indexer at a time
+	TaskDrain   TaskKind = "drain"   // moves an indexer's publishers to others
+	TaskFill    TaskKind = "fill"    // an indexer backfills older ads
 )
 
-// TaskState is how a task stands.
+// TaskState is the state of a task.
 type TaskState string
 
 const (
 	TaskRunning TaskState = "running"
 	TaskPaused  TaskState = "paused"
-	TaskFailed  TaskState = "failed" // one step has; an operator retries or skips it
+	TaskFailed  TaskState = "failed" // a step failed; an operator must retry or skip it
 	TaskDone    TaskState = "done"
-	TaskEnded   TaskState = "ended" // an operator has ended it before it was done
+	TaskEnded   TaskState = "ended" // canceled by an operator
 )
 
 // TaskStep is one indexer's part of a task.
@@ -53,46 +52,45 @@ type TaskStep struct {
 	Ingest  string `json:",omitempty"`
 	Admin   string `json:",omitempty"`
 	State   StepState
-	Since   time.Time `json:",omitzero"` // of State
-	// Text says what the step waits for, or why it failed or was skipped.
+	Since   time.Time `json:",omitzero"` // when it entered State
+	// Text describes what the step is waiting for, or why it failed or was skipped.
 	Text string `json:",omitempty"`
-	// Started is when the process began that is to be restarted.
+	// Started is the start time of the indexer process that is to be restarted.
 	Started time.Time `json:",omitzero"`
 	// Deprecated: use State.
 	Commands int `json:",omitzero"`
 	// Deprecated: use State.
 	Refused bool `json:",omitzero"`
-	// Lost is the part of all multihashes of which the indexer had lost postings when
-	// it was asked to apply all ads again, and PassedOver how many publishers it then
-	// left out.
+	// Lost is the fraction of multihashes for which the indexer had lost postings when its re-index began. PassedOver
+	// is the number of publishers that the re-index skipped.
 	Lost       float64 `json:",omitzero"`
 	PassedOver int     `json:",omitzero"`
 }
 
-// StepState is how far a step of a task is. An upgrade's goes down the list.
+// StepState is the state of a task step. A successful upgrade step goes through pending, ready, away, thawing and done.
 type StepState string
 
 const (
 	StepPending StepState = "pending"
-	StepReady   StepState = "ready"   // it may be restarted now
-	StepAway    StepState = "away"    // it is being restarted
-	StepThawing StepState = "thawing" // it is back, and catches up
+	StepReady   StepState = "ready"   // the indexer may be restarted now
+	StepAway    StepState = "away"    // the indexer is restarting
+	StepThawing StepState = "thawing" // the indexer is back and catching up
 	StepDone    StepState = "done"
 	StepFailed  StepState = "failed"
 	StepSkipped StepState = "skipped"
-	StepRunning StepState = "running" // of a task that is no upgrade: it is under way
+	StepRunning StepState = "running" // in progress; not used by upgrades
 )
 
 func (t Task) over() bool { return t.State == TaskDone || t.State == TaskEnded }
 
 func (s TaskStep) over() bool { return s.State == StepDone || s.State == StepSkipped }
 
-// current is the step that the task is at, or -1.
+// current returns the index of the first unfinished step, or -1.
 func (t Task) current() int {
 	return slices.IndexFunc(t.Steps, func(s TaskStep) bool { return !s.over() })
 }
 
-// to is the step in another state.
+// to returns a copy of s with the given state and text.
 func (s TaskStep) to(state StepState, now time.Time, format string, args ...any) TaskStep {
 	if s.State != state {
 		s.State, s.Since = state, now.UTC()
@@ -101,14 +99,14 @@ func (s TaskStep) to(state StepState, now time.Time, format string, args ...any)
 	return s
 }
 
-// with is the task with a step in its place. Others may read t: it stays as it is.
+// with returns a copy of t with step n replaced. It does not modify t's steps, which may be shared.
 func (t Task) with(n int, s TaskStep, now time.Time) Task {
 	t.Steps = slices.Clone(t.Steps)
 	t.Steps[n] = s
 	return t.settled(now)
 }
 
-// settled is the task in the state that follows from its steps.
+// settled returns t with the state that follows from its steps.
 func (t Task) settled(now time.Time) Task {
 	switch n := t.current(); {
 	case t.over():
@@ -123,7 +121,7 @@ func (t Task) settled(now time.Time) Task {
 	return t
 }
 
-// check refuses a kept task that cannot be carried out.
+// check returns an error if this release cannot execute a stored task.
 func (t Task) check() error {
 	switch {
 	case t.Kind != TaskUpgrade && t.Kind != TaskReindex:
@@ -134,7 +132,7 @@ func (t Task) check() error {
 	return nil
 }
 
-// stepOf finds the step of an indexer; without one it is the current step.
+// stepOf returns the index of the indexer's step, or of the current step if indexer is empty.
 func (t Task) stepOf(indexer peer.ID) (int, error) {
 	n := t.current()
 	if indexer != "" {

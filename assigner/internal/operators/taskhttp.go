@@ -12,21 +12,20 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TasksPage is the answer of GET /signpost/v1/pool/tasks.
+// TasksPage is the response to GET /signpost/v1/pool/tasks.
 type TasksPage struct {
-	Kept  bool // upgrades and re-indexes are, in a file
+	Kept  bool // upgrades and re-indexes are stored in a file
 	Tasks []Task
 }
 
-// maxTimes bounds the times of a task.
+// maxTimes is the upper limit for the duration parameters of a task.
 const maxTimes = admin.MaxHold / 2
 
 func (o *Operators) askTasks(*http.Request) (any, error) {
 	return TasksPage{Kept: o.Requests.Kept(), Tasks: append([]Task{}, o.Tasks(time.Now())...)}, nil
 }
 
-// beginTask begins an upgrade, or a re-index, of the indexers that are named, or of
-// all that it is for.
+// beginTask starts an upgrade or a re-index. See NewTask for the indexers that it covers.
 func (o *Operators) beginTask(r *request) (Done, error) {
 	only := r.indexers()
 	t := Task{Kind: TaskKind(cmp.Or(r.value("kind"), string(TaskUpgrade))), Wish: r.why()}
@@ -70,7 +69,7 @@ func (r *request) minCopies() int {
 	return n
 }
 
-// time is a time of a task that was given, or its default.
+// time parses a duration parameter. The argument "or" is the default.
 func (r *request) time(key string, or time.Duration) time.Duration {
 	text := cmp.Or(r.value(key), or.String())
 	d, err := time.ParseDuration(text)
@@ -80,7 +79,7 @@ func (r *request) time(key string, or time.Duration) time.Duration {
 	return d
 }
 
-// changeTask does what a TaskChange says, also with the drain of an indexer.
+// changeTask applies a TaskChange. It also pauses and resumes drains.
 func (o *Operators) changeTask(r *request) (Done, error) {
 	id, c := r.value("id"), TaskChange{Do: r.value("do"), Reason: r.value("reason"), Result: r.value("result"), Text: r.value("text")}
 	if indexer, ok := strings.CutPrefix(id, string(TaskDrain)+"-"); ok {
@@ -97,7 +96,7 @@ func (o *Operators) changeTask(r *request) (Done, error) {
 	return Done{Text: said}, err
 }
 
-// pauseDrain has a drain stop for a while, or go on.
+// pauseDrain returns the setting that pauses or resumes a drain.
 func pauseDrain(r *request, indexer, do string) setting {
 	id := r.peer("", indexer)
 	if do != "pause" && do != "resume" {

@@ -19,14 +19,12 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// work is what tasks of one kind do.
+// work defines the behavior of one kind of task.
 type work struct {
-	// look takes one look at a step, does what is due, and returns the step as it is then. It
-	// goes by what is on disk here and at the indexer, so the step goes on after any end of
-	// the process.
+	// look checks a step, performs any action that is due, and returns the updated step. It relies only on state that
+	// is stored here or at the indexer, so the step can resume after a crash.
 	look func(o *Operators, ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep
-	// What becomes of the indexers, of others while the task is paused, and of those that
-	// are not done when it ends.
+	// Message fragments: what the task does to indexers, the effect of pausing it, and the effect of ending it early.
 	done, paused, ended string
 }
 
@@ -35,7 +33,7 @@ var works = map[TaskKind]work{
 	TaskReindex: {(*Operators).reindex, "re-indexed", "no other indexer is asked to apply its ads again", "what an indexer was asked for it finishes by itself"},
 }
 
-// Run carries out the tasks that operators requested, until ctx ends.
+// Run advances tasks and expires proposals until ctx is canceled.
 func (o *Operators) Run(ctx context.Context) error {
 	for on := true; on; on = wait.For(ctx, min(o.PollInterval, time.Second)) {
 		o.ExpireProposals(time.Now())
@@ -46,10 +44,10 @@ func (o *Operators) Run(ctx context.Context) error {
 	return nil
 }
 
-// errChanged: an operator changed the step meanwhile.
+// errChanged means that an operator changed the step concurrently.
 var errChanged = errors.New("the step has changed")
 
-// CarryOn takes one look at the step that the task under way is at.
+// CarryOn checks the current step of the active task once, and stores any progress.
 func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 	t, ok := o.ActiveTask()
 	n := t.current()
@@ -88,8 +86,8 @@ func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 	}
 }
 
-// NewTask is a task with a step for each indexer that is named, or for all that it is for, in
-// the order of the pool.
+// NewTask returns t with a step for each indexer in only, in pool order. If only is empty, an upgrade covers all
+// indexers, and a re-index covers those that have lost postings.
 func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 	members := o.Pool.Members(time.Now())
 	if t.Kind == TaskUpgrade {
@@ -117,17 +115,17 @@ func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 	return t, fmt.Errorf("%w: there is no such indexer", admin.ErrBadRequest)
 }
 
-// TaskChange is what an operator wants done with a task: "pause", "resume" or "end", or with the
-// step of one indexer "retry", "skip" or "command". Without an indexer that is the current step.
+// TaskChange is an operator's change to a task. Do is "pause", "resume" or "end" for the whole task, or "retry", "skip"
+// or "command" for the step of Indexer. An empty Indexer selects the current step.
 type TaskChange struct {
 	Do      string
 	Indexer peer.ID
 	Reason  string // why a step is skipped
-	// Result and Text are what became of a command.
+	// Result and Text report the outcome of a restart command.
 	Result, Text string
 }
 
-// ChangeTask changes the task of an ID, and says in words what has changed.
+// ChangeTask applies c to the task with the given ID, and returns a description of the change.
 func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error) {
 	now := time.Now()
 	err = o.UpdateTask(id, func(t Task) (Task, error) {
@@ -174,7 +172,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error)
 	return said, err
 }
 
-// retry has a failed step begin anew. An indexer that has been restarted is not restarted again.
+// retry resumes a failed step. An indexer that has already been restarted is not restarted again.
 func (o *Operators) retry(s TaskStep, now time.Time) (TaskStep, error) {
 	if s.State != StepFailed {
 		return s, fmt.Errorf("%w: the step of %s has not failed, it is %s", admin.ErrRefused, s.Indexer, s.State)
@@ -185,7 +183,7 @@ func (o *Operators) retry(s TaskStep, now time.Time) (TaskStep, error) {
 	return s.to(StepPending, now, ""), nil
 }
 
-// skip passes a step over, for a reason.
+// skip marks a step as skipped. A reason is required.
 func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	reason = strings.TrimSpace(intents.PlainText(reason))
 	switch {
@@ -199,8 +197,7 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	return s.to(StepSkipped, now, "%s", reason), nil
 }
 
-// Tasks are the tasks that operators requested, the oldest first, and what the members' facts
-// show of drains and of older ads being fetched.
+// Tasks returns the tasks that operators requested, oldest first, followed by derived tasks for drains and backfills.
 func (o *Operators) Tasks(now time.Time) []Task {
 	all := slices.Clone(o.Requested())
 	members := o.Pool.Members(now)
@@ -233,12 +230,11 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 	return t
 }
 
-// behindAds is how many ads have to wait before an owner counts as fetching a chain anew.
+// behindAds is the number of pending ads above which an owner is considered to be catching up with a chain.
 const behindAds = 64
 
-// fillTask is what a member fetches that other indexers have or had; ok is false if there
-// is nothing. The member has to store as many multihashes of a publisher as the indexer
-// that has most.
+// fillTask returns a task that describes members[i] fetching content that other members have or had. ok is false if it
+// is fetching none. Progress is measured per publisher, against the member with the most multihashes.
 func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 	n := members[i]
 	if n.Facts == nil {
@@ -274,7 +270,7 @@ func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 		if c.SecondsLeft > 0 {
 			words += fmt.Sprintf(", about %s left", (time.Duration(c.SecondsLeft) * time.Second).Round(time.Second))
 		}
-	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && done < all && rate > 0 { // what fills has newer content too
+	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && done < all && rate > 0 { // backfill totals include newer content
 		left := time.Duration(min(float64(all-done)/rate, 1e9) * float64(time.Second))
 		words += fmt.Sprintf(", %d %% are here, about %s left", done*100/all, left.Round(time.Second))
 	}

@@ -41,7 +41,7 @@ type decodedTasks struct {
 	tasks  []Task
 }
 
-// open moves the tasks in the file of an earlier release, if there is one, into the store.
+// open initializes s, and migrates the tasks from a legacy tasks file, if one exists, into the store.
 func (s *taskStore) open(store *intents.Store, file string) error {
 	s.store = store
 	if file == "" {
@@ -130,8 +130,8 @@ func (s *taskStore) Requested() []Task {
 	return cached.tasks
 }
 
-// ActiveTask returns the unfinished task, if there is one. If each assigner began one during a partition, they run one
-// after the other.
+// ActiveTask returns the unfinished task, if there is one. If both assigners started a task during a partition, the
+// tasks run one after the other.
 func (s *taskStore) ActiveTask() (Task, bool) { return firstUnfinished(s.Requested()) }
 
 func firstUnfinished(tasks []Task) (Task, bool) {

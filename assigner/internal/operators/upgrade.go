@@ -15,16 +15,16 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// UpgradeSettings say how careful an upgrade is.
+// UpgradeSettings holds the safety limits of a rolling upgrade.
 type UpgradeSettings struct {
-	// MaxDown is how many indexers may be out of service at once, those that are
-	// down by themselves included: a number, or with "%" a share of the pool.
+	// MaxDown is the maximum number of indexers that may be unavailable at the same time, for any reason. It is a
+	// number, or a percentage of the pool such as "25%".
 	MaxDown string
-	// MinCopies is how many whole copies of an indexer's chains others must have
-	// before it goes down. With 0 lookups may be partial or 503 meanwhile.
+	// MinCopies is the number of complete replicas of an indexer's chains that other indexers must have before it is
+	// restarted. With 0, lookups may return partial results or 503 during the restart.
 	MinCopies int
-	// BackWithin is when a restarted indexer has to answer again, and when it has to have caught
-	// up after that. For the latter it has DownFor more.
+	// BackWithin is how long a restarted indexer may take to respond again. After that, it has BackWithin plus DownFor
+	// to catch up.
 	DownFor, BackWithin time.Duration
 	// Exec is true if the client that requested the upgrade runs a command to restart
 	// each indexer. Otherwise the operator restarts each indexer when it is ready.
@@ -39,7 +39,7 @@ const (
 	DefaultBackWithin = 4 * time.Minute
 )
 
-// mostDown is how many of n indexers may be out of service at once.
+// mostDown returns MaxDown as a number of indexers, for a pool of size n.
 func (s UpgradeSettings) mostDown(n int) (int, error) {
 	number, share := strings.CutSuffix(s.MaxDown, "%")
 	most, err := strconv.Atoi(number)
@@ -52,8 +52,8 @@ func (s UpgradeSettings) mostDown(n int) (int, error) {
 	return most, nil
 }
 
-// upgrade takes one look at a step of an upgrade. The operator may restart the indexer once other
-// indexers have its content, and the next indexer once this one has caught up.
+// upgrade advances a step of an upgrade. The assigner does not restart indexers itself. It marks the step as ready once
+// other indexers have the content, and moves on when the indexer has been restarted and has caught up.
 func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep {
 	m, _ := o.Pool.Find("", s.Indexer)
 	set := *t.Settings
@@ -92,12 +92,12 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 	return to(StepReady, "it may be restarted now")
 }
 
-// restarted: another process answers than the one that was to be restarted.
+// restarted reports whether m is up and has been restarted since the step became ready.
 func (s TaskStep) restarted(m pool.Seen) bool {
 	return m.Up && !s.Started.IsZero() && !m.Facts.Node.Started.Equal(s.Started)
 }
 
-// thaw continues the step of an indexer that has been restarted. The indexer's /health says whether it is ready.
+// thaw advances the step of a restarted indexer. The step is done when the indexer's /health reports that it is ready.
 func (o *Operators) thaw(ctx context.Context, set UpgradeSettings, s TaskStep, m pool.Seen, now time.Time) TaskStep {
 	waits, limit := "it does not answer", set.BackWithin+set.DownFor
 	if m.Up {
@@ -115,7 +115,7 @@ func (o *Operators) thaw(ctx context.Context, set UpgradeSettings, s TaskStep, m
 	return s.to(StepThawing, now, "%s", waits)
 }
 
-// blocked says why an indexer must not go out of service; empty if it may.
+// blocked returns the reason why an indexer must not be restarted now, or "" if it may be.
 func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) string {
 	members := o.Pool.Members(now)
 	most, err := set.mostDown(len(members))
@@ -131,7 +131,7 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 	v := o.Pool.Peek(now)
 	for _, ix := range v.Indexers {
 		for n := range ix.Held {
-			if h := &ix.Held[n]; ix.ID == m.ID() { // for the last ads the indexer waits when it leaves
+			if h := &ix.Held[n]; ix.ID == m.ID() { // ignore the newest ads; the indexer waits for their replication when it shuts down
 				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
 			}
 		}
@@ -144,14 +144,14 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 		text.Count(len(publishers), "publisher"), set.MinCopies, strings.ReplaceAll(intents.PeerList(publishers[:min(len(publishers), 3)]), ",", ", "))
 }
 
-// What a client says of the command that restarts an indexer.
+// Results that a client reports for the command that restarts an indexer.
 const (
-	CommandBegun  = "begun" // changes nothing, as CommandLost
+	CommandBegun  = "begun" // has no effect, like CommandLost
 	CommandFailed = "failed"
 	CommandLost   = "lost"
 )
 
-// command notes that the command has failed.
+// command records the result of a restart command. Only CommandFailed changes the step.
 func (t Task) command(s TaskStep, result, text string, now time.Time) (TaskStep, error) {
 	switch {
 	case t.Kind != TaskUpgrade || s.over() || s.State == StepPending:
