@@ -14,12 +14,12 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// asking is method and path of an action, with one value of its query.
+// asking returns the method and URL of an action with one query parameter, in the format of page.Action.Do.
 func asking(method, path, key, value string) string {
 	return method + " " + path + "?" + neturl.Values{key: {value}}.Encode()
 }
 
-// nodeActions are what can be asked for about a member, and would be done.
+// nodeActions returns the actions that apply to a member in its current state.
 func nodeActions(m pool.Seen) (as []page.Action) {
 	name, host := m.Name(), m.Host()
 	add := func(label, method, path, ask string) {
@@ -31,7 +31,7 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	case answers && !m.Facts.Frozen:
 		add("Freeze", http.MethodPut, operators.FreezePath,
 			"Freeze "+host+"? It stops ingesting new content, and its publishers are handed off to other indexers.")
-	case answers && m.Facts.Room() != 0 && !m.Facts.Plain: // else it would freeze again at once
+	case answers && m.Facts.Room() != 0 && !m.Facts.Plain: // without room, it would freeze again immediately
 		add("Unfreeze", http.MethodPut, operators.UnfreezePath, "Unfreeze "+host+"? It resumes ingesting new content.")
 	}
 	switch {
@@ -48,7 +48,7 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	return as
 }
 
-// taskActions are what can be asked for about a task under way.
+// taskActions returns the actions for an unfinished task.
 func taskActions(t operators.Task) (as []page.Action) {
 	add := func(label, do, ask string) {
 		as = append(as, page.Action{Label: label, Do: asking(http.MethodPut, operators.TasksPath, "id", t.ID) + "&do=" + do, Ask: ask})
@@ -66,8 +66,7 @@ func taskActions(t operators.Task) (as []page.Action) {
 	return as
 }
 
-// publisherActions are what can be asked for about a publisher, and would change
-// something.
+// publisherActions returns the actions that apply to a publisher, given the current intents.
 func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) {
 	name := id.String()
 	as = append(as, page.Action{Label: "Set name", Do: asking(http.MethodPut, operators.NamePath, "publisher", name),
@@ -107,7 +106,7 @@ func poolActions(noRebalance bool) []page.Action {
 		Ask: "Stop moving publishers to balance load?"})
 }
 
-// Proposals are the requests that wait for a second operator, as the page shows them.
+// Proposals converts proposals to their page representation.
 func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
 	for _, p := range proposals {
 		act := func(label, method, more, ask string) page.Action {
@@ -126,7 +125,7 @@ func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
 	return shown
 }
 
-// spareOf is the indexer that the pool could do without, or nil.
+// spareOf returns the suggestion to remove an indexer, or nil if there is none.
 func spareOf(a plan.Advice) *page.Spare {
 	if a.Indexer == "" {
 		return nil

@@ -14,9 +14,9 @@ import (
 
 // This file presents the pool's assigners and frontends, and what the frontends measure.
 
-// frontendView is the reports of the frontends, related to the members of the pool.
+// frontendView joins the frontends' reports with the members of the pool.
 type frontendView struct {
-	all     []frontends.Frontend // their conditions have details
+	all     []frontends.Frontend // with details added to their conditions
 	members map[string]pool.Seen // by find URL
 }
 
@@ -40,8 +40,8 @@ func (ps *Pages) frontendView(now time.Time, known []pool.Seen) frontendView {
 
 func (v frontendView) name(find string) string { return v.members[find].Host() }
 
-// explain returns the conditions of a frontend with details, which reports lack. It omits conditions that an indexer's
-// planned restart explains. others are the URLs of the pool's other assigners.
+// explain returns a frontend's conditions with details, which its report does not include. It omits conditions that are
+// due to an indexer's planned restart. others holds the URLs of the pool's other assigners.
 func (v frontendView) explain(f frontends.Frontend, others []string) []health.Condition {
 	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix frontends.Indexer) bool { return v.members[ix.Find].Resting })
 	var all []health.Condition
@@ -71,8 +71,8 @@ func (v frontendView) explain(f frontends.Frontend, others []string) []health.Co
 	return all
 }
 
-// conditions returns the conditions of all frontends, and reports whether lookups are known to be at risk. Any client can
-// send a report, so a condition is critical only if the assigner sees an unresponsive indexer too.
+// conditions returns the conditions of all frontends, and reports whether lookups are known to be at risk. Any client
+// can send a report, so a condition is critical only if the assigner sees an unresponsive indexer too.
 func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urgent bool) {
 	confirmed := slices.ContainsFunc(known, silent)
 	for _, f := range v.all {
@@ -86,7 +86,7 @@ func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urg
 	return all, urgent
 }
 
-// addVitals sets the vital signs that frontends measure.
+// addVitals sets the key figures that frontends measure.
 func (v frontendView) addVitals(vitals *page.Vitals) {
 	var weight, worst float64
 	for _, f := range v.all {

@@ -23,8 +23,8 @@ func frozenBySpace(f *pool.Facts) bool {
 	return f.Frozen && (by == admin.FrozenByPercent || by == admin.FrozenByFree || by == admin.FrozenByQuota)
 }
 
-// isFull reports whether a responding indexer is out of space. Compaction usually frees a little after a freeze, so an
-// indexer that its limit froze counts as full while it remains close to that limit.
+// isFull reports whether a responding indexer is out of space. Compaction usually frees a little space after a freeze,
+// so an indexer that froze at its limit is considered full while it remains close to that limit.
 func isFull(m pool.Seen) bool {
 	if !m.Up {
 		return false

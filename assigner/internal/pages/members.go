@@ -15,70 +15,68 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// PoolPage is the answer of GET /signpost/v1/pool. Frontends read from it which
-// indexers to ask.
+// PoolPage is the response to GET /signpost/v1/pool. Frontends use it to learn which indexers to query.
 type PoolPage struct {
-	ID         peer.ID  `json:",omitempty"` // the assigner's, if it has one
+	ID         peer.ID  `json:",omitempty"` // the assigner's ID, if it has one
 	Members    []Member // in the order of the pool file
-	Publishers int      // assigned to some indexer
-	Unplaced   int      // known publishers that no active indexer has or can take
-	// Standings are how many of them stand how: "indexed", "indexing", "waiting", "silent", …
+	Publishers int      // number of assigned publishers
+	Unplaced   int      // number of known publishers that no active indexer owns or can accept
+	// Standings counts the publishers by state, such as "indexed", "indexing", "waiting" or "silent".
 	Standings map[judge.State]int `json:",omitempty"`
-	// Vitals are what tells first how the pool is. Worst are the publishers that need a look first: those that
-	// clients cannot find, then the slowest.
+	// Vitals holds the pool's key figures. Worst lists the publishers that most need attention: first those whose
+	// content clients cannot find, then the slowest.
 	Vitals page.Vitals
 	Worst  []page.Publisher `json:",omitempty"`
 	// Assigners lists the assigner that responds, followed by the other assigners of the pool.
 	Assigners []assigners.Assigner `json:",omitempty"`
 	// Frontends lists the frontends that report to this assigner. Only operators see them.
 	Frontends []frontends.Frontend `json:",omitempty"`
-	// Passive is true while the assigner is a standby, and the other assigner answers.
+	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing: the assigner has not read the pool's current intents from the
 	// indexers, or has not applied them yet.
 	Incomplete bool `json:",omitzero"`
 }
 
-// Member is one indexer of the pool. ID is empty until the indexer was read.
+// Member is one indexer of the pool. ID is empty until the assigner has learned it.
 type Member struct {
 	ID         peer.ID `json:",omitempty"`
 	Find       string
 	Ingest     string
 	Admin      string
 	State      pool.State
-	Publishers int     // that it owns or holds something of
-	Owned      int     // that it owns
-	Unfetched  int     `json:",omitzero"` // that it tried, and never got a valid head of
-	Usage      float64 // percent in use, -1 unknown
-	UsageOf    string  `json:",omitempty"` // what that is of: "disk" or "quota", empty if it does not tell
+	Publishers int     // number of publishers for which it is an owner or a holder
+	Owned      int     // number of publishers that it owns
+	Unfetched  int     `json:",omitzero"` // number of publishers from which it has tried and never managed to fetch a valid head
+	Usage      float64 // percentage in use; -1 if unknown
+	UsageOf    string  `json:",omitempty"` // what Usage refers to: "disk" or "quota"; empty if not reported
 	// FreezePercent is the configured usage at which the indexer freezes; absent if it has none. If the disk reserve
 	// freezes it earlier, ReserveBytes is that reserve. FreeBytes is the free space of the disk with the least room.
 	FreezePercent float64 `json:",omitzero"`
 	ReserveBytes  int64   `json:",omitzero"`
 	FreeBytes     int64   `json:",omitzero"`
-	// Full is true if the indexer has reached its limit, or was frozen by it and is still close to it.
+	// Full is true if the indexer has reached its limit, or froze at that limit and is still close to it.
 	Full bool `json:",omitzero"`
-	// FreezeSeconds is the time until the indexer freezes at its present growth;
-	// absent if it does not grow. FrozenWhy is why it is frozen.
+	// FreezeSeconds is the time until the indexer freezes at its current growth rate. It is absent if the indexer is
+	// not growing. FrozenWhy is the reason why it is frozen.
 	FreezeSeconds        *float64 `json:",omitempty"`
 	FrozenWhy            string   `json:",omitempty"`
 	MultihashesPerSecond float64  // over the last minute
-	PendingAds           int      // known and not done
+	PendingAds           int      // ads that are known but not processed
 	StoredBytes          int64
-	RoomBytes            int64 // until it freezes, -1 unknown
-	// LostShare is the part of all multihashes whose postings the indexer may have
-	// lost to damage, 0 to 1.
+	RoomBytes            int64 // bytes that it can store before it freezes; -1 if unknown
+	// LostShare is the fraction of multihashes, from 0 to 1, whose postings the indexer may have lost to corruption.
 	LostShare float64 `json:",omitzero"`
-	// Copies are those that the indexer makes of other indexers' content.
+	// Copies lists the transfers of content from other indexers to this one.
 	Copies []admin.Copy `json:",omitempty"`
-	Plain  bool         `json:",omitzero"`  // it knows no roles: not one of ours
-	Steps  int          `json:",omitzero"`  // under way
-	Error  string       `json:",omitempty"` // why the last look failed, and what to do if that is certain
-	// AsOf is when the figures were read, if the indexer does not answer now; else absent.
+	Plain  bool         `json:",omitzero"`  // it has no roles API, so it is not a Signpost indexer
+	Steps  int          `json:",omitzero"`  // number of steps in progress
+	Error  string       `json:",omitempty"` // why the last poll failed, with the remedy if that is certain
+	// AsOf is when these figures were read. It is present only if the indexer is currently not responding.
 	AsOf time.Time `json:",omitzero"`
 }
 
-// MemberOf is a member as the API shows it.
+// MemberOf converts a member to its API representation.
 func MemberOf(s pool.Seen) Member {
 	m := Member{
 		Find: s.Find, Ingest: s.Ingest, Admin: s.Admin, State: s.State, Error: s.Error, Steps: s.Steps, Usage: -1, RoomBytes: -1,
@@ -116,7 +114,8 @@ func MemberOf(s pool.Seen) Member {
 	return m
 }
 
-// Brief returns the part of Summary that frontends poll. It omits the vital signs and standings, which are expensive to compute.
+// Brief returns the part of Summary that frontends poll. It omits Vitals, Standings and Worst, which are expensive to
+// compute.
 func (ps *Pages) Brief(now time.Time) PoolPage {
 	d := ps.Pool.Outcome()
 	p := PoolPage{ID: ps.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !ps.Active(), Incomplete: !ps.Pool.Complete()}
@@ -140,25 +139,23 @@ func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
 	return p
 }
 
-// Placement is one row of GET /signpost/v1/assignments: Indexer owns or holds
-// Publisher. Continued is the indexer that it took the publisher over from, or empty.
-// State is that of the indexer, or StatePending.
+// Placement is one row of GET /signpost/v1/assignments. Indexer is an owner or a holder of Publisher. Continued is the
+// indexer from which it took the publisher over, if any. State is the indexer's state, or StatePending.
 type Placement struct {
 	Publisher peer.ID
 	Indexer   peer.ID
 	Role      admin.Role `json:",omitempty"`
 	Continued peer.ID    `json:",omitempty"`
 	State     pool.State
-	Filling   bool `json:",omitzero"` // it fetches older ads
-	// Unfetched says why the indexer never fetched a valid head of the publisher. It
-	// is empty if the indexer did, or has not tried.
+	Filling   bool `json:",omitzero"` // it is backfilling older ads
+	// Unfetched is the reason why the indexer has never fetched a valid head from the publisher. It is empty if the
+	// indexer has succeeded or has not tried yet.
 	Unfetched string `json:",omitempty"`
 }
 
-// Placements are every assignment, and every step under way, by publisher and then by
-// indexer.
+// Placements returns all assignments, including pending ones, sorted by publisher and then by indexer.
 func Placements(p *pool.Pool, now time.Time) []Placement {
-	rows := []Placement{} // not nil: in JSON an empty list
+	rows := []Placement{} // non-nil, so that it encodes as an empty JSON array
 	facts := make(map[peer.ID]*pool.Facts)
 	for _, s := range p.Members(now) {
 		if s.Facts == nil {

@@ -26,14 +26,14 @@ var (
 		[]string{"publisher", "name"}, nil)
 )
 
-// Describe and Collect make Pages a prometheus.Collector, so that a dashboard says what the page says.
+// Describe implements prometheus.Collector. Pages exports the page's own figures, so that dashboards agree with it.
 func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, problems, allFull, slowest} {
 		ch <- d
 	}
 }
 
-// Collect gives the figures of the page as it is now.
+// Collect implements prometheus.Collector.
 func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 	p := ps.current().full
 	ch <- prometheus.MustNewConstMetric(notFindable, prometheus.GaugeValue, float64(p.Lagging))

@@ -1,5 +1,5 @@
-// Package pages has what the API and the pool page show of a pool: to operators all of it, and
-// to strangers what public.go lists.
+// Package pages builds the data that the API and the pool page show. Operators see all of it. Other clients see only
+// the page fields that public.go lists.
 package pages
 
 import (
@@ -23,9 +23,9 @@ import (
 	"github.com/signpost-index/signpost/internal/memo"
 )
 
-// Config of Pages.
+// Config holds the dependencies of Pages.
 type Config struct {
-	ID peer.ID // the assigner's, if it has one
+	ID peer.ID // the assigner's ID, if it has one
 	*operators.Operators
 	Charts    *charts.Day
 	Frontends *frontends.Reports
@@ -35,25 +35,27 @@ type Config struct {
 	Announces *announces.Table
 }
 
-// Pages makes the pool page, and keeps what it was last made from: the page is public, and
-// asks every two seconds, and frontends ask too. That takes a tenth of a processor at most. It is safe for concurrent use.
+// Pages builds and caches the data for the pool page. It is safe for concurrent use.
+//
+// The page is public and refreshes every two seconds, and frontends poll the assigner too. The cache limits the cost of
+// building the data to a tenth of one CPU.
 type Pages struct {
 	Config
-	data memo.Last[time.Time, views] // by when next was made
+	data memo.Last[time.Time, views] // keyed by the time at which next was computed
 	next memo.Last[struct{}, preview]
 }
 
-// views are the data of the pool page, for operators and for strangers.
+// views holds the page data for operators (full) and for the public (open).
 type views struct{ full, open *page.Pool }
 
-// preview is what a plan would do.
+// preview summarizes what a plan would do now.
 type preview struct {
 	steps  []page.Steps
-	more   int // steps that are left out
+	more   int // number of omitted steps
 	advice plan.Advice
 }
 
-// New returns the pages of a pool.
+// New returns the Pages for a pool.
 func New(cfg Config) *Pages {
 	return &Pages{
 		Config: cfg,
@@ -62,8 +64,8 @@ func New(cfg Config) *Pages {
 	}
 }
 
-// Handler serves the pool page. Only with page.Operate it has what operators asked for,
-// and what a plan would do.
+// Handler returns the handler for the pool page. The page shows operator commands and the plan preview only if access
+// is page.Operate.
 func (ps *Pages) Handler(access page.Access) http.Handler {
 	operate := access == page.Operate
 	return page.Handler(page.Config{
@@ -77,7 +79,7 @@ func (ps *Pages) Handler(access page.Access) http.Handler {
 	})
 }
 
-// Page is the pool as its page shows it to operators or to strangers.
+// Page returns the page data: the operators' view if operate is true, and the public view otherwise.
 func (ps *Pages) Page(operate bool) *page.Pool {
 	if !operate {
 		return ps.current().open
@@ -88,7 +90,7 @@ func (ps *Pages) Page(operate bool) *page.Pool {
 	return ps.current().full
 }
 
-// current are the views, with the last preview.
+// current returns the cached views, including the most recent preview.
 func (ps *Pages) current() views {
 	next, made := ps.next.Kept()
 	return ps.data.Get(made, func(now time.Time) (v views) {
@@ -99,7 +101,7 @@ func (ps *Pages) current() views {
 	})
 }
 
-// preview finds out what moves next.
+// preview runs the planner without executing its steps.
 func (ps *Pages) preview(now time.Time) (p preview) {
 	view := ps.Pool.Peek(now)
 	p.advice = plan.Advise(view)
@@ -111,14 +113,14 @@ func (ps *Pages) preview(now time.Time) (p preview) {
 	return p
 }
 
-// private tells whether events of a kind are for operators only: these may name operators, their
-// reasons, and files.
+// private reports whether events of a kind are visible only to operators. Such events may contain operators' names,
+// their reasons, and file paths.
 func private(kind string) bool {
 	return kind == operators.EventOperator || kind == operators.EventOverride || kind == operators.EventPoolFile
 }
 
-// part reports whether names have a text in them. The text may be cut in the middle, as
-// the page cuts peer IDs: 12D3…aB3xY9.
+// part returns a function that reports whether a name contains text. text may be abbreviated with an ellipsis, as the
+// page abbreviates peer IDs: 12D3…aB3xY9.
 func part(text string) func(name string) bool {
 	begin, end, isCut := strings.Cut(text, "…")
 	return func(name string) bool {
@@ -129,8 +131,8 @@ func part(text string) func(name string) bool {
 	}
 }
 
-// find has the publishers with a text in their peer ID or name, or in the name of an indexer that has
-// them: those that need a look first.
+// find returns the publishers whose peer ID, name or indexer name matches text, with those that most need attention
+// first.
 func (ps *Pages) find(text string, operate bool) (found []page.Publisher, more bool) {
 	has, called := part(text), ps.Page(operate).Called
 	s := stand(ps.Pool.Members(time.Now()), func(id peer.ID, indexer string) bool {
@@ -139,8 +141,7 @@ func (ps *Pages) find(text string, operate bool) (found []page.Publisher, more b
 	return s.Worst, len(s.Worst) == WorstShown
 }
 
-// events are those about indexers or publishers with a text in their name or peer ID, the
-// newest first.
+// events returns the events about the indexers and publishers that match the search text, newest first.
 func (ps *Pages) events(about string, operate bool) (shown []page.Event) {
 	has, names := part(about), ps.Page(operate).Names
 	known := make(map[peer.ID]bool)
@@ -166,7 +167,7 @@ func eventOf(e events.Event) page.Event {
 	return page.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error}
 }
 
-// publisher is what is known of a publisher, or nil.
+// publisher returns the details of a publisher, or nil if it is unknown.
 func (ps *Pages) publisher(id peer.ID, operate bool) *page.Detail {
 	if operate {
 		d := detailOf(ps.Explain(id))
@@ -214,10 +215,10 @@ func stepsOf(steps []operators.PlannedStep) (out []page.Steps) {
 	return out
 }
 
-// turnsShown is how many states of an indexer the pool page shows.
+// turnsShown limits the length of an indexer's state history on the pool page.
 const turnsShown = 50
 
-// turns are the states that an indexer was in, the newest first.
+// turns returns an indexer's state history, newest first.
 func (ps *Pages) turns(id peer.ID, operate bool) (turns []page.Turn) {
 	until := time.Time{}
 	states, _ := ps.Events.Find(events.Query{States: true, Indexer: id, Limit: turnsShown})

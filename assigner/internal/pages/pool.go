@@ -18,11 +18,10 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// EventsShown is how many events are put into words and folded, whatever the size of the pool.
+// EventsShown limits the number of events that the page processes, regardless of the size of the pool.
 const EventsShown = 1000
 
-// Make is the pool as its page shows it now to operators, without what a plan would do, and to
-// strangers.
+// Make builds the page data for operators (full) and for the public (open). It does not include the plan preview.
 func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p := &page.Pool{At: now, ID: ps.ID, Passive: !ps.Active(), Names: make(map[peer.ID]string), Called: make(map[peer.ID]string)}
 	known := ps.Pool.Members(now)
@@ -80,7 +79,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	return p, &seen
 }
 
-// task is the task under way, if there is one.
+// task returns the active task, if there is one.
 func (ps *Pages) task() []page.Task {
 	t, ok := ps.ActiveTask()
 	if !ok {
@@ -97,7 +96,7 @@ func (ps *Pages) task() []page.Task {
 	return []page.Task{s}
 }
 
-// nodeOf is a member as the page shows it.
+// nodeOf converts a member to its page representation.
 func nodeOf(k pool.Seen) page.Node {
 	m := MemberOf(k)
 	n := page.Node{
@@ -142,8 +141,8 @@ func nodeOf(k pool.Seen) page.Node {
 	return n
 }
 
-// leavingOf is how far a member's publishers are gone on elsewhere, or nil if it keeps
-// them or, frozen, has none left to give.
+// leavingOf returns the progress of moving publishers off a frozen or draining member. It returns nil for any other
+// member, and for a frozen one that is not draining and owns no publishers.
 func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 	d, drained := requests.DrainOf(m.ID())
 	if m.Leaving.Since.IsZero() || m.Facts == nil || !drained && m.Facts.Owned() == 0 {
@@ -155,7 +154,7 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 	}
 }
 
-// vitals sums up the indexers that answer, and how the publishers stand.
+// vitals computes the pool's key figures from its indexers and the states of its publishers.
 func vitals(nodes []page.Node, s standings) page.Vitals {
 	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID, StillWaits: s.Slowest.Lag > 0}
 	var room, growth float64 // bytes, and bytes per second
@@ -205,8 +204,8 @@ func addBacklog(v *page.Vitals, b announces.Backlog) {
 	}
 }
 
-// Samples are what is charted: of the pool, and of each indexer by its admin URL. What is not known, or
-// that there were no lookups, is negative.
+// Samples returns the current value of each chart, for the pool and for each indexer. The names of an indexer's charts
+// start with its admin URL. A value is negative if it is unknown or there were no lookups.
 func (ps *Pages) Samples() map[string]float64 {
 	p, _ := ps.Make(time.Now())
 	all := map[string]float64{
@@ -234,14 +233,13 @@ func (ps *Pages) Samples() map[string]float64 {
 	return all
 }
 
-// What the pool page shows of steps.
+// Limits on the steps that the pool page shows.
 const (
-	StepsShown = 20 // groups under way
+	StepsShown = 20 // number of groups shown
 	maxGroups  = 1000
 )
 
-// stepGroups count steps by what they have in common. Steps of further groups than the first
-// maxGroups are left out.
+// stepGroups counts steps by kind, reason, indexer and source. It keeps only the first maxGroups groups.
 type stepGroups map[page.Steps]*page.Steps
 
 // Add counts a step, and returns its group.
@@ -258,7 +256,8 @@ func (gs stepGroups) Add(s plan.Step) *page.Steps {
 	return g
 }
 
-// Largest are the groups with the most steps, and how many of all steps they leave out.
+// Largest returns the groups with the most steps. Given the total number of steps, it also returns how many are not in
+// those groups.
 func (gs stepGroups) Largest(steps int) (all []page.Steps, more int) {
 	for _, g := range gs {
 		all = append(all, *g)

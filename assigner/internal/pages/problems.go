@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// words are the texts of a problem at indexers. One follows the name of a single indexer, and Many is a format for a count.
+// words holds the texts for a problem that affects indexers. One is appended to the name of a single indexer. Many is a
+// format string for a count.
 type words struct{ One, Many, Remedy string }
 
 // stateProblems has the texts for indexers that the pool cannot use.
@@ -37,19 +38,19 @@ var (
 		"run signpost pool unfreeze"}
 )
 
-// silent reports whether lookups get no answer from a member.
+// silent reports whether a member does not respond to lookups.
 func silent(k pool.Seen) bool {
 	return stateProblems[k.State].One != "" && k.State != pool.StateRefusing && k.State != pool.StateStandalone
 }
 
-// card is what the page says of a condition of a member.
+// card is the page's description of a member's condition.
 type card struct {
 	words
 	page.Trouble
 }
 
-// conditions are those of the assigner, of each indexer and, for operators, of frontends. The page has cards
-// for some of them.
+// conditions returns the health conditions of the assigner, the indexers and, for operators, the frontends. cards has
+// page descriptions for some of them.
 func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (all []health.Condition, cards map[health.Condition]card) {
 	all = slices.DeleteFunc(ps.Board.Report().Conditions, func(c health.Condition) bool { return c.Code == health.PoolNodeSilent })
 	urgent := false
@@ -77,8 +78,8 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 	return all, cards
 }
 
-// conditionOf says why a member cannot be used, or takes no content. Else the condition has no code. A member
-// that may still be starting needs action only if lookups are urgent.
+// conditionOf returns the condition of a member that is unusable or frozen. For any other member, the condition's code
+// is empty. A member that may still be starting is reported only as information, unless urgent is true.
 func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 	if said.words = stateProblems[k.State]; said.One != "" {
 		c = health.PoolNodeSilent.Since(cmp.Or(k.Failing, k.ReadAt, k.At))
@@ -92,7 +93,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 		switch {
 		case k.State == pool.StateRefusing:
 			said.Text, said.Remedy, _ = strings.Cut(k.Error, ": ")
-		case k.State == pool.StateStandalone: // the words say it
+		case k.State == pool.StateStandalone: // the headline already explains it
 			said.Text = ""
 		case k.Joins && !urgent:
 			c.Severity, said.words = health.Info, joining
@@ -110,7 +111,8 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 	return c, said
 }
 
-// Health is the assigner's report of the whole pool. signpost health groups it into the same problems as the page.
+// Health returns the assigner's report on the whole pool. The command "signpost health" groups it into the same
+// problems as the page.
 func (ps *Pages) Health(now time.Time) health.Report {
 	all, _ := ps.conditions(now, ps.Pool.Members(now), true)
 	r := health.ReportOf(all)
@@ -118,23 +120,24 @@ func (ps *Pages) Health(now time.Time) health.Report {
 	return r
 }
 
-// placesShown is how many indexers a problem of the pool page names.
+// placesShown limits the number of indexers that the pool page lists for one problem.
 const placesShown = 5
 
-// problems are what is wrong in the pool, the worst first. Only operators see details that
-// an admin port protects, and what frontends report.
+// problems returns the pool's problems, most severe first. Only operators see the frontends' reports, and details that
+// are otherwise available only on an admin port.
 func (ps *Pages) problems(now time.Time, known []pool.Seen, missing map[string]int, operator bool) (shown []page.Problem) {
 	all, cards := ps.conditions(now, known, operator)
 	for _, p := range health.Problems(all) {
-		if p.Code != health.StandingBy { // the page has a note of its own
+		if p.Code != health.StandingBy { // the page shows that separately
 			shown = append(shown, problemOf(p, cards, missing, operator))
 		}
 	}
 	return shown
 }
 
-// problemOf is a problem in the words of its cards, or of the daemon that has it, which may know more codes.
-// missing are the publishers that cannot be found, by indexer.
+// problemOf converts a problem to its page representation. It uses the text of the cards if possible. Otherwise it uses
+// the text from the reporting daemon, which may know codes that this release does not. missing is the number of
+// unfindable publishers, by indexer name.
 func problemOf(p health.Problem, cards map[health.Condition]card, missing map[string]int, details bool) page.Problem {
 	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Since: p.Since}
 	for _, c := range p.At {
@@ -152,7 +155,7 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 	n, said := len(shown.Places), cards[p.At[0]].words
 	switch {
 	case said.Remedy == p.Remedy:
-	case p.Code == health.Frozen: // for different reasons
+	case p.Code == health.Frozen: // the indexers are frozen for different reasons
 		said = frozenByOperator
 	default:
 		said = words{}

@@ -8,8 +8,7 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// public lists what strangers see of the pool page. A field that is not listed here is for
-// operators only.
+// public lists the fields of the pool page that anyone may see. All other fields are visible only to operators.
 var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps MoreSteps " +
 		"Vitals Worst Events Actions Names Assigners",
@@ -32,7 +31,7 @@ var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Turn]():       "Since Until State Why",
 }
 
-// forStrangers is v with the fields that are public, also those of what it has.
+// forStrangers returns a copy of v with only the public fields, recursively.
 func forStrangers[T any](v T) T {
 	var seen T
 	copyPublic(reflect.ValueOf(&seen).Elem(), reflect.ValueOf(v))

@@ -13,21 +13,22 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// WorstShown is how many publishers the pool page shows.
+// WorstShown limits the number of publishers on the pool page.
 const WorstShown = 50
 
-// standings say how all publishers of a pool stand.
+// standings summarizes the states of a pool's publishers.
 type standings struct {
 	Publishers map[judge.State]int
 	Worst      []page.Publisher
-	Lagging    int // publishers of which clients do not find everything
-	// Missing are how many cannot be found by the name of the indexer that does not answer.
+	Lagging    int // number of publishers whose content is not completely findable
+	// Missing counts the unfindable publishers by the name of the unresponsive indexer that has them.
 	Missing map[string]int
 	Slowest page.Publisher
-	seconds []float64 // of those that are known, from announce to indexed
+	seconds []float64 // the known latencies from announce to indexed
 }
 
-// stand judges each publisher that wanted accepts, by its ID and by the name of an indexer that has it.
+// stand evaluates the publishers for which wanted returns true. wanted gets the publisher's ID and the name of an
+// indexer that has it.
 func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) bool) standings {
 	type place struct{ member, role int32 }
 	all := make(map[peer.ID][]place)
@@ -79,8 +80,7 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 	return s
 }
 
-// publisherOf is a publisher with its judgement, at the indexer that this is about, or at
-// its owner.
+// publisherOf evaluates one publisher. The result's Node is the indexer that its state refers to, or else an owner.
 func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publisher {
 	j := judge.Publisher(readings, unread)
 	p := page.Publisher{ID: id, Standing: j, Lag: j.Missing, LastError: j.Cause}
@@ -90,7 +90,7 @@ func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publishe
 			p.Node, p.Gaps = r.Indexer, r.Gaps
 		}
 		if s := r.IndexSeconds; s > 0 && r.Role == admin.RoleOwner && !r.Frozen && !r.Silent && (p.IndexSeconds == 0 || s < p.IndexSeconds) {
-			p.IndexSeconds = s // clients find it at the first that has it
+			p.IndexSeconds = s // content is findable as soon as the fastest owner has it
 		}
 		if p.Rate = max(p.Rate, r.MultihashesPerSecond); !r.Silent || j.Whole == 0 {
 			p.Multihashes += float64(r.Multihashes)
@@ -111,7 +111,7 @@ func ownersOf(readings []judge.Reading) string {
 	return strings.Join(owners, " ")
 }
 
-// worse is negative if a is shown before b.
+// worse orders publishers so that those that most need attention come first.
 func worse(a, b page.Publisher) int {
 	return cmp.Or(cmp.Compare(b.Standing.State.Need(), a.Standing.State.Need()), cmp.Compare(b.Lag, a.Lag), cmp.Compare(b.IndexSeconds, a.IndexSeconds), cmp.Compare(a.ID, b.ID))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// underReplicatedAfter is how long a publisher must lack replicas before it is reported. Every assignment and handoff
-// lacks one briefly, because the assigner polls the indexers at different times.
+// underReplicatedAfter is how long a publisher must have too few replicas before that is reported. Every assignment and
+// handoff appears to cause a brief shortfall, because the assigner polls the indexers at different times.
 const underReplicatedAfter = 5 * time.Second
 
 // shortfall describes a publisher that has fewer replicas than it should.
@@ -29,8 +29,8 @@ type shortfall struct {
 
 // shortfalls returns the publishers that have fewer replicas than they should. replication is the pool's default.
 //
-// An owner that lags still counts, and so does an indexer in a planned restart. An indexer that is expected but was not
-// read yet counts as a replica of every publisher, as it does in plans.
+// A lagging owner is still counted, and so is an indexer in a planned restart. As in plans, an indexer whose first poll
+// is still awaited is assumed to be a replica of every publisher.
 func shortfalls(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
 		owners     int
@@ -97,8 +97,8 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 	return short
 }
 
-// storedReplicas counts the replicas of a chain, up to wanted. A replica that ends where its indexer froze counts too:
-// what it lacks is new content, which shortfall.owners covers.
+// storedReplicas counts the replicas of a chain, up to wanted. It includes a replica that ends where its indexer froze,
+// because that one is only missing new content, which shortfall.owners accounts for.
 func storedReplicas(parts []holdings.Part, wanted int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {
@@ -139,7 +139,7 @@ type ReplicaWatch struct {
 	since     map[peer.ID]time.Time // when each current shortfall was first seen; guarded by last
 }
 
-// NewReplicaWatch returns a watch over the operators' pool.
+// NewReplicaWatch returns a ReplicaWatch for o's pool.
 func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
 	return &ReplicaWatch{operators: o, last: memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30}}
 }
@@ -152,7 +152,7 @@ func (w *ReplicaWatch) current() underReplicated {
 	})
 }
 
-// update records the current shortfalls, and summarizes those that have lasted.
+// update records the current shortfalls, and summarizes those that have lasted for underReplicatedAfter.
 func (w *ReplicaWatch) update(short map[peer.ID]shortfall, now time.Time) underReplicated {
 	var u underReplicated
 	since := make(map[peer.ID]time.Time, len(short))
