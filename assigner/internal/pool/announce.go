@@ -12,12 +12,12 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// This file is what announces ask of the pool and its members.
+// This file has the methods that package announces calls on the pool and its members.
 
-// ErrNotHere is the error of a member that does not have the publisher.
+// ErrNotHere is returned by Announce if the member has no role for the publisher.
 var ErrNotHere = errors.New("the indexer does not have the publisher")
 
-// Having returns the members that get announces of the publisher.
+// Having returns the members that should receive the publisher's announces: its owners and holders.
 func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -29,7 +29,7 @@ func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 	return found
 }
 
-// Want has the pool planned anew, as a publisher wants an owner.
+// Want triggers a new plan, because a publisher needs an owner.
 func (p *Pool) Want() { wait.Wake(p.changed) }
 
 // OwnerURL returns the ingest URL of an owner, preferably of one that is up.
@@ -44,8 +44,8 @@ func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
 	return url, up
 }
 
-// Unfetched returns the publishers that some owner has fetched nothing of, each with the address that a member
-// had, also one that is gone, or nil.
+// Unfetched returns the publishers for which some owner has not fetched anything yet. Each is mapped to an address that
+// any member has reported for it, even a lost member, or to nil.
 func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,11 +73,11 @@ func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 	return publishers
 }
 
-// Name is n's admin URL.
+// Name returns n's admin URL.
 func (n *Member) Name() string { return n.url }
 
-// Announce sends n an announce. It returns true if n has taken it and owns the publisher, so
-// that n follows the announce.
+// Announce sends an announce to n. It reports whether n accepted the announce and owns the publisher, which means that
+// n will ingest the announced advertisements.
 func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool, err error) {
 	publisher := an.Publisher.ID
 	n.pool.mu.Lock()
@@ -95,7 +95,7 @@ func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool,
 	return err == nil && n.isOwner(publisher), err
 }
 
-// Owned returns the publishers that n owns, and false until it was read.
+// Owned returns the publishers that n owns. read is false until n has been polled successfully.
 func (n *Member) Owned() (publishers []peer.ID, read bool) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
@@ -110,8 +110,8 @@ func (n *Member) Owned() (publishers []peer.ID, read bool) {
 	return publishers, true
 }
 
-// Stuck returns the publishers of which n could not fetch something, if n does not try that
-// again: indexers with the roles API do.
+// Stuck returns the publishers with a fetch error that n will not retry. Only an indexer without the roles API has any,
+// because the others retry automatically.
 func (n *Member) Stuck() (publishers []peer.ID) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
@@ -126,7 +126,7 @@ func (n *Member) Stuck() (publishers []peer.ID) {
 	return publishers
 }
 
-// Poll has n ask a publisher for its head, if n still owns the publisher.
+// Poll tells n to fetch the publisher's head. If n no longer owns the publisher, Poll does nothing and returns false.
 func (n *Member) Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) (owned bool, err error) {
 	n.pool.mu.Lock()
 	ix, owned := n.indexer, n.isOwner(publisher)
@@ -137,8 +137,7 @@ func (n *Member) Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Mul
 	return true, ix.Sync(ctx, publisher, admin.SyncOptions{Addr: addr})
 }
 
-// isOwner reports whether the publisher's new ads go to n: an announce that it has taken will
-// be followed.
+// isOwner reports whether n ingests the publisher's new ads. The caller holds mu.
 func (n *Member) isOwner(publisher peer.ID) bool {
 	return n.facts != nil && !n.facts.Frozen && (n.facts.owns(publisher) || n.given(publisher))
 }

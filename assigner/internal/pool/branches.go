@@ -10,8 +10,9 @@ import (
 	"github.com/signpost-index/signpost/internal/branch"
 )
 
-// readBranches asks an indexer whether it is on the branches of the members that the pool has to do without, or
-// that are to release something. f are its new facts, and old may be nil.
+// readBranches asks an indexer whether its chains include the newest ads of the members that are unavailable or about
+// to release content. If they do not, the two are on different branches of a fork. The answers are stored in f, the
+// facts from the current poll. old is from the previous poll, and may be nil.
 func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts) {
 	var questions []branch.Question
 	for _, other := range p.doubted(time.Now()) {
@@ -26,7 +27,7 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 			}
 		}
 	}
-	if old != nil && old.ID == f.ID && old.Node.Started.Equal(f.Node.Started) { // else it may be restored from a snapshot
+	if old != nil && old.ID == f.ID && old.Node.Started.Equal(f.Node.Started) { // after a restart, it may have been restored from a snapshot
 		f.known = old.known
 	}
 	var err error
@@ -35,7 +36,7 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 	}
 }
 
-// doubted returns the facts of the members that are away or may release content.
+// doubted returns the facts of the members that are unavailable or may release content.
 func (p *Pool) doubted(now time.Time) (facts []*Facts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,8 +48,8 @@ func (p *Pool) doubted(now time.Time) (facts []*Facts) {
 	return facts
 }
 
-// apart reports whether an owner is as high as the indexer of a release, and not known to be on its
-// branch. The caller holds mu.
+// apart reports whether the release must wait because of a possible fork: an owner has reached at least the height of
+// the releasing indexer, but is not known to be on the same branch. The caller holds mu.
 func (p *Pool) apart(release plan.Step) bool {
 	from := p.byID(release.Indexer)
 	if from == nil || from.facts.Plain || from.facts.Role(release.Publisher) == nil {

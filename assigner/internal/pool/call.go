@@ -15,23 +15,24 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// call has steps of one kind for one indexer and, if they are handoffs, from one source.
+// call is a batch of steps of one kind for one indexer. If the steps are handoffs, they all have the same source.
 type call struct {
 	Kind  plan.Kind
-	Steps []plan.Step // at most admin.MaxBatch; one, if the indexer is plain
-	From  Client      // the source of a handoff; nil, if it is plain or not needed
-	// Handoff is what a plain indexer, or the target of a plain one, is told.
+	Steps []plan.Step // at most admin.MaxBatch; exactly one for a plain indexer
+	From  Client      // the source of a handoff; nil for a plain source and for other kinds of step
+	// Handoff is the request that is sent if the source or the target is a plain indexer.
 	Handoff admin.Handoff
 }
 
-// Do makes the call. It returns what became of each step, in their order: nil is good. The
-// other error is about all steps.
+// Do executes the call. It returns one error per step, in order, with nil for success. The second result is an error
+// that applies to all steps.
 func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	ids := make([]peer.ID, len(c.Steps))
 	for n, s := range c.Steps {
 		ids[n] = s.Publisher
 	}
-	// batch calls f, of the roles API. If the indexer lacks that API, batch calls plain, unless plain is nil.
+	// batch calls f, a method of the roles API. If the indexer does not support that API, batch falls back to plain,
+	// which may be nil.
 	batch := func(f func(context.Context, []peer.ID) ([]admin.Outcome, error), plain func(context.Context, peer.ID) error) ([]error, error) {
 		done, err := f(ctx, ids)
 		if foreign(err) && len(ids) == 1 && plain != nil {
@@ -51,7 +52,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 		return batch(ix.Backfill, nil)
 	case plan.Release:
 		return batch(ix.Release, func(ctx context.Context, id peer.ID) error {
-			if err := ix.Unassign(ctx, id); !errors.Is(err, admin.ErrNotFound) { // else it was not assigned
+			if err := ix.Unassign(ctx, id); !errors.Is(err, admin.ErrNotFound) { // ErrNotFound: it is already unassigned
 				return err
 			}
 			return nil
@@ -60,7 +61,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	return nil, fmt.Errorf("%s is no step", c.Kind)
 }
 
-// handOff has the source stop, if it can be told, and the target go on.
+// handOff closes the publishers at the source, if the source supports that, and tells the target to take them over.
 func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, error) {
 	if c.From == nil {
 		return nil, ix.Handoff(ctx, ids[0], c.Handoff)
@@ -84,7 +85,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	done, err := ix.TakeOver(ctx, admin.TakeOver{From: c.Handoff.FrozenID, Offers: good})
 	taken, plain := outcomesOf(ids, done), foreign(err)
 	for n, id := range ids {
-		if out[n] == nil && plain { // it knows no roles: one after the other
+		if out[n] == nil && plain { // the target has no roles API: hand off one publisher at a time
 			taken[n], err = WithCause(ix.Handoff(ctx, id, c.Handoff)), nil
 		}
 		out[n] = cmp.Or(out[n], taken[n])
@@ -92,18 +93,17 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	return out, err
 }
 
-// sourceError is the error of a handoff whose source could not do its part. The target was
-// not asked.
+// sourceError is a handoff failure at the source. The target was not called.
 type sourceError struct{ error }
 
 func (e *sourceError) Unwrap() error { return e.error }
 
-// outcomeError is what an indexer said of one publisher of a batch.
+// outcomeError is the error that an indexer reported for one publisher of a batch.
 type outcomeError string
 
 func (e outcomeError) Error() string { return string(e) }
 
-// offered is outcomesOf for offers.
+// offered is like outcomesOf, but for offers.
 func offered(ids []peer.ID, offers []admin.Offer) []error {
 	done := make([]admin.Outcome, len(offers))
 	for n, o := range offers {
@@ -112,7 +112,7 @@ func offered(ids []peer.ID, offers []admin.Offer) []error {
 	return outcomesOf(ids, done)
 }
 
-// outcomesOf puts what an indexer said of publishers into their order.
+// outcomesOf returns the error that an indexer reported for each of ids, in order. A missing outcome is an error.
 func outcomesOf(ids []peer.ID, done []admin.Outcome) []error {
 	by := make(map[peer.ID]string, len(done))
 	for _, o := range done {
@@ -129,20 +129,19 @@ func outcomesOf(ids []peer.ID, done []admin.Outcome) []error {
 	return out
 }
 
-// result is how a call ended, as far as planning cares.
+// result classifies the outcome of a call for planning.
 type result string
 
 const (
 	accepted result = "accepted"
-	already  result = "already_assigned" // as good as accepted
-	refused  result = "refused"          // the indexer answered no
-	notSent  result = "not_sent"         // nothing listens there: surely not assigned
-	noAnswer result = "no_answer"        // may have been assigned
+	already  result = "already_assigned" // treated like accepted
+	refused  result = "refused"          // the indexer rejected the step
+	notSent  result = "not_sent"         // connection refused: the step was certainly not executed
+	noAnswer result = "no_answer"        // the step may have been executed
 )
 
-// resultOf judges the error of a call. An answer over HTTP is an
-// *api.StatusError; an [admin.ErrUnavailable] without one is a call that broke
-// off, and says nothing of what the indexer did.
+// resultOf classifies the error of a call. An HTTP error response is an *api.StatusError. An [admin.ErrUnavailable]
+// without one means that the call was interrupted, so its effect is unknown.
 func resultOf(err error) result {
 	var status *api.StatusError
 	var said outcomeError
@@ -151,7 +150,7 @@ func resultOf(err error) result {
 	case err == nil:
 		return accepted
 	case errors.As(err, &fromSource):
-		return refused // the target was not told, and a close can be repeated
+		return refused // the target was not called, and a close is idempotent
 	case errors.Is(err, admin.ErrAlreadyAssigned):
 		return already
 	case errors.As(err, &status), errors.As(err, &said), errors.Is(err, admin.ErrNotAssigner), errors.Is(err, admin.ErrNotAllowed),

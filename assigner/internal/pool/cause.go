@@ -14,9 +14,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// callError is a call to an indexer that failed. Its text is the cause, and the
-// remedy if there is a certain one. The caller names the indexer and the request to
-// it. errors.Is and errors.As find the error of the client.
+// callError is the error of a failed call to an indexer. Its text gives the cause, and the remedy if that is certain.
+// The caller adds the names of the indexer and the operation. It wraps the client's error.
 type callError struct {
 	text string
 	err  error
@@ -25,7 +24,7 @@ type callError struct {
 func (e *callError) Error() string { return e.text }
 func (e *callError) Unwrap() error { return e.err }
 
-// WithCause makes the error of a call a callError; nil stays nil.
+// WithCause wraps err in an error whose text is Cause(err). It returns nil if err is nil.
 func WithCause(err error) error {
 	if err == nil {
 		return nil
@@ -33,7 +32,8 @@ func WithCause(err error) error {
 	return &callError{Cause(err), err}
 }
 
-// Cause is the text of a callError, of one with more around it all of it.
+// Cause returns a short description of why a call to an indexer failed. If err already wraps a result of WithCause,
+// Cause returns err's full text.
 func Cause(err error) string {
 	var known *callError
 	var status *api.StatusError
@@ -63,7 +63,7 @@ func Cause(err error) string {
 	return err.Error()
 }
 
-// whyRefused says why an indexer answered 401 or 403 to any request, and after a colon what to do.
+// whyRefused explains a 401 or 403 response from an indexer, in the form "cause: remedy".
 func whyRefused(err error) string {
 	var status *api.StatusError
 	switch {

@@ -11,20 +11,20 @@ import (
 	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
-// Client is what the assigner asks of a member. An indexer without the roles API answers all
-// but admin.Indexer with an error that is foreign.
+// Client is the assigner's interface to a member. For an indexer without the roles API, the admin methods outside
+// admin.Indexer return an error for which foreign reports true.
 type Client interface {
 	admin.Indexer
 	admin.Node
 	admin.RoleKeeper
-	// Providers are those that the find API lists.
+	// Providers returns the providers that the find API lists.
 	Providers(ctx context.Context) ([]find.ProviderInfo, error)
-	// Reindex and MarkWhole are those of admin.Operator.
+	// Reindex and MarkWhole are the admin.Operator methods of the same names.
 	Reindex(ctx context.Context) (admin.Reindexed, error)
 	MarkWhole(ctx context.Context, force bool) error
 }
 
-// httpClient asks a member over HTTP.
+// httpClient implements Client over HTTP.
 type httpClient struct {
 	*admin.Client
 	branch.Witness
@@ -33,7 +33,7 @@ type httpClient struct {
 	server *fetch.Server // the admin API
 }
 
-// Connect returns a client that asks the member over HTTP.
+// Connect returns an HTTP client for the member.
 func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) {
 	a, err := admin.NewClient(m.Admin, hc, token)
 	if err != nil {
@@ -48,7 +48,7 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 		return nil, err
 	}
 	server.Refused, server.Silent = admin.ReadError, admin.ErrUnavailable
-	ingest, err := fetch.At(m.Ingest, hc, "") // a firewall may keep the assigner from the find API
+	ingest, err := fetch.At(m.Ingest, hc, "") // a firewall may block the assigner's access to the find API
 	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
 }
 

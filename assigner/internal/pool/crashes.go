@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// An indexer that has restarted CrashLimit times within CrashWindow crashes again and again:
-// each time it answers it would seem to be back, and the assigner would never do anything
-// about it. It is well once it has run for CrashWindow.
+// An indexer that restarts CrashLimit times within CrashWindow is in a crash loop. Without this rule, it would appear
+// to have recovered each time it responded, and its publishers would never be reassigned. The crash loop ends when the
+// indexer has run for CrashWindow.
 const (
 	CrashLimit  = 5
 	CrashWindow = 10 * time.Minute
 )
 
-// crashes has the last restarts of an indexer.
+// crashes tracks the recent restarts of an indexer.
 type crashes struct {
-	at    []time.Time // at most CrashLimit, the oldest first
-	since time.Time   // when they were too many; the zero time: they never were
+	at    []time.Time // at most CrashLimit restart times, oldest first
+	since time.Time   // when the latest crash loop was detected; zero if there was none
 }
 
-// Restarted notes a restart. It reports whether they are too many from now on.
+// Restarted records a restart, and reports whether it marks the start of a crash loop.
 func (c *crashes) Restarted(now time.Time) (noticed bool) {
 	was := c.Looping(now)
 	c.at = append(c.at, now)
@@ -31,12 +31,12 @@ func (c *crashes) Restarted(now time.Time) (noticed bool) {
 	return true
 }
 
-// Looping reports whether the indexer crashes again and again.
+// Looping reports whether the indexer is in a crash loop.
 func (c *crashes) Looping(now time.Time) bool {
 	return !c.since.IsZero() && now.Sub(c.at[len(c.at)-1]) < CrashWindow
 }
 
-// Text says in words what was found; empty if nothing was.
+// Text describes the crash loop. It returns "" if none was ever detected.
 func (c *crashes) Text() string {
 	if c.since.IsZero() {
 		return ""

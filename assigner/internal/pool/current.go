@@ -9,10 +9,12 @@ import (
 )
 
 // This file decides whether the assigner's knowledge is current. The other assigner may change the pool whenever this
-// one is stopped, suspended or partitioned from the indexers. Then this one must neither plan nor claim to know all members.
+// one is stopped, suspended or partitioned from the indexers. Then this one must neither plan nor claim to know all
+// members.
 
 const (
-	// contactSlack is how long after the poll interval an assigner that has read no member counts as cut off.
+	// contactSlack is added to the poll interval to give the time after which an assigner that has read no member
+	// considers itself cut off.
 	contactSlack = 3 * time.Second
 	// takeoverTime is how long the other assigner needs to take over from one that is cut off.
 	takeoverTime = 5 * time.Second
@@ -31,14 +33,15 @@ func (p *Pool) lastContact() (last time.Time) {
 	return last
 }
 
-// CutOff reports whether the assigner has read no member recently, or none since it started. Its standby then takes over.
+// CutOff reports whether the assigner has read no member recently, or none since it started. Its standby then takes
+// over.
 func (p *Pool) CutOff(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return now.Sub(p.lastContact()) > p.staleAfter()
 }
 
-// Complete reports whether the member list is certain to have all members, including lost ones.
+// Complete reports whether the member list is certain to include all members, even lost ones.
 func (p *Pool) Complete() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,12 +70,14 @@ func (p *Pool) updating(now time.Time) bool {
 	return p.cfg.Pending() || outdated && p.cfg.Shared()
 }
 
-// suspended reports whether members seem to be up only because they have not been polled for a long time. The caller holds mu.
+// suspended reports whether members appear to be up only because they have not been polled for a long time. The caller
+// holds mu.
 func (p *Pool) suspended(now time.Time) bool {
 	return slices.ContainsFunc(p.members, (*Member).up) && now.Sub(p.lastRead) > p.staleAfter()
 }
 
-// refresh polls all members again, including those in backoff, and suspends planning until that is done. The caller holds mu.
+// refresh polls all members again, including those in backoff, and suspends planning until that is done. The caller
+// holds mu.
 func (p *Pool) refresh(since time.Time) {
 	p.refreshed = since
 	for _, n := range p.members {
@@ -80,8 +85,8 @@ func (p *Pool) refresh(since time.Time) {
 	}
 }
 
-// mayPlan reports whether the facts about the members are recent enough for a plan. Without this check, the first member
-// that responds after a partition would get the publishers of all others.
+// mayPlan reports whether the facts about the members are recent enough for a plan. Without this check, the first
+// member that responds after a partition would get the publishers of all others.
 func (p *Pool) mayPlan(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,51 +15,50 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// staleAfter is how long an indexer owns a publisher that serves nothing. Then the assigner
-// takes the publisher away, unless it keeps an announce of that publisher. Otherwise forged
-// announces would fill the pool with publishers.
+// staleAfter is how long an indexer keeps a publisher that has served nothing. The assigner then releases the
+// publisher, unless it still has an announce from it. Otherwise forged announces would fill the pool with publishers.
 const staleAfter = time.Hour
 
-// holdJitter is by how much two looks may differ about the end of one hold.
+// holdJitter is the tolerance within which two polls are considered to report the same end of a maintenance hold.
 const holdJitter = 5 * time.Second
 
-// What an indexer says is taken within bounds: as many ranges as one of ours has
-// at most, the newest, and a rate that no machine reaches.
+// Values that an indexer reports are clamped to these limits. maxRanges is the most ranges that a Signpost indexer
+// stores per publisher; the newest are kept. maxRate is higher than any real ingest rate.
 const (
 	maxRanges  = 256
-	maxRate    = 1e12 // multihashes a second
+	maxRate    = 1e12 // multihashes per second
 	maxSeconds = 1e9
-	maxError   = 1000 // characters; pages and answers to frontends repeat it
+	maxError   = 1000 // characters; the error is repeated in pages and in responses to frontends
 )
 
-// Facts are what one look at an indexer brought, or a pool map that other indexers kept. They
-// are replaced, never changed.
+// Facts is the state of an indexer, from one poll or from a pool map stored at another indexer. Once shared, a Facts
+// value is immutable; each poll creates a new one.
 type Facts struct {
 	ID         peer.ID
-	Plain      bool          // it has no roles API
-	marked     time.Time     // of a plain one: when it was asked for its marks last,
-	marksTook  time.Duration // and how long that took
+	Plain      bool          // the indexer has no roles API
+	marked     time.Time     // plain indexers only: when their checkpoints were last requested
+	marksTook  time.Duration // the duration of that request
 	Frozen     bool
-	HeldUntil  time.Time // it stays frozen until then at least; the zero time: it is not held
-	Usage      float64   // percent of its file system in use, -1 unknown
+	HeldUntil  time.Time // the earliest end of its maintenance hold; zero if there is none
+	Usage      float64   // percentage of its file system in use; -1 if unknown
 	Node       admin.NodeStatus
-	version    string                // of its roles
-	Roles      []admin.PublisherRole // by publisher
-	index      map[peer.ID]int       // place in roles
-	Preferred  []peer.ID             // ascending
+	version    string                // the version of Roles
+	Roles      []admin.PublisherRole // sorted by publisher
+	index      map[peer.ID]int       // each publisher's index in Roles
+	Preferred  []peer.ID             // sorted
 	Unassigned *admin.Unassigned     // content that no role covers; nil if there is none
-	read       time.Time             // when roles and preferred were
+	read       time.Time             // when Roles and Preferred were read
 	emptySince map[peer.ID]time.Time // start of each empty role, by the assigner's clock; see dateEmptyRoles
-	known      branch.Known          // the ends of members that are away or leave, as far as it has them
+	known      branch.Known          // whether it has the newest ads of unavailable or departing members
 }
 
-// Resting tells whether the indexer is frozen for maintenance, which is short. It keeps its
-// publishers meanwhile, like an indexer that is down.
+// Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its
+// publishers until the grace period ends.
 func (f *Facts) Resting(now time.Time, grace time.Duration) bool {
 	return f.Frozen && f.Node.FrozenBy == admin.FrozenByMaintenance && now.Before(f.HeldUntil.Add(grace))
 }
 
-// SetRoles sets the roles, each publisher once and within bounds.
+// SetRoles sorts the roles, removes duplicate publishers, clamps the values, and stores the result in f.
 func (f *Facts) SetRoles(roles []admin.PublisherRole) {
 	slices.SortStableFunc(roles, func(a, b admin.PublisherRole) int { return cmp.Compare(a.Publisher, b.Publisher) })
 	f.Roles = slices.CompactFunc(roles, func(a, b admin.PublisherRole) bool { return a.Publisher == b.Publisher })
@@ -81,7 +80,7 @@ func (f *Facts) SetRoles(roles []admin.PublisherRole) {
 	}
 }
 
-// Role is what the indexer is to the publisher, or nil.
+// Role returns the indexer's role for the publisher, or nil.
 func (f *Facts) Role(publisher peer.ID) *admin.PublisherRole {
 	n, ok := f.index[publisher]
 	if !ok {
@@ -90,18 +89,18 @@ func (f *Facts) Role(publisher peer.ID) *admin.PublisherRole {
 	return &f.Roles[n]
 }
 
-// owns reports whether the indexer has the role of an owner, frozen or not.
+// owns reports whether the indexer has the owner role for the publisher, even if it is frozen.
 func (f *Facts) owns(publisher peer.ID) bool {
 	r := f.Role(publisher)
 	return r != nil && r.Role == admin.RoleOwner
 }
 
-// end is where the part of a role ends.
+// end returns the end of the indexer's part of the chain for role r.
 func (f *Facts) end(r *admin.PublisherRole) branch.End {
 	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed)
 }
 
-// Same reports whether f and g make the same plan, but for loads.
+// Same reports whether f and g are equivalent for planning, ignoring loads.
 func (f *Facts) Same(g *Facts) bool {
 	if (f.Unassigned == nil) != (g.Unassigned == nil) {
 		return false
@@ -138,7 +137,7 @@ func (f *Facts) dateEmptyRoles(old *Facts, now time.Time) {
 	}
 }
 
-// Held are the roles as Plan wants them.
+// Held converts the roles to the planner's representation.
 func (f *Facts) Held(now time.Time) []plan.Held {
 	hs := make([]plan.Held, 0, len(f.Roles))
 	for _, r := range f.Roles {
@@ -156,8 +155,7 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 	return hs
 }
 
-// Room is how many bytes can be stored until the node freezes, -1 if it does
-// not say.
+// Room returns the number of bytes that the indexer can store before it freezes, or -1 if that is unknown.
 func (f *Facts) Room() int64 {
 	room := int64(-1)
 	least := func(n float64) {
@@ -178,7 +176,7 @@ func (f *Facts) Room() int64 {
 	return room
 }
 
-// Owned is how many publishers the indexer owns.
+// Owned returns the number of publishers that the indexer owns.
 func (f *Facts) Owned() (n int) {
 	for _, r := range f.Roles {
 		if r.Role == admin.RoleOwner {
@@ -188,7 +186,8 @@ func (f *Facts) Owned() (n int) {
 	return n
 }
 
-// PlainFacts are those of an indexer without the roles API. How far it is, it did not say yet.
+// PlainFacts returns the facts of an indexer without the roles API. The progress of each publisher is marked as
+// unknown.
 func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 	f := &Facts{ID: st.ID, Plain: true, Frozen: st.Frozen, Usage: st.Usage, read: time.Now()}
 	roles := make([]admin.PublisherRole, 0, len(assigned))
@@ -199,7 +198,7 @@ func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 	return f
 }
 
-// FactsOf are what a pool map says of a member.
+// FactsOf converts a member's entry in a pool map to Facts.
 func FactsOf(m admin.MappedMember) *Facts {
 	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1}
 	if !m.HeldUntil.IsZero() {
@@ -213,7 +212,7 @@ func FactsOf(m admin.MappedMember) *Facts {
 	return f
 }
 
-// Mapped is the opposite of FactsOf.
+// Mapped converts f to a pool map entry. It is the inverse of FactsOf.
 func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	m := admin.MappedMember{ID: f.ID, Admin: adminURL, Plain: f.Plain, Frozen: f.Frozen, Publishers: make([]admin.MappedPublisher, 0, len(f.Roles))}
 	if f.Node.FrozenBy == admin.FrozenByMaintenance {
@@ -221,7 +220,7 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	}
 	for _, r := range f.Roles {
 		if f.Plain {
-			r.Mark = "" // it would pass for progress that was read
+			r.Mark = "" // a reader would mistake it for freshly polled progress
 		}
 		m.Publishers = append(m.Publishers, admin.MappedPublisher{Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Unsure: r.Unsure, LeansOn: r.LeansOn, Addr: r.Addr, OffChain: r.OffChain, OffChainParts: r.OffChainParts})
 	}

@@ -3,13 +3,13 @@ package pool
 import "time"
 
 const (
-	// leastWatched is how long a store is watched before its growth counts, and
-	// growthSpan how far back that goes at least, once there is so much.
+	// A store's growth rate is known after it has been observed for leastWatched. Once there is enough history, the
+	// rate is averaged over at least growthSpan.
 	leastWatched = 24 * time.Hour
 	growthSpan   = 7 * 24 * time.Hour
 )
 
-// growth is how large a store was at two times in the last two weeks.
+// growth holds two samples of a store's size from the last two weeks.
 type growth struct{ older, newer stored }
 
 type stored struct {
@@ -27,7 +27,7 @@ func (g *growth) add(now time.Time, bytes int64) {
 	}
 }
 
-// rate is in bytes a second; known is false until the store was watched for a day.
+// rate returns the growth in bytes per second. known is false until the store has been observed for leastWatched.
 func (g growth) rate(now time.Time, bytes int64) (rate float64, known bool) {
 	watched := now.Sub(g.older.at)
 	if g.older.at.IsZero() || watched < leastWatched {

@@ -7,12 +7,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// introduction is how long frontends can take to learn of a new member: they poll the assigners every second, and read
-// their pool file every 2 seconds. The rest is a margin for slow answers.
+// introduction is the time that frontends need to discover a new member. They poll the assigners every second, and read
+// their pool file every 2 seconds. The rest is a margin for slow responses.
 const introduction = 4 * time.Second
 
-// untilIntroduced returns how long the steps of a member must still wait. A frontend that does not ask a new member yet
-// would answer "not found" for whatever that member indexes.
+// untilIntroduced returns how much longer a new member's steps must be delayed. A frontend that does not query the
+// member yet would respond "not found" for whatever the member indexes.
 func (p *Pool) untilIntroduced(n *Member, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

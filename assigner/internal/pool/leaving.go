@@ -2,14 +2,14 @@ package pool
 
 import "time"
 
-// Leaving is what a member had when it was frozen or drained, as far as this
-// assigner saw: from it people tell how far its publishers are gone on elsewhere.
+// Leaving records the most publishers that this assigner has seen on a member since the member was frozen or began to
+// drain. It is the baseline for showing the progress of the handoffs.
 type Leaving struct {
-	Since       time.Time // the zero time: it is neither
-	Owned, Held int       // publishers that it owned; of which it had something
+	Since       time.Time // zero if the member is neither frozen nor draining
+	Owned, Held int       // the number of publishers that it owned, and for which it had any role
 }
 
-// noteLeaving keeps what members that give their publishers away began with.
+// noteLeaving updates the Leaving record of each member. The caller holds mu.
 func (p *Pool) noteLeaving(now time.Time) {
 	requests := p.requests()
 	for _, n := range p.members {

@@ -20,17 +20,19 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// When a service starts again with an empty disk, a new indexer answers at the old
-// indexer's address, and no member has the old content. Content is also missing when an indexer leaves the
-// pool too early. Until other indexers have the content, the pool keeps the old indexer as a
-// lost member. A lost member's address never answers, so that frontends, which ask it as any
-// member, do not take silence for "not found".
+// This file tracks indexers whose content the pool has lost.
+//
+// When a service restarts with an empty disk, a new indexer responds at the old address, and the old content may be on
+// no member. The same happens when an indexer is removed too early. Until other indexers have that content, the pool
+// keeps the old indexer as a placeholder, called a lost member. Its address never responds. Frontends query it like any
+// other member, so they report a partial result instead of "not found".
 
-// lostDisk ends the URLs of such a member.
+// lostDisk is the suffix of a lost member's URLs.
 const lostDisk = holdings.LostSuffix
 
-// maxLostRoles bounds what the pool keeps of lost members: a faulty indexer, with a new identity at each
-// look, or a pool map can add any number. As frontends ask each, a member counts as lostCosts roles more.
+// maxLostRoles limits the total number of roles of lost members. A limit is needed because a pool map, or a faulty
+// indexer with a new identity at each poll, could add any number of them. Frontends query every lost member, so each is
+// charged an extra lostCosts roles.
 const (
 	maxLostRoles = 100_000
 	lostCosts    = 100
@@ -40,8 +42,8 @@ var errLostDisk = errors.New("it is gone, and other indexers have not fetched al
 
 func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
 
-// keepLost keeps an indexer that is gone as a lost member, with the publishers of which other
-// members lack content. The caller holds mu.
+// keepLost adds a lost member for an indexer that is gone. It keeps only the roles with content that the other members
+// do not have, and adds nothing if there are none. The caller holds mu.
 func (p *Pool) keepLost(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
 		return
@@ -69,7 +71,7 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	url := holdings.LostURL(f.ID)
 	n.PoolMember = admin.PoolMember{Find: url, Ingest: url, Admin: url}
 	n.facts, n.err, n.failing, n.looked = f, errLostDisk, now.Add(-p.cfg.Grace), now
-	n.started, n.told = true, StateLost // nothing is to be asked of it
+	n.started, n.told = true, StateLost // prevents Run from starting goroutines for it
 	p.members = append(p.members, n)
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
@@ -78,8 +80,8 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	wait.Wake(p.lost)
 }
 
-// keepForgotten keeps what an indexer had before it restarted and does not know any more, as it
-// was restored from a snapshot. The part that is lost is a member of its own. The caller holds mu.
+// keepForgotten handles an indexer that has fewer roles after a restart because it was restored from a snapshot. The
+// missing roles become a separate lost member. The caller holds mu.
 func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	var roles []admin.PublisherRole
 	for _, r := range old.Roles {
@@ -88,7 +90,7 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 			roles = append(roles, r)
 		}
 	}
-	// Each restore has its own ID, so that giving up one does not give up the next.
+	// Each restore gets its own ID, so that giving up the content of one does not also give up that of the next.
 	id, err := multihash.Sum(fmt.Appendf(nil, "what %s has lost at %d", old.ID, f.Node.Started.UnixNano()), multihash.SHA2_256, -1)
 	if len(roles) == 0 || err != nil {
 		return
@@ -98,8 +100,8 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	p.keepLost(lost, now)
 }
 
-// keepLostOf keeps the lost members that a pool map names. A map of one of the pool's assigners may also name members
-// that have left the pool file or DNS while this assigner did not run. The caller holds mu.
+// keepLostOf adds the lost members that a pool map lists. If one of this pool's assigners wrote the map, it also adds
+// the members that left the pool file or DNS while this assigner was not running. The caller holds mu.
 func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
@@ -110,7 +112,8 @@ func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
 	}
 }
 
-// givenUpPrefix begins the replicated keys of lost members that an operator has removed. The value is the time.
+// givenUpPrefix is the prefix of the replicated keys for lost members that an operator has removed. Each value is the
+// time of the removal.
 const (
 	givenUpPrefix = "given-up "
 	maxGivenUp    = 1000
@@ -134,7 +137,7 @@ func (p *Pool) GiveUp(id peer.ID) error {
 	return err
 }
 
-// cancelGiveUp undoes GiveUp for an indexer that has joined the pool again as n, so that a later loss is noticed.
+// cancelGiveUp undoes GiveUp for an indexer that has rejoined the pool as n, so that a later loss is detected.
 func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
 	if !p.givenUp(id) || p.requests().Removes(n.url, id) {
 		return
@@ -148,7 +151,7 @@ func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
 	}
 }
 
-// DropLost drops the lost member that an indexer left behind, if id is one.
+// DropLost removes the lost member with the given ID, and reports whether there was one.
 func (p *Pool) DropLost(id peer.ID, why string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +166,7 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	return true
 }
 
-// DropReplaced drops lost members whose content other indexers have, or an operator has given up.
+// DropReplaced removes the lost members whose content is now on other indexers or was given up by an operator.
 func (p *Pool) DropReplaced(now time.Time) {
 	members := p.Members(now)
 	for _, m := range members {
@@ -175,7 +178,7 @@ func (p *Pool) DropReplaced(now time.Time) {
 	}
 }
 
-// Missed counts the publishers of which the pool would lack content without an indexer.
+// Missed returns the number of publishers that would have missing content without the given indexer.
 func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,23 +189,24 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	return len(missed(p.seen(now), n.facts, !n.up()))
 }
 
-// missed returns the roles of an indexer that is gone, or will be, with content that clients do
-// not find at the other members. With byBranch, these members must be known to be on the
-// indexer's branch. The pool does not ask them that while the indexer answers.
+// missed returns the roles of a departed or departing indexer whose content clients cannot find on the other members.
+// If byBranch is true, those members must also be known to be on the indexer's branch of the chain. The pool does not
+// normally have that information while the indexer is up.
 func missed(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == gone.ID })
 	unread := Unread(others)
 	for _, r := range gone.Roles {
 		if !gone.read.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
-			continue // it had nothing
+			continue // it had no content
 		}
-		had := r // without what it had yet to fetch
+		had := r // ignore the ads that it had not fetched yet
 		had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
 		readings := append(Readings(others, r.Publisher), judge.Reading{Indexer: gone.ID, Silent: true, Plain: gone.Plain, PublisherRole: had})
 		for i := 0; i < len(readings) && !byBranch; i++ {
 			readings[i].Known = nil
 		}
-		// The pool did not read the last ads that an owner took, so another indexer has to own the publisher.
+		// An owner may have ingested ads after its last poll, so it is only replaced once another indexer owns the
+		// publisher.
 		takes := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
 		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && takes {
 			roles = append(roles, r)

@@ -11,21 +11,24 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// The active assigner writes the pool map to the indexers. It tells an assigner that starts or stands by what
-// unresponsive and lost indexers have.
+// This file reads the pool map, a snapshot of all members and their roles that the active assigner stores at the
+// indexers. A restarted or standby assigner uses it to learn the roles of unresponsive and lost indexers.
 
-// maxMapVersion is where versions of pool maps end that are taken for one.
+// maxMapVersion is the exclusive upper limit for a valid pool map version.
 const maxMapVersion = 1 << 62
 
-// mapReadCalls is the timeout for reading a pool map, in call timeouts. The map of a large pool takes tens of megabytes.
+// mapReadCalls is the timeout for reading a pool map, as a multiple of the call timeout. The map of a large pool has
+// tens of megabytes.
 const mapReadCalls = 4
 
-// readMap reads n's pool map if it is from before the start (earlier), or if the other assigner has written it since.
-// old and f are n's facts from the previous and the current poll. After an error, the next poll tries again.
+// readMap reads n's pool map if it may predate this assigner's start (earlier is true), or if the other assigner has
+// since rewritten it. old and f are n's facts from the previous and the current poll. After an error, the next poll
+// retries.
 func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts, earlier bool) {
 	version := f.Node.PoolMapVersion
 	p.mu.Lock()
-	// The map of an indexer that has just joined may be from another pool, but one that changes is being written now.
+	// An indexer that has just joined may have a map from another pool. A map whose version changes between polls,
+	// however, comes from a running assigner.
 	n.mapRewritten = old != nil && old.ID == f.ID && (n.mapRewritten || version != old.Node.PoolMapVersion)
 	rewritten := n.mapRewritten && version > p.version && version != n.mapRead && !p.readingMap
 	if rewritten {
@@ -65,7 +68,8 @@ func (p *Pool) ignoreMap(n *Member) {
 	n.earlier, n.mapRewritten = false, false
 }
 
-// takeMap uses the map that n stores, if it is the newest so far, and either from before the start or rewritten since.
+// takeMap adopts the map read from n if it is the newest so far, and if it predates this assigner's start or was
+// rewritten by the other assigner.
 func (p *Pool) takeMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,7 +80,7 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Tim
 	if !earlier && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
-	// If the map was written by a clock that is ahead of this one, its holds may have ended already.
+	// If the writer's clock is ahead of ours, the maintenance holds in the map may already have ended.
 	fromTheFuture := m.Time.After(now.Add(holdJitter))
 	for i := range m.Members {
 		until := &m.Members[i].HeldUntil
@@ -94,7 +98,7 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Tim
 	wait.Wake(p.changed)
 }
 
-// recall takes the intents and the lost members from a pool map that has just been read. It reports whether there was one.
+// recall merges the intents and lost members of a newly read pool map. It reports whether there was such a map.
 func (p *Pool) recall() bool {
 	p.mu.Lock()
 	m, tokenFile := p.untaken, p.tokenFile
@@ -125,9 +129,10 @@ func (p *Pool) Restarted() {
 	p.refresh(time.Now())
 }
 
-// expected is until when a member that was never read passes for an indexer that restarts, as that comes back
-// at another address in Kubernetes. No indexer has given it content, as the newest pool map does not
-// name it, or it has joined since the start. The zero time: the member passes for none. The caller holds mu.
+// expected returns the time until which a never-polled member is assumed to be a restarting indexer, or zero if it is
+// not. In Kubernetes, a restarted indexer returns at a different address. The assumption is safe only for a member that
+// cannot have been given content: one that is not in the newest pool map, or that joined after this assigner started.
+// The caller holds mu.
 func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 	if n.facts != nil || n.earlier && p.hint == nil {
 		return until
@@ -158,13 +163,13 @@ func (p *Pool) complete(waited func(*Member) bool) bool {
 	})
 }
 
-// useHint gives a member that was never read the facts the pool map has of it.
+// useHint sets the facts of a never-polled member from the pool map. The caller holds mu.
 func (p *Pool) useHint(n *Member) {
 	if p.hint == nil || n.facts != nil && !n.hinted {
 		return
 	}
 	for _, m := range p.hint.Members {
-		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n { // or another member is that indexer
+		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n { // last case: another member already has this ID
 			continue
 		}
 		n.facts, n.hinted, n.moved = FactsOf(m), true, ""
@@ -186,7 +191,7 @@ func (p *Pool) noteMapped(members []Seen) {
 
 // hasUnmappedOffChain reports whether the pool has off-chain content, such as an import, and a member
 // has started since the last pool map. A new owner learns from the map that it can copy a publisher
-// from another indexer. Without the map it would fetch the chain, and lack the off-chain content.
+// from another indexer. Without the map it would fetch the chain, and miss the off-chain content.
 func (p *Pool) hasUnmappedOffChain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -197,7 +202,7 @@ func (p *Pool) hasUnmappedOffChain() bool {
 	return slices.ContainsFunc(p.members, unmapped) && slices.ContainsFunc(p.members, hasOffChain)
 }
 
-// Version grows whenever a look brought other facts, or requests changed.
+// Version returns a counter that increases whenever the facts or the intents change.
 func (p *Pool) Version() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -22,19 +22,21 @@ import (
 
 // This file writes the pool map to the indexers.
 //
-// A map takes about 300 bytes per replica. A small pool sends it to every indexer. In a large pool, the traffic would grow
-// with the product of publishers and indexers, so only mapKeepers indexers get the whole map, compressed. The others get
-// a summary with just the members. In both cases the pause after a write keeps the mean traffic below mapBytesPerSecond.
+// A map takes about 300 bytes per replica. A small pool sends it to every indexer. In a large pool, the traffic would
+// grow with the product of publishers and indexers, so only mapKeepers indexers get the whole map, compressed. The
+// others get a summary with just the members. In both cases the pause after a write keeps the mean traffic below
+// mapBytesPerSecond.
 
 const (
-	// maxPlainTraffic is the most bytes that one write of the whole map to every indexer may take.
+	// maxPlainTraffic is the limit on the total bytes for sending the uncompressed map to every indexer.
 	maxPlainTraffic   = 16 << 20
 	mapKeepers        = 3
 	mapBytesPerSecond = 2 << 20
-	// maxUnpackedMap bounds the JSON in a packed map.
+	// maxUnpackedMap limits the size of the decompressed JSON of a packed map.
 	maxUnpackedMap = 256 << 20
 
-	// Changed facts are written after at least mapPause, and the progress of publishers after mapAge.
+	// mapPause is the minimum interval between writes for changed facts. The map is also rewritten after mapAge, to
+	// record the progress of publishers.
 	mapPause = time.Second
 	mapAge   = time.Minute
 	// endMap bounds how long the shutdown waits for the last write.
@@ -45,10 +47,10 @@ const (
 type mapTarget struct {
 	member *Member
 	client Client
-	old    bool // its release understands only whole, plain maps
+	old    bool // it runs a release that only understands complete, uncompressed maps
 }
 
-// encodedMap is a form of the pool map with its JSON, which all recipients share.
+// encodedMap is one form of the pool map (plain, packed or summary) and its JSON encoding, which all recipients share.
 type encodedMap struct {
 	admin.PoolMap
 	json string
@@ -73,7 +75,8 @@ func (e *encodedMap) sendable() error {
 	return e.err
 }
 
-// formsOf returns the form of the map for each target. The first targets that can be keepers are chosen.
+// formsOf returns the form of the map to send to each target. The first eligible targets become the keepers, which
+// receive the packed map.
 func formsOf(m admin.PoolMap, targets []mapTarget) []*encodedMap {
 	plain := encodeMap(m)
 	forms := slices.Repeat([]*encodedMap{plain}, len(targets))
@@ -112,7 +115,7 @@ func compress(s string) []byte {
 	return b.Bytes()
 }
 
-// unpack returns the whole map in one that an indexer stores, or an empty map if that is only a summary.
+// unpack returns the complete map from the form that an indexer stores, or an empty map if that form is a summary.
 func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
 	if m.Summary == nil {
 		return m, nil
@@ -132,7 +135,7 @@ func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
 	return whole, err
 }
 
-// leaveMaps writes the pool map whenever it is due, until ctx ends, and then once more.
+// leaveMaps writes the pool map whenever a write is due, and one last time when ctx is canceled.
 func (p *Pool) leaveMaps(ctx context.Context) {
 	var (
 		version uint64 // of the facts that were written last
@@ -145,7 +148,7 @@ func (p *Pool) leaveMaps(ctx context.Context) {
 		urgent := false
 		select {
 		case <-ctx.Done():
-			if !began.IsZero() { // otherwise it may not know all members yet
+			if !began.IsZero() { // before the first write, the member list may be incomplete
 				end, cancel := context.WithTimeout(context.WithoutCancel(ctx), endMap)
 				defer cancel()
 				p.LeaveMap(end)
@@ -171,7 +174,8 @@ func (p *Pool) leaveMaps(ctx context.Context) {
 	}
 }
 
-// roster returns a text that changes when an indexer needs a new map without delay. The caller holds mu.
+// roster returns a string that identifies the current members. When it changes, the indexers need a new map
+// immediately. The caller holds mu.
 func (p *Pool) roster() string {
 	var b strings.Builder
 	for _, n := range p.members {
@@ -199,8 +203,8 @@ func (p *Pool) mapState() (outdated, failed bool) {
 // LeaveMap writes the pool map to all responding indexers. A passive assigner writes none.
 func (p *Pool) LeaveMap(ctx context.Context) { p.leaveMap(ctx, nil) }
 
-// leaveMap is LeaveMap, and returns the bytes sent and whether it tried. It waits for a write that is in progress, and
-// then calls needed, if that is not nil, to see whether another one is required.
+// leaveMap implements LeaveMap. It returns the number of bytes sent and whether it attempted a write. It first waits
+// for any write in progress. Then, if needed is not nil, it writes only if needed returns true.
 func (p *Pool) leaveMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
 	select {
 	case p.writingMap <- struct{}{}:
@@ -231,7 +235,8 @@ func (p *Pool) leaveMap(ctx context.Context, needed func() bool) (sent int, trie
 	return sent, true
 }
 
-// mapsRead reports whether the maps that responding members store have been read and used. A new map would replace them.
+// mapsRead reports whether the maps stored at the responding members have been read and merged. Until then, no new map
+// may overwrite them.
 func (p *Pool) mapsRead(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -261,8 +266,8 @@ func (p *Pool) writeMap(ctx context.Context, t mapTarget, m *encodedMap) {
 	t.member.mapFailure.note(err)
 }
 
-// newMap returns a map and the members to write it to. There are none while the pool waits for members after the loss of
-// the intents file. Members whose last write failed come last, so that they do not become keepers.
+// newMap returns a map and the members to write it to. It returns no targets while the pool is waiting for members
+// after the loss of the intents file. Members whose last write failed come last, so that they do not become keepers.
 func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -306,7 +311,7 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 	return m, append(targets, failing...)
 }
 
-// failure is an operation that has failed ever since some time. The zero value means that it succeeded.
+// failure records the latest error of an operation, and since when it has been failing. The zero value means success.
 type failure struct {
 	err   error
 	since time.Time

@@ -17,11 +17,10 @@ import (
 )
 
 const (
-	// maxCalls bounds the calls to one indexer that are queued or running, and
-	// maxUnderway its steps.
+	// maxCalls limits the queued and running calls to one indexer. maxUnderway limits its steps in progress.
 	maxCalls    = 64
 	maxUnderway = 4096
-	// stepWorkers is how many calls run at once.
+	// stepWorkers is the number of concurrent calls to one indexer.
 	stepWorkers = 8
 
 	// maxPollBackoff limits the pause between polls of an unreachable indexer. With jitter, the assigner notices the
@@ -29,47 +28,46 @@ const (
 	maxPollBackoff = 4 * time.Second
 	maxStepBackoff = time.Minute
 	maxRefusal     = 5 * time.Minute
-	// unsureCalls is for how many call time-outs a call without an answer
-	// counts as done: long enough for an indexer to start anew and tell.
+	// unsureCalls is how long a step that got no response is assumed to have succeeded, as a multiple of the call
+	// timeout. That is long enough for the indexer to restart and report its roles.
 	unsureCalls = 3
-	// slowLook is how long a look may take until its indexer gets nothing new to
-	// do: the pool learns only after a call time-out that an indexer hangs.
+	// slowLook is how long a poll may run before its indexer stops getting new steps. Without it, a hung indexer would
+	// be detected only after the call timeout.
 	slowLook = time.Second
-	// joinTime is how long a member that was never read may take to start before
-	// that counts as a fault: a pool starts all at once, and an indexer may have to
-	// recover its store first.
+	// joinTime is how long a new member may take to respond for the first time before that is reported as a fault. All
+	// daemons of a pool may start together, and an indexer may have to recover its store first.
 	joinTime = time.Minute
 )
 
-// Member is one member of the pool: what is known of it and what is being done
-// about it. All fields but the channels, pool and url are guarded by pool.mu.
+// Member holds the pool's knowledge of one indexer and the steps in progress on it. All fields except the channels,
+// pool and url are guarded by pool.mu.
 type Member struct {
 	admin.PoolMember
 	pool    *Pool
-	url     string // Admin, which never changes
+	url     string // immutable copy of Admin
 	indexer Client
 	since   time.Time // when it joined the pool
 	initial bool      // it was a member when the assigner started
 	replica replica
 	started bool
-	stays   context.Context // ends when it leaves the pool
+	stays   context.Context // canceled when it leaves the pool
 	leave   func()
 
-	facts    *Facts    // last known; nil until read
-	hinted   bool      // facts are from a pool map, not from a look
-	earlier  bool      // it may keep a pool map of before the start that was not read
+	facts    *Facts    // last known state; nil if there is none yet
+	hinted   bool      // facts came from a pool map, not from a poll
+	earlier  bool      // it may store an unread pool map that predates this assigner's start
 	mapped   time.Time // the start time of its process, if a pool map with that process's roles was distributed
-	moved    peer.ID   // its indexer, if that was read at another member's address, and none here since
-	err      error     // of the last look
-	failures int       // looks failed since the last that succeeded
-	failing  time.Time // since when; the zero time: the last look succeeded
-	looks    uint64    // looks begun
-	looking  time.Time // when the look under way began; the zero time: none is
-	read     uint64    // the newest look that succeeded
-	looked   time.Time // when the last look that succeeded ended
-	polled   time.Time // when the last finished poll began, whatever its result
+	moved    peer.ID   // the ID of the indexer that was here and now responds at another member's address
+	err      error     // error of the last poll
+	failures int       // consecutive failed polls
+	failing  time.Time // time of the first of those failures; zero if the last poll succeeded
+	looks    uint64    // number of polls started, which is also the latest poll's sequence number
+	looking  time.Time // start of the poll in progress; zero if there is none
+	read     uint64    // sequence number of the last successful poll
+	looked   time.Time // end of the last successful poll
+	polled   time.Time // start of the last finished poll, successful or not
 	crashes  crashes
-	outage   State // of the outage that an event has told; empty: there is none
+	outage   State // the outage state reported in an event; empty if there is no such outage
 
 	sentRoster     string // Pool.roster at the last write of the pool map
 	mapRewritten   bool   // its pool map has changed since it joined
@@ -79,47 +77,47 @@ type Member struct {
 
 	underway     map[peer.ID]*Underway // by publisher
 	queued       int                   // calls queued or running
-	stepFailures int                   // calls without an answer since the last with one
-	stepsAfter   time.Time             // no steps before, because of stepFailures
+	stepFailures int                   // consecutive calls without a response
+	stepsAfter   time.Time             // end of the backoff caused by stepFailures
 	refused      map[peer.ID]*refusal
 	spent        map[peer.ID]struct{}
 	leaving      Leaving
 	growth       growth
 
-	news []string     // that are no events yet; see pool.tell
-	told State        // the last that an event has told
-	wish intents.Wish // the last of an operator for another state
+	news []string     // messages that Pool.tell has yet to record as events
+	told State        // the state in the most recent event
+	wish intents.Wish // the latest operator request to change its state
 
-	calls   chan call     // steps to do
-	lookNow chan struct{} // look before the wait for the next look is over
+	calls   chan call     // queued calls
+	lookNow chan struct{} // triggers an immediate poll
 }
 
-// Underway is a step handed to an indexer that its facts do not show yet.
+// Underway is a step that was dispatched to an indexer but is not yet reflected in its facts.
 type Underway struct {
 	plan.Step
 	State  StepState
-	look   uint64    // the last look begun before the answer
-	source uint64    // of a handoff: the same of the source
-	until  time.Time // StepUnsure: when the pool stops waiting for the outcome
+	look   uint64    // sequence number of the last poll that started before the call returned
+	source uint64    // for a handoff, the same number for the source
+	until  time.Time // for StepUnsure, when the pool stops waiting for the outcome
 }
 
-// StepState is how far a step is.
+// StepState is the progress of a dispatched step.
 type StepState int
 
 const (
-	StepRunning StepState = iota // queued or called
-	StepDone                     // the indexer said yes
-	StepUnsure                   // the call ended without an answer
+	StepRunning StepState = iota // queued or being executed
+	StepDone                     // the indexer accepted it
+	StepUnsure                   // the call ended without a response
 )
 
-// refusal is an indexer's no to one publisher.
+// refusal records that an indexer rejected steps for one publisher, and the resulting backoff.
 type refusal struct {
 	times int
 	until time.Time
 	why   string
 }
 
-// errDuplicate: two members of the pool are the same indexer.
+// errDuplicate means that two members of the pool are the same indexer.
 var errDuplicate = errors.New("remove one of the two")
 
 func newMember(now time.Time) *Member {
@@ -133,8 +131,8 @@ func newMember(now time.Time) *Member {
 	return n
 }
 
-// forget makes n a member never read, without steps to settle. Steps that are
-// running still are no longer waited for.
+// forget resets n to the state of a member that was never polled. The results of steps that are still running will be
+// ignored.
 func (n *Member) forget() {
 	n.facts, n.hinted, n.earlier, n.growth = nil, false, false, growth{}
 	n.underway = make(map[peer.ID]*Underway)
@@ -142,56 +140,54 @@ func (n *Member) forget() {
 	n.spent = make(map[peer.ID]struct{})
 }
 
-// awaited: it was never read, may hold anything, and may still be read soon.
+// awaited reports whether the pool is still waiting for n's first facts. Until they arrive, n may have any publisher.
 func (n *Member) awaited(now time.Time, grace time.Duration) bool {
 	return n.facts == nil && !n.isDuplicate() && n.moved == "" && now.Sub(n.since) < grace
 }
 
-// joining: it was never read, and is new enough to be still starting. That is no
-// fault, whatever the looks at it brought.
+// joining reports whether n has never been polled successfully and may still be starting. Failed polls are not reported
+// as a fault during that time.
 func (n *Member) joining(now time.Time, grace time.Duration) bool {
 	return n.read == 0 && now.Sub(n.since) < min(joinTime, grace)
 }
 
-// asked: a look has ended, whatever that brought.
+// asked reports whether a poll of n has finished, successfully or not.
 func (n *Member) asked() bool { return n.read > 0 || n.err != nil }
 
-// lookSoon has n looked at, as its facts are likely to have changed. An indexer that failed is
-// left alone for the whole wait.
+// lookSoon triggers a poll of n because its facts have probably changed. It does not shorten the backoff after a failed
+// poll.
 func (n *Member) lookSoon() {
 	if n.up() {
 		wait.Wake(n.lookNow)
 	}
 }
 
-// up: the last look succeeded.
+// up reports whether the last poll of n succeeded.
 func (n *Member) up() bool { return n.facts != nil && n.err == nil && !n.hinted }
 
-// answers: nothing speaks against giving n a step.
+// answers reports whether n is healthy enough to be given steps.
 func (n *Member) answers(now time.Time) bool {
 	return n.up() && !now.Before(n.stepsAfter) && !n.slow(now) && !n.crashes.Looping(now)
 }
 
-// slow: a look at n takes long, and may end well or not.
+// slow reports whether the current poll of n has been running for at least slowLook.
 func (n *Member) slow(now time.Time) bool {
 	return !n.looking.IsZero() && now.Sub(n.looking) >= slowLook
 }
 
-// doubted: n did not answer when it was given the publisher, and does not answer
-// now. An indexer with roles is not waited for then: if it has taken the publisher
-// after all, there is an owner too many later, which is closed.
+// doubted reports whether u is an assignment or handoff that got no response, and n is still unresponsive. The planner
+// does not wait for such a step if n has the roles API. If the step did succeed, a later plan closes the surplus owner.
 func (n *Member) doubted(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.answers(now)
 }
 
-// lost: n has been down, or has crashed again and again, for so long that its
-// content counts for nothing.
+// lost reports whether n has been down or in a crash loop for so long that the planner disregards its content.
 func (n *Member) lost(now time.Time, grace time.Duration) bool {
 	at := n.lostAt(now, grace)
 	return !at.IsZero() && !now.Before(at)
 }
 
-// lostAt is when it is lost, or was, if nothing gets better; the zero time: never.
+// lostAt returns when n became lost, or will become lost unless it recovers. It returns zero if n is healthy.
 func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	var since time.Time
 	switch {
@@ -201,15 +197,15 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 		since = n.failing
 	}
 	if n.crashes.Looping(now) && (since.IsZero() || n.crashes.since.Before(since)) {
-		since = n.crashes.since // whether it just runs or not
+		since = n.crashes.since // even if it happens to be running now
 	}
 	if since.IsZero() {
 		return since
 	}
 	at := since.Add(grace)
 	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
-		// Frontends rely on the frozen indexer's last report. Another owner may have less of a
-		// publisher that has begun its chain anew.
+		// Wait until frontends stop relying on the frozen indexer's last report. If a publisher has restarted its
+		// chain, another owner may have less of its content.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {
 				at = relied
@@ -224,21 +220,20 @@ func (n *Member) has(publisher peer.ID) bool {
 	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.given(publisher))
 }
 
-// given: a step that has succeeded made n the owner, which its facts do not show
-// yet.
+// given reports whether a successful step has made n the publisher's owner, although its facts may not show that yet.
 func (n *Member) given(publisher peer.ID) bool {
 	u := n.underway[publisher]
 	return u != nil && u.State == StepDone && plan.Gives(u.Kind)
 }
 
-// expire drops what time has decided.
+// expire removes unconfirmed steps and refusals that have timed out.
 func (n *Member) expire(now time.Time) {
 	maps.DeleteFunc(n.underway, func(_ peer.ID, u *Underway) bool { return u.State == StepUnsure && !now.Before(u.until) })
-	// A refusal stays for a while after its end, so that the next one lasts longer.
+	// An expired refusal is kept for a while, so that the next one gets a longer backoff.
 	maps.DeleteFunc(n.refused, func(_ peer.ID, r *refusal) bool { return now.Sub(r.until) > maxRefusal })
 }
 
-// view is n, of which facts are known, as Plan wants it.
+// view converts n to the planner's representation. n.facts must not be nil.
 func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	f := n.facts
 	ix := plan.Indexer{
@@ -273,7 +268,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	return ix
 }
 
-// state is n in the words of the pool page.
+// state returns n's state as the pool page shows it, ignoring drains.
 func (n *Member) state(now time.Time, grace time.Duration) State {
 	if s := stateAfter(n.err); s != StateDown {
 		return s
@@ -283,7 +278,7 @@ func (n *Member) state(now time.Time, grace time.Duration) State {
 		return StateUnknown
 	case n.lost(now, grace):
 		return StateLost
-	case !n.asked(): // it is known from a pool map
+	case !n.asked(): // known only from a pool map
 		return StateUnknown
 	case !n.up():
 		return StateDown
@@ -299,10 +294,10 @@ func (n *Member) state(now time.Time, grace time.Duration) State {
 	return StateActive
 }
 
-// Clock is a time of day, for people.
+// Clock formats t as a UTC time of day for messages.
 func Clock(t time.Time) string { return t.UTC().Format("15:04:05 UTC") }
 
-// stateAfter is what the error of a look makes an indexer.
+// stateAfter returns the state of an indexer whose poll failed with err.
 func stateAfter(err error) State {
 	switch {
 	case errors.Is(err, admin.ErrNotAssigner):
@@ -313,5 +308,5 @@ func stateAfter(err error) State {
 	return StateDown
 }
 
-// isDuplicate: the last look at n found an indexer that is in the pool already.
+// isDuplicate reports whether the last poll of n reached an indexer that is already in the pool as another member.
 func (n *Member) isDuplicate() bool { return errors.Is(n.err, errDuplicate) }

@@ -6,7 +6,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// Metrics count what the assigner reads of indexers, and has them do.
+// Metrics holds the metrics for polls, plans, steps and pool maps.
 type Metrics struct {
 	steps             *prometheus.CounterVec `metric:"signpost_assigner_steps_total" labels:"step result" help:"Steps that the assigner told indexers to take, by step (assign, handoff, close, backfill, release) and result. If refused or no_answer grows, signpost pool events says what and why."`
 	spentHandoffs     prometheus.Counter     `metric:"signpost_assigner_handoffs_spent_total" help:"Handoffs that an indexer accepted and that had nothing to continue. The assigner assigns these publishers anew."`

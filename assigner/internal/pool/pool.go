@@ -1,10 +1,39 @@
-// Package pool knows the members of the pool and what each member has. It reads the members' facts,
-// and hands them the steps that plans make.
+// Package pool tracks the indexers of a pool and executes the planner's decisions on them.
 //
-//	members ─look─▶ facts ─▶ plan.View ─▶ plan ─▶ steps, one queue for each member ─▶ member
+//	members ─poll─▶ Facts ─▶ plan.View ─▶ plan ─▶ steps, one queue for each member ─▶ member
 //	                  │                                                          │
-//	                  ▼                        ◀──────── look again ─────────────┘
-//	                 Seen: what other packages read
+//	                  ▼                        ◀──────── poll again ─────────────┘
+//	                 Seen: snapshots for other packages
+//
+// # Goals
+//
+// The pool gives the planner an accurate view although indexers may hang, restart, change their address or lose their
+// disk. It must not assign a publisher twice because of outdated information, and one slow indexer must not delay the
+// others. A restarted or standby assigner must be able to rebuild its state from the indexers.
+//
+// # Design
+//
+// The indexers are the source of truth for their roles. Each [Member] has a goroutine that polls it and replaces its
+// [Facts]. Identifiers call a poll a "look", and an indexer without the roles API, such as storetheindex, "plain".
+//
+// [Pool.Run] computes a plan whenever the facts or intents change, and once per poll interval. [Pool.HandOut] batches
+// the steps into calls, which each member's workers execute. A step stays [Underway] until a later poll shows its
+// outcome, and the planner normally leaves its publisher alone until then. A failed step is not retried directly: the
+// next plan includes it again if it is still needed.
+//
+// The pool also stores two things at the indexers: the operators' intents (replicate.go), and the pool map, which lists
+// the roles of all members (map.go, mapwrite.go). An indexer that disappears with content that no other member has is
+// kept as a lost member (lostdisk.go).
+//
+// # Invariants
+//
+//   - Pool.mu guards the pool and its members. It is never held during a call to an indexer.
+//   - Facts are immutable once stored in a member, so [Seen] can share them without the lock.
+//   - No two members have the same peer ID (claimID).
+//   - Only a poll that started after a step's call returned can show that the step had no effect (settle).
+//   - A passive assigner polls and replicates intents, but executes no steps and writes no pool map.
+//   - After the assigner was suspended or cut off, it polls all members again before it plans (current.go).
+//   - Content is released only after lookups that may depend on it have finished (release.go).
 package pool
 
 import (
@@ -30,36 +59,34 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Config is what a Pool needs of the assigner. The functions are called with the pool's lock
-// held, unless it says otherwise: they must be short, and not call the pool.
+// Config holds the settings and dependencies of a Pool. Unless documented otherwise, the functions may be called with
+// the pool's lock held, so they must return quickly and must not call the pool.
 type Config struct {
-	ID           peer.ID // the assigner's; may be empty
-	Standby      bool    // it stands by for another assigner
+	ID           peer.ID // the assigner's ID; may be empty
+	Standby      bool    // this assigner is the standby for another one
 	Replication  int
-	Moves        int // an hour, for balance; 0: none
+	Moves        int // maximum rebalancing moves per hour; 0 disables them
 	PollInterval time.Duration
 	CallTimeout  time.Duration
 	Grace        time.Duration
 
-	Requests *intents.Store // the operator's
+	Requests *intents.Store // the operators' intents
 	Events   *events.Log
 	// MergeMap merges the intents in a pool map. It is called without the lock, with the token file of the indexer that
 	// stored the map.
 	MergeMap func(m *admin.PoolMap, tokenFile string)
-	// Pending reports whether the intents add members that SetMembers has not been given yet.
+	// Pending reports whether the intents add members that have not been passed to SetMembers yet.
 	Pending func() bool
 	// Shared reports whether the pool is known to have another assigner.
 	Shared func() bool
-	// Absent is how many names may still bring members.
+	// Absent returns the number of DNS names that may still resolve to additional members.
 	Absent func(now time.Time) int
-	// Active reports whether this assigner acts, and returns a channel that is closed when that
-	// changes.
+	// Active reports whether this assigner is active, and returns a channel that is closed when that changes.
 	Active func() (active bool, changed <-chan struct{})
 
-	// Announce sends an announce to the indexer with an ingest URL. SendAnnounces sends a member
-	// the announces that are for it, until ctx ends. Both are called without the lock.
-	// Announced returns the publishers with an announce. Got is called when a member gets a
-	// publisher.
+	// Announce sends an announce to the indexer at the given ingest URL. SendAnnounces delivers a member's announces
+	// until ctx is canceled. Both are called without the lock. Announced returns the publishers that have an announce.
+	// Got is called when a member gains a role for a publisher.
 	Announce      func(ctx context.Context, ingest string, an message.Announce) error
 	SendAnnounces func(ctx context.Context, m *Member)
 	Announced     func() []peer.ID
@@ -69,54 +96,54 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Pool is what the assigner knows of the indexers: the members with their facts, and what is
-// under way. mu guards everything in it and in its members, and is not held during calls.
+// Pool holds the members, their facts and the steps in progress. It is safe for concurrent use.
 type Pool struct {
 	cfg Config
 	// name identifies this process to the members.
 	name string
 	// changed is signalled when a new plan may differ from the last.
 	changed chan struct{}
-	// lost is signalled when the pool has another lost member.
+	// lost is signalled when a lost member is added.
 	lost chan struct{}
 	// planned is signalled after each round of Run.
 	planned chan struct{}
-	// writingMap has an element while the pool map is being written.
+	// writingMap is a semaphore that serializes writes of the pool map.
 	writingMap chan struct{}
-	// firstPlan ends when Run has made its first plan: all members are known then.
+	// firstPlan is done when Run is ready to make its first plan. All members are known by then.
 	firstPlan sync.WaitGroup
-	// identified gives the pool its identity.
+	// identified ensures that the pool's identity is created at most once.
 	identified sync.Once
-	// cleaning is true while surplus is to be freed.
+	// cleaning is true while plans should release surplus replicas.
 	cleaning atomic.Bool
 
+	// mu guards the fields below and the members. It is not held during calls to indexers.
 	mu      sync.Mutex
 	members []*Member // in the order of the configuration
 
 	firstPlanned time.Time // members that join later are new to frontends
 
-	mostLost int  // roles of lost members; maxLostRoles, less in tests
-	forgot   bool // a lost member, as there were more
+	mostLost int  // limit on the roles of lost members: maxLostRoles, except in tests
+	forgot   bool // a lost member was dropped because of mostLost
 
-	departed   []*Member // the members that left last
+	departed   []*Member // the members that left most recently
 	departedAt time.Time
 	lastRead   time.Time // when the last successful poll of any member ended
 	refreshed  time.Time // plans wait for polls that began after this time
 
 	adds       adds
-	hint       *admin.PoolMap // the newest of before the start that an indexer kept
-	untaken    *admin.PoolMap // hint, until its requests are repeated
-	tokenFile  string         // of the indexer that kept it
+	hint       *admin.PoolMap // the newest pool map read from an indexer
+	untaken    *admin.PoolMap // equal to hint until recall has merged it, then nil
+	tokenFile  string         // token file of the indexer that stored hint
 	ownMap     bool           // that indexer stores this pool's intents, so the map is this pool's too
-	recalled   bool           // members that join from now on are new
+	recalled   bool           // recall has run, so members that join from now on are new
 	version    uint64         // of the newest pool map
 	readingMap bool           // a poll is reading a map of the other assigner
-	moves      *rate.Limiter  // of moves for balance
-	// changes grows whenever a look brought other facts.
+	moves      *rate.Limiter  // limits rebalancing moves
+	// changes is incremented whenever the facts change.
 	changes uint64
 
 	last     plan.Decision           // the last plan
-	releases map[plan.Step]time.Time // of the last plan, since when they are in plans
+	releases map[plan.Step]time.Time // for each release in the last plan, when it was first planned
 }
 
 // New returns a pool without members.
@@ -129,14 +156,14 @@ func New(cfg Config) *Pool {
 	}
 }
 
-// Connected is a member with the client that talks to it.
+// Connected is a member's configuration and its client.
 type Connected struct {
 	admin.PoolMember
 	Client Client
 }
 
-// SetMembers replaces the members. A member whose admin URL stays keeps its facts.
-// The pool forgets a member that leaves, unless other members lack content that it had.
+// SetMembers replaces the member list. A member whose admin URL is unchanged keeps its facts. A member that leaves is
+// forgotten, unless it had content that no other member has; it then becomes a lost member.
 func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,7 +185,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			p.noteJoined(n, now)
 		}
-		wait.Wake(n.lookNow) // a reload may have brought the token that it wants
+		wait.Wake(n.lookNow) // a reload may have supplied the token that it requires
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
@@ -183,15 +210,14 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	wait.Wake(p.changed)
 }
 
-// noteGot: n has the publisher from now on.
+// noteGot calls Config.Got, unless n has left the pool.
 func (p *Pool) noteGot(n *Member, publisher peer.ID) {
 	if n.stays.Err() == nil {
 		p.cfg.Got(n, publisher)
 	}
 }
 
-// starting returns the members whose goroutines have not been started and
-// takes them for started.
+// starting returns the members whose goroutines have not been started, and marks them as started.
 func (p *Pool) starting() []*Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -205,7 +231,7 @@ func (p *Pool) starting() []*Member {
 	return ns
 }
 
-// noteOutcome keeps the plan for the pool page and the metrics.
+// noteOutcome records a plan for the pool page and the metrics. The caller holds mu.
 func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
 	for id, n := range d.Stuck {
 		if p.last.Stuck[id] == 0 {
@@ -223,7 +249,7 @@ func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
 
 func (p *Pool) note(e events.Event) { p.cfg.Events.Add(e) }
 
-// state is n in the words of the pool page.
+// state returns n's state as the pool page shows it. The caller holds mu.
 func (p *Pool) state(n *Member, now time.Time) State {
 	s := n.state(now, p.cfg.Grace)
 	switch {
@@ -235,8 +261,8 @@ func (p *Pool) state(n *Member, now time.Time) State {
 	return StateDraining
 }
 
-// startLook returns which look at n begins now, whom to ask, what is known, and whether to read the
-// pool map.
+// startLook records the start of a poll of n. It returns the poll's sequence number, the client, the facts from the
+// previous poll (or nil), and whether n may store an unread pool map.
 func (p *Pool) startLook(n *Member, now time.Time) (look uint64, ix Client, old *Facts, mapped bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -248,8 +274,8 @@ func (p *Pool) startLook(n *Member, now time.Time) (look uint64, ix Client, old 
 	return n.looks, n.indexer, n.facts, n.earlier
 }
 
-// finishLook records the result of a poll and returns the time until the next one. It ignores a member that has left
-// during the poll, which would otherwise displace the lost member that stands for its content.
+// finishLook records the result of a poll and returns the time until the next one. It ignores a member that left during
+// the poll, which would otherwise displace the lost member that represents its content.
 func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -297,15 +323,15 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	return p.cfg.PollInterval
 }
 
-// allLooked: every member has been looked at once, whatever that brought.
+// allLooked reports whether every member has been polled at least once, successfully or not.
 func (p *Pool) allLooked() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !slices.ContainsFunc(p.members, func(n *Member) bool { return !n.asked() })
 }
 
-// learn replaces the facts of n and settles what was under way. It reports
-// whether a plan may come out differently.
+// learn replaces n's facts and resolves its steps in progress. It reports whether the next plan may differ. The caller
+// holds mu.
 func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
 	old := n.facts
 	if old != nil && old.ID != f.ID {
@@ -315,7 +341,7 @@ func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
 		old = nil
 	}
 	for _, r := range f.Roles {
-		if n.hinted || !n.has(r.Publisher) { // announces from before the pool map were not sent to n
+		if n.hinted || !n.has(r.Publisher) { // announces received before the pool map was read were not sent to n
 			p.noteGot(n, r.Publisher)
 		}
 	}
@@ -334,10 +360,11 @@ func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
 	return settled || old == nil || !old.Same(f)
 }
 
-// outageLasts is how long an indexer is silent until an event tells that. A restart takes less.
+// outageLasts is how long an indexer must be unresponsive before an event reports it. A restart takes less time.
 const outageLasts = time.Minute
 
-// noteOutage: the last look at n has failed.
+// noteOutage is called after a failed poll of n. It reports a new outage if that is due to a misconfiguration or has
+// lasted for outageLasts.
 func (p *Pool) noteOutage(n *Member, now time.Time) {
 	s := stateAfter(n.err)
 	if s != n.outage && (s != StateDown || n.isDuplicate() || now.Sub(n.failing) >= outageLasts) {
@@ -345,7 +372,7 @@ func (p *Pool) noteOutage(n *Member, now time.Time) {
 	}
 }
 
-// noteRestart: another process of n answers than before.
+// noteRestart records that n has restarted since its previous poll.
 func (p *Pool) noteRestart(n *Member, now time.Time) {
 	n.news = append(n.news, "restarted")
 	if n.crashes.Restarted(now) {
@@ -353,9 +380,9 @@ func (p *Pool) noteRestart(n *Member, now time.Time) {
 	}
 }
 
-// settle drops what was under way and is decided by the facts of a look. A look
-// that began before the indexer answered says nothing; and as long as the source
-// of a handoff has not been looked at since, it still seems to be the owner.
+// settle removes the steps in progress whose outcome the given poll has shown, and reports whether it removed any. A
+// poll that started before the step's call returned cannot show that the step had no effect. A successful handoff also
+// waits for a new poll of its source, whose facts until then still list it as the owner.
 func (p *Pool) settle(n *Member, look uint64) bool {
 	settled := false
 	for publisher, u := range n.underway {
@@ -366,7 +393,7 @@ func (p *Pool) settle(n *Member, look uint64) bool {
 		switch {
 		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
 		case u.State == StepUnsure && look > u.look && !n.facts.Plain:
-			// The indexer has not done the step, and doing it late does no harm.
+			// The step may not have been executed, but a late execution is harmless.
 		case u.State == StepDone && look > u.look:
 			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
 				p.noteSpentHandoff(u.Step)
@@ -380,7 +407,7 @@ func (p *Pool) settle(n *Member, look uint64) bool {
 	return settled
 }
 
-// sourceUnread: the source of a handoff is up and has not been read since.
+// sourceUnread reports whether u is a handoff whose source is up but has not been polled since the call returned.
 func (p *Pool) sourceUnread(u *Underway) bool {
 	if u.Kind != plan.Handoff {
 		return false
@@ -398,9 +425,9 @@ func (p *Pool) byID(id peer.ID) *Member {
 	return nil
 }
 
-// noteSpentHandoff remembers that an indexer accepted a handoff and did nothing. An indexer of
-// the reference implementation does so if the frozen indexer lists no provider for the
-// publisher. The publisher is then assigned from the beginning.
+// noteSpentHandoff records that a handoff had no effect. A storetheindex indexer accepts a handoff and does nothing if
+// the frozen indexer lists no provider for the publisher. The publisher is then assigned normally, and its chain is
+// ingested from the start.
 func (p *Pool) noteSpentHandoff(s plan.Step) {
 	p.cfg.Metrics.spentHandoffs.Inc()
 	p.cfg.Logger.Warn("handoff had nothing to continue, publisher will be assigned anew",
@@ -410,9 +437,8 @@ func (p *Pool) noteSpentHandoff(s plan.Step) {
 	}
 }
 
-// claimID makes sure that no two members pass for one indexer. A member that
-// can be reached keeps its ID. From a member that cannot be reached, n takes
-// the ID over: the indexer has moved to another URL.
+// claimID ensures that no two members have the peer ID in f. If another member has the ID and is up, claimID returns
+// errDuplicate. If that member is down, the indexer has moved to a new URL, and n takes over the ID.
 func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 	for _, other := range p.members {
 		if other == n || other.facts == nil || other.facts.ID != f.ID {
@@ -424,7 +450,7 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 		if !other.hinted {
 			p.keepForgotten(other, other.facts, f, now)
 		}
-		if other.isLostDisk() { // the indexer was not lost, and answers at another address
+		if other.isLostDisk() { // the indexer was not lost after all; it has a new address
 			p.members = slices.DeleteFunc(slices.Clone(p.members), func(o *Member) bool { return o == other })
 			continue
 		}
@@ -434,14 +460,14 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 	return nil
 }
 
-// Outcome is the last plan.
+// Outcome returns the most recent plan.
 func (p *Pool) Outcome() plan.Decision {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last
 }
 
-// Steps are those under way.
+// Steps returns the steps in progress.
 func (p *Pool) Steps() (steps []Underway) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -453,7 +479,7 @@ func (p *Pool) Steps() (steps []Underway) {
 	return steps
 }
 
-// Refusals are those of the publisher that still hold.
+// Refusals returns the unexpired refusals for the publisher.
 func (p *Pool) Refusals(publisher peer.ID, now time.Time) (found []Refusal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

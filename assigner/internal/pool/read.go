@@ -13,26 +13,26 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// An indexer without the roles API lists all providers to tell its marks. So the pool waits
-// marksPause times as long as the last answer took before it asks again.
+// marksPause limits how often a plain indexer is asked for its checkpoints, which requires listing all of its
+// providers. The interval is marksPause times the duration of the previous request.
 const marksPause = 20
 
-// RefreshFacts is how old facts may become that change all the time: how far
-// publishers are, and how much comes of them. Roles are read when they change.
+// RefreshFacts is the maximum age of facts that change continuously: the progress and load of publishers. A change of
+// roles is read by the next poll.
 const RefreshFacts = 15 * time.Second
 
-// refreshEach times the number of publishers replaces RefreshFacts if that is less: the facts of
-// a few publishers cost next to nothing, and new providers watch their first advertisement there.
+// refreshEach, multiplied by the number of publishers, replaces RefreshFacts if the product is smaller. Reading a few
+// publishers is cheap, and new providers use these facts to watch their first advertisement.
 const refreshEach = 2 * time.Millisecond
 
-// read asks an indexer for its facts, within one call time-out for all. What old has and is still so
-// is not asked for again; old may be nil. The errors say the cause.
+// read fetches an indexer's facts, with one call timeout for all requests. It reuses the parts of old that are still
+// current; old may be nil. Errors are wrapped by WithCause.
 func (p *Pool) read(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
 	f, err := p.readFacts(ctx, ix, old)
 	if errors.Is(err, admin.ErrNotAllowed) || errors.Is(err, admin.ErrForbidden) {
-		err = fmt.Errorf("%w: %w", admin.ErrUnauthorized, err) // it is about no publisher
+		err = fmt.Errorf("%w: %w", admin.ErrUnauthorized, err) // the assigner was rejected, not a publisher
 	}
 	return f, WithCause(err)
 }
@@ -76,7 +76,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	return f, nil
 }
 
-// readPlain asks an indexer without the roles API.
+// readPlain fetches the facts of an indexer without the roles API.
 func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	st, err := ix.Status(ctx)
 	if err != nil {
@@ -102,7 +102,7 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	return f, nil
 }
 
-// keepMarks takes the progress of publishers from facts that are not old.
+// keepMarks copies the progress of each publisher from old.
 func (f *Facts) keepMarks(old *Facts) {
 	f.marked, f.marksTook = old.marked, old.marksTook
 	for n := range f.Roles {
@@ -113,8 +113,7 @@ func (f *Facts) keepMarks(old *Facts) {
 	}
 }
 
-// readMarks asks an indexer without the roles API for its progress with each publisher. If it
-// does not answer, that is not known.
+// readMarks fetches a plain indexer's progress for each publisher. If the request fails, the progress remains unknown.
 func (p *Pool) readMarks(ctx context.Context, ix Client, f *Facts) {
 	began := time.Now()
 	infos, err := ix.Providers(ctx)
@@ -140,7 +139,7 @@ func (p *Pool) readMarks(ctx context.Context, ix Client, f *Facts) {
 			role.Addr = info.Publisher.Addrs[0].String()
 		}
 		role.Pending = max(role.Pending, info.Lag)
-		if info.LastError != "" { // it stopped at its last ad
+		if info.LastError != "" { // ingest has stopped at its last ad
 			role.LastError, role.Pending = info.LastError, max(role.Pending, 1)
 		}
 		if info.LastAdvertisement.Defined() {
@@ -153,8 +152,8 @@ func (p *Pool) readMarks(ctx context.Context, ix Client, f *Facts) {
 	}
 }
 
-// readPreferred asks what an indexer has content of. It is only a preference:
-// without it the plan is as correct.
+// readPreferred fetches the publishers for which the indexer already has content. The planner uses them only as a
+// preference, so a failure does not fail the poll.
 func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	if f.Frozen {
 		return
@@ -167,8 +166,9 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	f.Preferred = slices.Sorted(slices.Values(preferred))
 }
 
-// holdEnds is until when a node that was asked at a time is held at least, or when
-// its hold ended, as far as that is known. It need not have been unfrozen by then.
+// holdEnds returns the earliest end of an indexer's maintenance hold, given the status requested at the time asked. If
+// the hold has expired but the indexer is still frozen for maintenance, it returns the best estimate of when the hold
+// ended. Otherwise it returns zero.
 func holdEnds(n admin.NodeStatus, old *Facts, asked time.Time) (at time.Time) {
 	switch {
 	case n.Frozen && n.HeldSeconds > 0:
@@ -181,8 +181,7 @@ func holdEnds(n admin.NodeStatus, old *Facts, asked time.Time) (at time.Time) {
 	return asked
 }
 
-// foreign tells whether an error says that an indexer does not have the API that the assigner
-// asked for, like indexers of the reference implementation.
+// foreign reports whether err means that the indexer does not implement the requested API, as with storetheindex.
 func foreign(err error) bool {
 	return errors.Is(err, admin.ErrNotSupported) || errors.Is(err, admin.ErrNotFound)
 }

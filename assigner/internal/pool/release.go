@@ -7,13 +7,14 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// lookupTime is longer than a frontend's lookup takes.
+// lookupTime is an upper bound on the duration of a frontend's lookup.
 const lookupTime = 6 * time.Second
 
-// ripeReleases leaves out of a plan each release that has been in the plans for less than
-// lookupTime. A lookup that asked the other indexers before they had the content, and
-// asks this one after it has removed it, would find nothing. A release also waits while an owner is on
-// another branch: the indexer has yet to learn that it has content which the chain has left. The caller holds mu.
+// ripeReleases returns steps without the releases that are not safe yet. The caller holds mu.
+//
+// A release must have been planned continuously for lookupTime. Otherwise a lookup could query the other indexers
+// before they have the content and this one after it has deleted it, and find nothing. A release also waits while an
+// owner may be on another branch, because the releasing indexer has yet to detect that its content is off-chain.
 func (p *Pool) ripeReleases(steps []plan.Step, now time.Time) []plan.Step {
 	since := make(map[plan.Step]time.Time)
 	steps = slices.DeleteFunc(slices.Clone(steps), func(s plan.Step) bool {

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
-// This file replicates the intents through the members. Every poll of a member, by an active or a passive assigner,
-// merges the member's copy and sends it what it lacks. A command does the same with all members before and after it
-// changes the intents.
+// This file replicates the intents through the members. On every poll, an active or passive assigner merges the
+// member's copy into its own, and sends the member the entries that it is missing. A command does the same with all
+// members before and after it changes the intents.
 
 // stragglerWait is how long a command waits for the other members after the first one has responded.
 const stragglerWait = time.Second
@@ -30,8 +30,8 @@ type replica struct {
 	err     error         // of the last exchange
 }
 
-// exchange merges n's copy of the intents into the local one, and the local one into n's. It returns nil if n has stored
-// all intents.
+// exchange merges n's copy of the intents into the local one, and the local one into n's. It returns nil if n has
+// stored all intents.
 func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
@@ -116,11 +116,13 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 	return nil
 }
 
-// acceptable reports whether n's copy is to be merged. Otherwise it is to be replaced, unless there is an error.
+// acceptable reports whether n's copy should be merged. If it returns false without an error, the copy should be
+// replaced.
 //
-// An indexer that was moved from another pool must not bring that pool's members and intents along. But an assigner that
-// has lost its disk and finds only empty indexers also creates a new identity. A running assigner that shares one of this
-// assigner's initial members is therefore considered to be of the same pool.
+// An indexer that was moved from another pool must not bring that pool's members and intents with it. However, a
+// different pool identity does not prove that: an assigner that has lost its disk and finds only empty indexers also
+// creates a new identity. A running assigner that shares one of this assigner's initial members is therefore considered
+// to belong to the same pool.
 func (p *Pool) acceptable(n *Member, stored poolstate.Copy) (bool, error) {
 	if own, _ := p.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
 		return true, nil
@@ -147,7 +149,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 		_, ok := n.indexer.(poolstate.Keeper)
 		return !ok || n.isDuplicate() || n.facts != nil && n.facts.Plain
 	})
-	awaited := make(map[*Member]bool) // the others are waited for only until one member has stored the intents
+	awaited := make(map[*Member]bool) // healthy members; the others are awaited only until the first success
 	for _, n := range members {
 		if n.up() && !n.slow(time.Now()) {
 			awaited[n] = true
@@ -203,8 +205,8 @@ func (p *Pool) NeedsMap() bool {
 	})
 }
 
-// identify gives the pool an identity once no member can have one already. It thereby creates a missing intents file,
-// so that the next process does not take the intents for lost.
+// identify creates the pool's identity once it is certain that no member already stores one. This also creates a
+// missing intents file, so that the next process does not conclude that the intents were lost.
 func (p *Pool) identify(now time.Time) {
 	p.mu.Lock()
 	unread := func(n *Member) bool {

@@ -12,17 +12,16 @@ import (
 )
 
 const (
-	// planPause keeps planning below a fifth of one core when facts change
-	// all the time: after a plan that took t, the next waits for 4t.
+	// planPause limits planning to a fifth of one core when the facts change constantly. After a plan that took time t,
+	// Run waits for planPause*t.
 	planPause = 4
-	// firstLooks is how long the first plan waits for every member to have been
-	// looked at once: else those that answer first would get everything.
+	// firstLooks is how long the first plan waits for every member to be polled once. Otherwise the members that
+	// respond first would get all publishers.
 	firstLooks = time.Second
 )
 
-// Run reads the members of the pool as they join it, and plans and hands out steps whenever
-// something changed, until ctx ends. The ticker is for changes that only time brings: the end
-// of a grace, of a refusal, of a doubt.
+// Run polls the members, and plans and dispatches steps whenever something changes, until ctx is canceled. It also
+// plans once per poll interval, because grace periods, refusals and unconfirmed steps expire without a notification.
 func (p *Pool) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -38,7 +37,7 @@ func (p *Pool) Run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-p.changed: // as after the first look at a member
+			case <-p.changed: // for example, after a member's first poll
 			case <-time.After(firstLooks / 20):
 			case <-first:
 				first = nil
@@ -46,12 +45,12 @@ func (p *Pool) Run(ctx context.Context) {
 			continue
 		}
 		if p.recall() && first != nil {
-			continue // members may have come that have not been looked at
+			continue // the pool map may have added members that have not been polled
 		}
 		first = nil
 		looked()
 		p.identify(time.Now())
-		requested := p.cfg.Requests.Changed() // before the requests are read
+		requested := p.cfg.Requests.Changed() // subscribe before reading the intents, so that no change is missed
 		p.TellStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
@@ -76,14 +75,14 @@ func (p *Pool) Run(ctx context.Context) {
 	}
 }
 
-// Begin has AwaitFirstPlan wait for the first plan of Run.
+// Begin makes AwaitFirstPlan block until Run is ready for its first plan. It must be called before Run.
 func (p *Pool) Begin() { p.firstPlan.Add(1) }
 
-// AwaitFirstPlan waits until all members were looked at once, or a second has passed. Without
-// Begin it returns at once.
+// AwaitFirstPlan waits until Run has polled every member once, or for about a second. It returns immediately if Begin
+// was not called.
 func (p *Pool) AwaitFirstPlan() { p.firstPlan.Wait() }
 
-// Plan makes a plan and hands out its steps.
+// Plan computes a plan and dispatches its steps.
 func (p *Pool) Plan(now time.Time) {
 	v := p.view(now)
 	d := plan.Decide(v)
@@ -91,8 +90,8 @@ func (p *Pool) Plan(now time.Time) {
 	p.HandOut(d, now)
 }
 
-// start starts the goroutines of a member, which end with ctx or when the member leaves the
-// pool: one that looks, some that carry out steps, and those that send announces.
+// start starts a member's goroutines: one that polls, several that execute steps, and one that delivers announces. They
+// stop when ctx is canceled or the member leaves the pool.
 func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 	ctx, stop := context.WithCancel(ctx)
 	context.AfterFunc(n.stays, stop)
@@ -103,15 +102,14 @@ func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 	wg.Go(func() { p.cfg.SendAnnounces(ctx, n) })
 }
 
-// readRepeatedly reads n's facts again and again: every poll interval, after steps, and
-// less and less often while it fails.
+// readRepeatedly polls n once per poll interval and after steps, with backoff while the polls fail.
 func (p *Pool) readRepeatedly(ctx context.Context, n *Member) {
 	for ctx.Err() == nil {
 		wait.Or(ctx, p.look(ctx, n), n.lookNow)
 	}
 }
 
-// look reads n's facts once, and returns when to look next.
+// look polls n once, and returns the time until the next poll.
 func (p *Pool) look(ctx context.Context, n *Member) time.Duration {
 	started := time.Now()
 	look, ix, old, mapped := p.startLook(n, started)
@@ -130,7 +128,7 @@ func (p *Pool) look(ctx context.Context, n *Member) time.Duration {
 	return p.finishLook(n, look, f, err, now)
 }
 
-// carryOut does n's steps as they come.
+// carryOut executes calls from n's queue until ctx is canceled.
 func (p *Pool) carryOut(ctx context.Context, n *Member) {
 	for {
 		select {

@@ -11,34 +11,34 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Seen is what is known of a member at one moment. Nothing in it changes.
+// Seen is an immutable snapshot of a member.
 type Seen struct {
 	admin.PoolMember
 	At       time.Time
 	Client   Client
-	Facts    *Facts // nil: nothing is known of it
+	Facts    *Facts // nil if nothing is known about it
 	State    State
-	Up       bool // the last look succeeded
+	Up       bool // the last poll succeeded
 	Hinted   bool // Facts are from a pool map
-	Joins    bool // it was never read, and may still be starting
-	Awaited  bool // it was never read, may still be, and does not pass for an indexer that restarts
+	Joins    bool // it has never been polled successfully, and may still be starting
+	Awaited  bool // the pool is waiting for its first facts, and does not assume that it is a restarting indexer
 	Resting  bool // it is frozen for a restart, and keeps its publishers
-	LostDisk bool // it is gone, and others have not fetched all that it had
-	// Missing is true if the pool has to do without it for now: it is down, rests or crashes.
+	LostDisk bool // it is a placeholder for an indexer that is gone, whose content others have yet to fetch
+	// Missing is true if it is currently unavailable: down, restarting or in a crash loop.
 	Missing bool
-	Error   string    // what is wrong with it; empty if nothing is
-	Failing time.Time // since when it cannot be read; the zero time: it can
-	ReadAt  time.Time // when the last look that succeeded ended
-	LostAt  time.Time // when its publishers go to others, or went; the zero time: never
-	Bound   bool      // publishers are bound to it, and go to no other indexer
-	Steps   int       // under way
+	Error   string    // why it is unhealthy; empty if it is healthy
+	Failing time.Time // when its polls started to fail; zero if the last one succeeded
+	ReadAt  time.Time // end of the last successful poll
+	LostAt  time.Time // when its publishers were or will be reassigned; zero if it is healthy
+	Bound   bool      // LostAt is set, and it has pinned publishers, which are not reassigned
+	Steps   int       // number of steps in progress
 	Leaving Leaving
-	// Expected is until when a member that was never read passes for an indexer that restarts.
+	// Expected is the time until which a never-polled member is assumed to be a restarting indexer.
 	Expected time.Time
-	Moved    peer.ID // the indexer that was here, and answers at another member's address now
+	Moved    peer.ID // the indexer that was here and now responds at another member's address
 }
 
-// ID is the indexer's peer ID, empty if that is not known.
+// ID returns the indexer's peer ID, or "" if it is unknown.
 func (s Seen) ID() peer.ID {
 	if s.Facts == nil {
 		return ""
@@ -46,7 +46,7 @@ func (s Seen) ID() peer.ID {
 	return s.Facts.ID
 }
 
-// Name is the indexer's peer ID, or until that is known its admin URL.
+// Name returns the indexer's peer ID, or its admin URL if the ID is unknown.
 func (s Seen) Name() string {
 	if s.Facts == nil {
 		return s.Admin
@@ -54,7 +54,7 @@ func (s Seen) Name() string {
 	return s.Facts.ID.String()
 }
 
-// Publishers is how many it owns or holds something of.
+// Publishers returns the number of publishers for which the member is an owner or a holder.
 func (s Seen) Publishers() int {
 	if s.Facts == nil {
 		return 0
@@ -62,11 +62,11 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
-// BoundStay is said of a member that is Bound.
+// BoundStay is the note that is shown for a member whose Bound field is true.
 const BoundStay = "publishers that are bound to it stay, until signpost pool assign frees them"
 
-// Trouble says in words what is wrong with it: the cause, the remedy as far as it is certain,
-// and when its publishers go to others.
+// Trouble describes the member's problem: the cause, the remedy if that is certain, and when its publishers will be
+// reassigned.
 func (s Seen) Trouble() string {
 	said := s.Admin
 	if s.State != StateStandalone && s.State != StateRefusing {
@@ -88,7 +88,7 @@ func (s Seen) Trouble() string {
 	return said
 }
 
-// Members returns what is known of all members, in the order of the pool.
+// Members returns a snapshot of all members, in configuration order.
 func (p *Pool) Members(now time.Time) []Seen {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,7 +104,7 @@ func (p *Pool) seen(now time.Time) []Seen {
 	return all
 }
 
-// see is what is known of n. The caller holds mu.
+// see returns a snapshot of n. The caller holds mu.
 func (p *Pool) see(n *Member, now time.Time) Seen {
 	s := Seen{
 		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.hinted,
@@ -138,5 +138,5 @@ func (p *Pool) Find(adminURL string, id peer.ID) (Seen, bool) {
 	return Seen{}, false
 }
 
-// Host names it by the host and port of its admin URL.
+// Host returns the host and port of the member's admin URL.
 func (s Seen) Host() string { return text.Host(s.Admin) }

@@ -7,12 +7,12 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// Standing is how one publisher stands.
+// Standing evaluates whether the members together serve all of a publisher's content.
 func Standing(members []Seen, id peer.ID) judge.Judgement {
 	return judge.Publisher(Readings(members, id), Unread(members))
 }
 
-// Readings are what the members said of one publisher.
+// Readings returns each member's report about the publisher.
 func Readings(members []Seen, id peer.ID) (readings []judge.Reading) {
 	for i := range members {
 		if m := &members[i]; m.Facts != nil {
@@ -24,12 +24,12 @@ func Readings(members []Seen, id peer.ID) (readings []judge.Reading) {
 	return readings
 }
 
-// Reading is what the member said of a publisher, to be judged.
+// Reading converts one of the member's roles to the input of package judge.
 func (m *Seen) Reading(r *admin.PublisherRole) judge.Reading {
 	return judge.Reading{Indexer: m.Facts.ID, Silent: !m.Up, Frozen: m.Facts.Frozen && !m.Resting, Plain: m.Facts.Plain, Known: m.Facts.known, PublisherRole: *r}
 }
 
-// Unread counts the members of which nothing is known.
+// Unread returns the number of members without facts.
 func Unread(members []Seen) (n int) {
 	for i := range members {
 		if members[i].Facts == nil {

@@ -9,53 +9,51 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// State is what an indexer is doing, or how an assignment stands.
+// State is the state of an indexer or of an assignment.
 type State = events.State
 
 const (
-	StateActive   State = "active"   // takes publishers
-	StateFrozen   State = "frozen"   // keeps what it has, takes nothing new
-	StateResting  State = "resting"  // held, to be restarted: it keeps its publishers
-	StateStandby  State = "standby"  // takes publishers when no other can
-	StateDown     State = "down"     // was read, or is known from a pool map, and the last look failed
-	StateCrashing State = "crashing" // restarts again and again: it gets nothing to do
-	StateUnknown  State = "unknown"  // never read: it is joining, or cannot be reached
-	StateLost     State = "lost"     // down, or crashing, for longer than the grace: its publishers go elsewhere
-	StateDraining State = "draining" // everything moves off it
-	StateDrained  State = "drained"  // it has no roles, and its store has no content
-	// StateStandalone: the indexer was started without --assigned-only, so it takes no
-	// publishers from an assigner. StateRefusing: it answers 401 or 403. In both
-	// states its publishers go to others after the grace, as if it were down.
+	StateActive   State = "active"   // accepts publishers
+	StateFrozen   State = "frozen"   // keeps its content, but ingests no new content
+	StateResting  State = "resting"  // frozen for a restart; keeps its publishers
+	StateStandby  State = "standby"  // accepts publishers only when no other indexer can
+	StateDown     State = "down"     // known from an earlier poll or a pool map, but the last poll failed
+	StateCrashing State = "crashing" // in a crash loop; gets no steps
+	StateUnknown  State = "unknown"  // never polled successfully: joining or unreachable
+	StateLost     State = "lost"     // down or crashing beyond the grace period; its publishers are reassigned
+	StateDraining State = "draining" // its publishers and content are moving to other indexers
+	StateDrained  State = "drained"  // has no roles and no content
+	// StateStandalone means that the indexer was started without --assigned-only, so it accepts no publishers from an
+	// assigner. StateRefusing means that it responds with 401 or 403. In both states its publishers are reassigned
+	// after the grace period, as if it were down.
 	StateStandalone State = "standalone"
 	StateRefusing   State = "refusing-token"
-	// StatePending is an assignment that the assigner has requested, and the indexer
-	// does not list yet.
+	// StatePending is the state of an assignment that the assigner has requested but the indexer does not list yet.
 	StatePending State = "pending"
 )
 
-// States of a member that only its history has. Elsewhere a joining member is
-// StateUnknown.
+// These states appear only in a member's event history. Elsewhere, a joining member has StateUnknown.
 const (
-	StateJoining State = "joining" // it was never read
+	StateJoining State = "joining" // never polled successfully
 	StateRemoved State = "removed" // it left the pool
 )
 
 // Kinds of events about members.
 const (
-	EventMember = "member"      // an indexer joins, leaves, vanishes
-	EventStuck  = "drain-stuck" // a drain cannot end
+	EventMember = "member"      // an indexer joined, left, disappeared or changed its state
+	EventStuck  = "drain-stuck" // a drain cannot finish
 )
 
-// askedLately is how long after an operator's request a change of state counts as
-// its effect.
+// askedLately is how long after an operator's request a state change is attributed to that request.
 const askedLately = time.Minute
 
-// event is one about n.
+// event returns an event about n.
 func (n *Member) event(text string) events.Event {
 	return events.Event{Kind: EventMember, Indexer: Seen{Facts: n.facts}.ID(), Text: text}
 }
 
-// noteJoined tells that n is in the pool. It is joining unless its history goes on.
+// noteJoined records an event for a new member. The member enters StateJoining, unless the event log shows that it was
+// already in the pool, as after a restart of the assigner.
 func (p *Pool) noteJoined(n *Member, now time.Time) {
 	e := n.event("indexer at " + n.Admin + " joins the pool")
 	n.told = p.cfg.Events.LastState(n.Admin)
@@ -68,13 +66,12 @@ func (p *Pool) noteJoined(n *Member, now time.Time) {
 	p.note(e)
 }
 
-// noteLeft tells that n is no longer in the pool.
+// noteLeft records an event for a member that has left the pool.
 func (p *Pool) noteLeft(n *Member, now time.Time) {
 	p.note(p.turn(n, StateRemoved, n.event("indexer at "+n.Admin+" leaves the pool"), now))
 }
 
-// TellStates makes events of states that changed without a look, as by time or by an
-// operator's request.
+// TellStates records events for state changes that no poll caused, such as those due to a timeout or an intent.
 func (p *Pool) TellStates(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,8 +80,8 @@ func (p *Pool) TellStates(now time.Time) {
 	}
 }
 
-// tell makes an event of each piece of news about n. If n has changed its state, the
-// last one says so.
+// tell records an event for each message in n.news. If n's state has changed, the last event carries the new state. The
+// caller holds mu.
 func (p *Pool) tell(n *Member, now time.Time) {
 	s := p.life(n, now)
 	if s != n.told && len(n.news) == 0 {
@@ -100,8 +97,7 @@ func (p *Pool) tell(n *Member, now time.Time) {
 	n.news = nil
 }
 
-// life is the state of n as its history has it. An outage too short for an event does
-// not change it.
+// life returns n's state for the event history, which ignores outages that are too short for an event.
 func (p *Pool) life(n *Member, now time.Time) State {
 	s := p.state(n, now)
 	switch {
@@ -129,7 +125,7 @@ func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 	return string(s)
 }
 
-// turn is e, which tells that n is in the state s from now on, with the operator that asked.
+// turn records that n has entered state s. It returns e with the state, and with the operator who requested it.
 func (p *Pool) turn(n *Member, s State, e events.Event, now time.Time) events.Event {
 	why := p.askedBy(n, s, now)
 	n.told, n.wish = s, intents.Wish{}
@@ -137,7 +133,7 @@ func (p *Pool) turn(n *Member, s State, e events.Event, now time.Time) events.Ev
 	return e
 }
 
-// askedBy names the operator that asked for the state s of n, and the reason; empty if none did.
+// askedBy returns the operator request that put n into state s, or the zero value if there was none.
 func (p *Pool) askedBy(n *Member, s State, now time.Time) intents.Wish {
 	switch s {
 	case StateDraining, StateDrained:
@@ -152,14 +148,14 @@ func (p *Pool) askedBy(n *Member, s State, now time.Time) intents.Wish {
 	return n.wish
 }
 
-// adds is the last request to add a member, by its admin URL.
+// adds is the most recent request to add a member, with that member's admin URL.
 type adds struct {
 	admin string
 	intents.Wish
 }
 
-// Asked notes that an operator asks for another state of a member, named by its peer ID
-// or admin URL, or for a new member.
+// Asked records that an operator has requested a state change or a new member, so that the resulting event can name the
+// operator. The member is identified by its peer ID or admin URL.
 func (p *Pool) Asked(id peer.ID, adminURL string, why intents.Wish) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

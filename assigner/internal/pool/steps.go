@@ -14,9 +14,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// HandOut gives the steps to the queues of their indexers, as far as these have
-// room; what does not fit is planned again when something has finished. A call
-// takes steps of one kind and one source together, if the indexer can do that.
+// HandOut queues the steps of a plan at their indexers. Steps that exceed a queue's limits are dropped, and a later
+// plan includes them again. Steps with the same kind and source are batched into one call if the indexers support that.
 func (p *Pool) HandOut(d plan.Decision, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,7 +31,7 @@ func (p *Pool) HandOut(d plan.Decision, now time.Time) {
 	}
 	open := make(map[group]*call)
 	var calls []*call
-	taken := make(map[peer.ID]plan.Kind) // a publisher's next step waits, unless both give it away
+	taken := make(map[peer.ID]plan.Kind) // one step per publisher, except that assignments and handoffs may be combined
 	for _, s := range p.ripeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
 		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.underway) >= maxUnderway {
@@ -61,12 +60,12 @@ func (p *Pool) HandOut(d plan.Decision, now time.Time) {
 		}
 	}
 	for _, t := range calls {
-		byID[t.Steps[0].Indexer].calls <- *t // has room: it holds at most n.queued elements
+		byID[t.Steps[0].Indexer].calls <- *t // never blocks: the channel holds at most n.queued calls
 	}
 	p.noteOutcome(d, now)
 }
 
-// newCall is a call for steps like s, which so far has none. From is the source of a handoff.
+// newCall returns an empty call for steps like s. from is the source of a handoff.
 func newCall(s plan.Step, from *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
@@ -78,9 +77,8 @@ func newCall(s plan.Step, from *Member) *call {
 	return c
 }
 
-// startCall returns the steps of a call that should be made; others are
-// dropped, to be planned again: an indexer that has failed while the step was
-// queued will not answer this one either, and a passive assigner takes no step.
+// startCall returns the steps of a queued call that should still be executed, and drops the others for a later plan. It
+// drops all steps if the indexer has failed since they were queued, or if the assigner has become passive.
 func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Client, steps []plan.Step) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -89,7 +87,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 		u := n.underway[s.Publisher]
 		switch {
 		case u == nil || u.Step != s:
-			// The member was forgotten meanwhile.
+			// The member was reset by forget after the step was queued.
 		case good && n.facts.ID == s.Indexer:
 			steps = append(steps, s)
 		default:
@@ -103,7 +101,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 	return n.indexer, steps
 }
 
-// finishCall records how a call ended.
+// finishCall records the result of a call.
 func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,13 +132,13 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	}
 }
 
-// finishStep records how one step ended.
+// finishStep records the result of one step. The caller holds mu.
 func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	result := resultOf(err)
 	p.cfg.Metrics.step(s.Kind, result)
 	u := n.underway[s.Publisher]
 	if u == nil || u.Step != s {
-		return // the member was forgotten meanwhile, or is another indexer
+		return // the member was reset during the call, or is now a different indexer
 	}
 	u.look = n.looks
 	if from := p.byID(s.From); from != nil {
@@ -155,8 +153,8 @@ func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	case noAnswer:
 		u.State, u.until = StepUnsure, now.Add(unsureCalls*p.cfg.CallTimeout)
 		if s.Kind == plan.Handoff {
-			// Perhaps it was the frozen indexer that did not answer the target,
-			// which for others is as good as ever.
+			// The target may have been waiting for an unresponsive source. Back off for this publisher only, because
+			// the target may be healthy.
 			p.refuse(n, s, err, now)
 		}
 		p.noteStep(s, err)
@@ -177,8 +175,8 @@ func (p *Pool) noteStep(s plan.Step, err error) {
 	p.note(e)
 }
 
-// refuse passes n over for the publisher for a while, unless it is not n's
-// fault: the source has nothing to hand off.
+// refuse excludes n from steps for the publisher for a backoff period. If the source of a handoff failed, the source is
+// excluded instead. If the source had nothing to hand off, neither is.
 func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	if s.Kind == plan.Handoff && errors.Is(err, admin.ErrNotFound) {
 		p.noteSpentHandoff(s)
@@ -198,8 +196,8 @@ func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	r.until = now.Add(wait.Backoff(r.times, p.cfg.PollInterval, maxRefusal))
 }
 
-// holdSteps keeps steps from an indexer that does not answer them. Calls that
-// fail together count once.
+// holdSteps suspends all steps for an unresponsive indexer for a backoff period. Concurrent failures increase the
+// backoff only once.
 func (p *Pool) holdSteps(n *Member, err error, now time.Time) {
 	if now.Before(n.stepsAfter) {
 		return

@@ -7,9 +7,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// The functions of this file are for tests of the packages above. Run does by itself what they do.
+// This file lets the tests of other packages perform individual actions of Run.
 
-// Learn notes what a look at the member with that admin URL brought, if there is one.
+// Learn records the result of a poll of the member with the given admin URL, if there is such a member.
 func (p *Pool) Learn(adminURL string, f *Facts, err error, now time.Time) {
 	if n := p.At(adminURL); n != nil {
 		look, _, _, _ := p.startLook(n, now)
@@ -20,19 +20,19 @@ func (p *Pool) Learn(adminURL string, f *Facts, err error, now time.Time) {
 	}
 }
 
-// LearnMap notes a pool map that the member with that admin URL keeps.
+// LearnMap processes m as if it had been read from the member with the given admin URL.
 func (p *Pool) LearnMap(adminURL string, m *admin.PoolMap, now time.Time) {
 	p.takeMap(p.At(adminURL), m, false, now)
 	p.recall()
 }
 
-// Map is the pool map that would be left at the indexers.
+// Map returns the pool map that would be written to the indexers.
 func (p *Pool) Map(now time.Time) admin.PoolMap {
 	m, _ := p.newMap(now)
 	return m
 }
 
-// LookAll looks at each member once.
+// LookAll polls each member once.
 func (p *Pool) LookAll(ctx context.Context) {
 	for _, s := range p.Members(time.Now()) {
 		p.look(ctx, p.At(s.Admin))

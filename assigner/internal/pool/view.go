@@ -11,7 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// view is the pool as Plan wants it.
+// view expires old steps and refusals, and returns the planner's input, including the current quota of rebalancing
+// moves.
 func (p *Pool) view(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -28,15 +29,15 @@ func (p *Pool) view(now time.Time) plan.View {
 	return v
 }
 
-// viewNow is view without moves.
+// viewNow returns the planner's input with no rebalancing moves allowed. The caller holds mu.
 func (p *Pool) viewNow(now time.Time) plan.View {
 	requests := p.requests()
 	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
-	mayTake := false // soon, an indexer that is not on standby
+	mayTake := false // a regular indexer is slow but may soon accept publishers, so standby indexers get none
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
-			if n.awaited(now, p.cfg.Grace) { // else n duplicates another member, or its grace is over
+			if n.awaited(now, p.cfg.Grace) { // false if n is a duplicate or its grace period has ended
 				v.Unread++
 			}
 			continue
@@ -64,7 +65,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 
 func (p *Pool) requests() intents.Requests { return p.cfg.Requests.Current() }
 
-// addPublisherRequests adds the operator's requests about publishers to a view.
+// addPublisherRequests adds the intents about publishers to a view: replica counts, pins and the policy.
 func addPublisherRequests(v *plan.View, in intents.Requests) {
 	v.Copies = make(map[peer.ID]int, len(in.Copies))
 	for _, c := range in.Copies {
@@ -96,12 +97,12 @@ func addPublisherRequests(v *plan.View, in intents.Requests) {
 	v.Denied = in.Policy.Except
 }
 
-// maxUnproven is how many publishers a pool has that never had an advertisement. Forged
-// announces can use that up for an hour, after which such publishers are dropped. They
-// cannot keep out publishers that the pool knows.
+// maxUnproven limits the number of assigned publishers that have never served an advertisement. Forged announces can
+// exhaust this quota for an hour, after which those publishers are released. They cannot displace publishers that the
+// pool already knows.
 const maxUnproven = 10_000
 
-// Peek is view for a reader: it changes nothing and allows any number of moves.
+// Peek returns the planner's input without side effects. It allows unlimited moves, unless rebalancing is disabled.
 func (p *Pool) Peek(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,13 +113,13 @@ func (p *Pool) Peek(now time.Time) plan.View {
 	return v
 }
 
-// Clean has plans free surplus until there is none.
+// Clean makes subsequent plans release surplus replicas until none remain.
 func (p *Pool) Clean() {
 	p.cleaning.Store(true)
 	wait.Wake(p.changed)
 }
 
-// addSurplus adds to a plan what frees surplus, if that is asked for.
+// addSurplus adds the steps that release surplus replicas to a plan, if Clean was called.
 func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 	if !p.cleaning.Load() {
 		return
@@ -137,8 +138,8 @@ func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 	}
 }
 
-// Refusal says that an indexer refused a publisher, or a step for it. The assigner
-// does not ask it again before Until.
+// Refusal records that an indexer rejected a step for a publisher. The assigner does not retry at that indexer before
+// Until.
 type Refusal struct {
 	Indexer peer.ID
 	Until   time.Time
