@@ -1,5 +1,4 @@
-// Package roster lists the indexers of the pool: the members that the pool file, DNS and the
-// operator name.
+// Package roster maintains the list of a pool's members, from the pool file, DNS and the operators' intents.
 package roster
 
 import (
@@ -20,53 +19,53 @@ import (
 	"github.com/signpost-index/signpost/internal/members"
 )
 
-// fileEvery is the time between two looks at the pool file.
+// fileEvery is the interval between checks of the pool file.
 const fileEvery = 2 * time.Second
 
-// Config is what a Roster needs of the assigner.
+// Config holds the settings and dependencies of a Roster.
 type Config struct {
-	File     string // pool file; empty: lines come from SetLines
+	File     string // the pool file; if empty, the lines come from SetLines
 	Ask      members.Resolver
-	Requests *intents.Store // the operator's
-	// Apply makes members the pool. It is called by one goroutine at a time.
+	Requests *intents.Store // the operators' intents
+	// Apply installs a new member list. It is never called concurrently.
 	Apply func([]admin.PoolMember) error
-	// Known is the ID of the member at an admin URL, empty if that was never read. Waited
-	// says whether the pool still waits for it to be read.
+	// Known returns the peer ID of the member with the given admin URL, or "" if it is unknown. waited is true if the
+	// pool is still waiting for the member's first successful poll.
 	Known func(adminURL string) (id peer.ID, waited bool)
-	// Left reports whether the member at an admin URL, whose address has vanished from DNS, has
-	// nothing that the pool could miss. It ends a drain of the indexer, which may come back.
+	// Left is called for a member whose address has disappeared from DNS, and reports whether the pool can drop it
+	// without losing content. If so, it also ends the member's drain, because the indexer may return.
 	Left func(adminURL string) bool
-	// NoteFile and NoteName are told in words what becomes of the pool file and of names.
+	// NoteFile and NoteName receive messages about the pool file and about DNS names.
 	NoteFile, NoteName func(text string, err error)
-	Failures           prometheus.Counter // look-ups of names that failed
+	Failures           prometheus.Counter // counts failed DNS lookups
 	Logger             *slog.Logger
 }
 
-// Roster has the lines of the pool file, or those it was given, and the lines that the
-// operator added. The members that the operator removed are left out. An address that vanishes
-// from DNS stays, like an indexer that is down. The address goes when the pool neither knows
-// an indexer there nor waits for one, or when that indexer has nothing that the pool could
-// miss. A Roster is safe for concurrent use.
+// Roster computes the member list from the configured lines and the lines that operators have added, without the
+// members that operators have removed. It is safe for concurrent use.
+//
+// An address that disappears from DNS remains a member, like an indexer that is down. It is dropped when the pool
+// neither knows nor expects an indexer there, or when the pool no longer needs that indexer's content.
 type Roster struct {
 	cfg    Config
 	names  *members.Names
-	file   *members.File // nil: there is none
+	file   *members.File // nil without a pool file
 	lines  atomic.Pointer[[]admin.PoolLine]
 	absent atomic.Pointer[absence]
-	added  atomic.Pointer[[]admin.PoolLine] // the operator's lines that are in effect
+	added  atomic.Pointer[[]admin.PoolLine] // the added lines that are in effect
 
-	applying sync.Mutex         // held while members are worked out and applied
+	applying sync.Mutex         // serializes computing and applying the member list
 	applied  []admin.PoolMember // guarded by applying
 }
 
-// absence is how many names have had no answer yet, and since when there are some.
+// absence records how many DNS names have never resolved, and since when there have been any.
 type absence struct {
 	names int
 	since time.Time
 }
 
-// Open makes the pool of these lines and those of the pool file. It looks names up, for
-// members.LookUpTimeout at most.
+// Open creates a Roster from the given lines and the pool file, and applies the members. It waits for up to
+// members.LookUpTimeout to resolve names.
 func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, error) {
 	r := &Roster{cfg: cfg}
 	r.lines.Store(new([]admin.PoolLine))
@@ -92,8 +91,7 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 	return r, err
 }
 
-// SetLines replaces the lines, and the pool accordingly. After an error the pool
-// is as before.
+// SetLines replaces the configured lines and applies the resulting members. After an error, the pool is unchanged.
 func (r *Roster) SetLines(lines []admin.PoolLine) error {
 	old := r.lines.Swap(&lines)
 	err := r.update(true)
@@ -103,14 +101,13 @@ func (r *Roster) SetLines(lines []admin.PoolLine) error {
 	return err
 }
 
-// Lines are those of the pool file, or of SetLines.
+// Lines returns the lines from the pool file or SetLines.
 func (r *Roster) Lines() []admin.PoolLine { return slices.Clone(*r.lines.Load()) }
 
-// all are the lines of the pool file and the operator's.
+// all returns the configured lines and those that operators have added.
 func (r *Roster) all() []admin.PoolLine { return append(r.Lines(), r.cfg.Requests.Current().Added...) }
 
-// Elsewhere reports whether something besides a member that the operator added by
-// its URLs brings a member at adminURL.
+// Elsewhere reports whether a configured line or an added DNS name yields a member with the given admin URL.
 func (r *Roster) Elsewhere(adminURL string) bool {
 	lines := r.Lines()
 	for _, l := range r.cfg.Requests.Current().Added {
@@ -121,14 +118,14 @@ func (r *Roster) Elsewhere(adminURL string) bool {
 	return slices.ContainsFunc(r.names.Members(lines), func(m admin.PoolMember) bool { return m.Admin == adminURL })
 }
 
-// MembersOf are the members that a name among the operator's lines brings.
+// MembersOf returns the members for a DNS name that an operator has added.
 func (r *Roster) MembersOf(name string) []admin.PoolMember {
 	return r.names.Members(slices.DeleteFunc(slices.Clone(r.cfg.Requests.Current().Added), func(l admin.PoolLine) bool { return l.Name() != name }))
 }
 
-// Absent is how many names to wait for before new publishers are assigned: each
-// may bring any number of indexers, with any publisher. They are waited for no
-// longer than a member that was never read. Added members that are not in effect yet count as one name.
+// Absent returns the number of unresolved DNS names. New publishers must wait for them, because each may yield indexers
+// that already have any publisher. As for a never-polled member, the wait ends after the grace period. If all names
+// have resolved but added members are not in effect yet, Absent returns 1.
 func (r *Roster) Absent(now time.Time, grace time.Duration) int {
 	a := r.absent.Load()
 	if now.Sub(a.since) >= grace {
@@ -140,10 +137,10 @@ func (r *Roster) Absent(now time.Time, grace time.Duration) int {
 	return a.names
 }
 
-// Update works out the members and makes them the pool, if they have changed.
+// Update recomputes the member list, and applies it if it has changed.
 func (r *Roster) Update() error { return r.update(false) }
 
-// update applies the members also if they have not changed, if it is forced to: their tokens may have.
+// update implements Update. With force, it applies even an unchanged list, because the tokens may have changed.
 func (r *Roster) update(force bool) error {
 	r.applying.Lock()
 	defer r.applying.Unlock()
@@ -180,7 +177,7 @@ func (r *Roster) Pending() bool {
 	return slices.ContainsFunc(r.cfg.Requests.Current().Added, func(l admin.PoolLine) bool { return !inEffect[l.Admin+l.Name()] })
 }
 
-// Reload reads the pool file and the tokens again, changed or not.
+// Reload rereads the pool file and the tokens, even if the file is unchanged.
 func (r *Roster) Reload() error {
 	if r.file == nil {
 		return errors.New("there is no pool file")
@@ -188,10 +185,10 @@ func (r *Roster) Reload() error {
 	return r.file.Read()
 }
 
-// Stale says why the pool is not that of its file; empty if it is.
+// Stale returns the reason why the pool file is not in effect, or "" if it is.
 func (r *Roster) Stale(time.Time) string { return r.file.Stale() }
 
-// Run follows the pool file, the names and the operator's requests until ctx ends.
+// Run applies changes to the pool file, DNS and the intents until ctx is canceled.
 func (r *Roster) Run(ctx context.Context) error {
 	tick, lookedUp, refused := time.Tick(fileEvery), time.Time{}, ""
 	// The intents may have changed since Open, so the first round starts immediately.

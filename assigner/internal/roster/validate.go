@@ -8,8 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Validate wants at least one member, each with its three URLs, and no
-// admin URL twice.
+// Validate checks that there is at least one member, that each has three valid URLs, and that admin URLs are unique.
 func Validate(members []admin.PoolMember) error {
 	if len(members) == 0 {
 		return errors.New("pool has no indexers: name at least one")
@@ -21,7 +20,7 @@ func Validate(members []admin.PoolMember) error {
 			if err != nil {
 				return fmt.Errorf("pool member %s: %w", m.Find, err)
 			}
-			if base.User != nil { // they would end up in logs and on the pool page
+			if base.User != nil { // credentials would appear in logs and on the pool page
 				return fmt.Errorf("pool member %s: no user or password in URLs, use a token file", base.Host)
 			}
 		}
