@@ -5,10 +5,10 @@ import "time"
 // Daemon is an assigner or a frontend.
 type Daemon struct {
 	Name   string        // host and port
-	Role   string        // of an assigner: "primary" or "standby"
-	State  string        // of an assigner: "active" or "passive"; of a frontend: "up"; of either: "stopped" or "down"
+	Role   string        // for an assigner: "primary" or "standby"
+	State  string        // "active" or "passive" for an assigner, "up" for a frontend, "stopped" or "down" for either
 	Self   bool          // it is the assigner that serves the page
-	Silent time.Duration // since its last heartbeat or report
+	Silent time.Duration // time since its last heartbeat or report
 
 	// The remaining fields are the measurements of a frontend that is up.
 	Lookups, LookupSeconds    float64 // the rate per second, and the p99 latency
@@ -16,7 +16,7 @@ type Daemon struct {
 	Cause                     string  // the indexers that fail at this frontend
 }
 
-// Measured is an indexer as the frontend with the worst experience of it has measured it.
+// Measured holds the measurements of an indexer from the frontend that reports the worst results for it.
 type Measured struct {
 	Frontend    string  // host and port; empty if no frontend has a measurement
 	State       string  // "ok", "failing" or "unreachable"

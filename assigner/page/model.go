@@ -10,39 +10,38 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Pool is a pool at one time. Texts are shown as text, cut if they are long.
+// Pool is a snapshot of a pool. The page escapes all strings and truncates long ones.
 type Pool struct {
 	At      time.Time
-	ID      peer.ID // the assigner's, if it has one
-	Passive bool    // the assigner is a standby
-	// Publishers are assigned; Unplaced are known and have no indexer that takes
-	// their ads; of Lagging clients do not find all content; Failing cannot be fetched from.
+	ID      peer.ID // the assigner's ID, if it has one
+	Passive bool    // the assigner is a passive standby
+	// These fields count publishers. Publishers counts those that are assigned, Unplaced those that no indexer ingests,
+	// Lagging those whose content is not completely findable, and Failing those that cannot be fetched from.
 	Publishers, Unplaced, Lagging, Failing int
-	// Standings are how many publishers stand how, and Unread how many indexers do not
-	// answer yet.
+	// Standings counts the publishers by state. Unread is the number of indexers that have not responded yet.
 	Standings map[judge.State]int
 	Unread    int
-	Problems  []Problem // the worst first
-	Nodes     []Node    // those in need first
+	Problems  []Problem // most severe first
+	Nodes     []Node    // the page shows those that need attention first
 	Assigners []Daemon  // this assigner first
 	Frontends []Daemon
 	Tasks     []Task
 	Leaving   []Leaving
 	Steps     []Steps
-	MoreSteps int // single steps that are left out
+	MoreSteps int // number of steps omitted from Steps
 	Vitals
-	// Next is what a plan would do, if Planned. MoreNext are single steps left out.
+	// Next lists what a plan would do now, if Planned is true. MoreNext is the number of steps omitted from it.
 	Planned  bool
 	Next     []Steps
 	MoreNext int
-	// Worst are the publishers to look at first.
+	// Worst lists the publishers that most need attention.
 	Worst   []Publisher
 	Events  []Event // newest first
 	Actions []Action
-	// Proposals wait for a second operator. Spare is an indexer that is not needed, or nil.
+	// Proposals lists the commands that await a second operator. Spare is an indexer that could be removed, or nil.
 	Proposals []Proposal
 	Spare     *Spare
-	// Names are host and port of each indexer that was read, Called what operators call publishers.
+	// Names has the host and port of each known indexer. Called has the display names of publishers.
 	Names, Called map[peer.ID]string
 	// Deprecated: use Nodes.
 	Loads []Load
@@ -52,15 +51,15 @@ type Pool struct {
 	Moved []Steps
 }
 
-// Vitals are what tells first how a pool is. A negative number is not known.
+// Vitals holds the key figures of a pool. A negative number means unknown.
 type Vitals struct {
-	// Lookups is how many lookups a second all indexers answer. LookupSeconds is the p99 of the slowest
+	// Lookups is the total rate of lookups per second at all indexers. LookupSeconds is the p99 latency of the slowest
 	// indexer, SlowIndexer.
 	Lookups, LookupSeconds float64
 	SlowIndexer            peer.ID `json:",omitempty"`
-	// NoAnswer names indexers that do not answer. Lookups of their content wait for them, and fail.
+	// NoAnswer names the unresponsive indexers. Lookups of their content wait for them, and then fail.
 	NoAnswer string `json:",omitempty"`
-	// Asked and AskedSeconds are the lookups a second and the p99 that frontends report; 0: no frontend
+	// Asked and AskedSeconds are the lookups per second and the p99 latency that frontends report, or 0 without
 	// reports. Any client can send such a report, so only operators see them.
 	Asked, AskedSeconds float64
 	// FailedShare and PartialShare are the shares of lookups at frontends in the last 15 seconds that failed or were
@@ -71,19 +70,20 @@ type Vitals struct {
 	// latency. Only operators see them.
 	AskedSlowest        string  `json:",omitempty"`
 	AskedSlowestSeconds float64 `json:",omitzero"`
-	// IndexSeconds is how long publishers wait from an announce until its content is found: the
-	// median. LongestIndex is that of the slowest one, SlowPublisher; if it StillWaits, the time so far.
+	// IndexSeconds is the median time across publishers from an announce until its content is findable. LongestIndex is
+	// that time for the slowest publisher, SlowPublisher. If StillWaits is true, it is the time elapsed so far.
 	IndexSeconds, LongestIndex float64
 	SlowPublisher              peer.ID `json:",omitempty"`
 	StillWaits                 bool    `json:",omitzero"`
-	// FirstFull is the indexer that freezes first if all go on growing as now, and FirstFullIn the
-	// time until then; 0: none grows.
+	// FirstFull is the indexer that will freeze first at the current growth rates. FirstFullIn is the time until then,
+	// or 0 if no indexer is growing.
 	FirstFull   peer.ID `json:",omitempty"`
 	FirstFullIn time.Duration
-	// AllFullIn is the time until no indexer that takes content now has room, as the others take the
-	// publishers of full ones; 0: none grows. It is a year at most, which stands for longer too.
+	// AllFullIn is the time until all ingesting indexers are full, assuming that the others take over the publishers of
+	// each full one. It is 0 if no indexer is growing, and is capped at a year.
 	AllFullIn time.Duration `json:",omitzero"`
-	// FullNow is the number of indexers that are full. PoolFull is true if, in addition, no other indexer can ingest content.
+	// FullNow is the number of indexers that are full. PoolFull is true if, in addition, no other indexer can ingest
+	// content.
 	FullNow  int  `json:",omitzero"`
 	PoolFull bool `json:",omitzero"`
 	// UnderReplicated is the number of publishers that have fewer replicas than configured.
@@ -93,7 +93,7 @@ type Vitals struct {
 	WaitingAnnounces int `json:",omitzero"`
 }
 
-// AllFull says when the whole pool is full.
+// AllFull describes when the whole pool will be full.
 func (v Vitals) AllFull() string {
 	if v.AllFullIn >= 365*24*time.Hour {
 		return "not within a year"
@@ -101,23 +101,23 @@ func (v Vitals) AllFull() string {
 	return "in " + text.Took(v.AllFullIn)
 }
 
-// Problem is a condition that needs attention, at one or more parts of the pool.
+// Problem is a condition that needs attention, in one or more components of the pool.
 type Problem struct {
 	Severity string // critical, warning or info
-	Code     string // of package health; it leads to the manual
-	Text     string // what is so
+	Code     string // a code from package health, used to link to the manual
+	Text     string // description of the problem
 	Remedy   string
-	Since    time.Time // of the first part that has it; the zero time: not known
+	Since    time.Time // when it first appeared in any component; zero if unknown
 	Places   []Trouble
-	More     int      // places that are left out
+	More     int      // number of entries omitted from Places
 	Effects  []string // other conditions that this problem causes, as sentences without a full stop
 }
 
-// Trouble is where a Problem is, and what is to be said of it there.
+// Trouble describes a Problem in one component.
 type Trouble struct {
 	Name, Text string
-	// Missing are publishers that cannot be found as long as an indexer does not answer. At Moves
-	// its publishers go to others; the zero time: they stay.
+	// Missing is the number of publishers that are unfindable while the indexer is unresponsive. Moves is when its
+	// publishers will be reassigned, or zero if they will not.
 	Missing int
 	Moves   time.Time
 	Actions []Action
@@ -125,45 +125,44 @@ type Trouble struct {
 
 // Node is one indexer.
 type Node struct {
-	ID    peer.ID // empty: never read
+	ID    peer.ID // empty if not known yet
 	Name  string  // host and port
 	Admin string  // URL
 	State string
 	Why   string // the reason for State
-	Error string // of the last look
-	// Moves is when its publishers go to other indexers, as it does not work; the zero
-	// time: they stay.
+	Error string // error of the last poll
+	// Moves is when the publishers of a failed indexer are reassigned, or zero if they are not.
 	Moves time.Time
-	// Usage is percent of UsageOf, "disk" or "quota", whichever is fuller, -1 if unknown;
-	// FreezeAt the usage at which it freezes, 0 if it does not by itself.
+	// Usage is the percentage in use of the disk or the quota, whichever is fuller, or -1 if unknown. UsageOf is "disk"
+	// or "quota" accordingly. FreezeAt is the usage at which it freezes, or 0 if it does not freeze automatically.
 	Usage, FreezeAt        float64
 	UsageOf                string
-	DiskUsage              float64       // percent of the disk with the least room
+	DiskUsage              float64       // percentage in use of the disk with the least room
 	FreeBytes              int64         // on that disk, -1 if unknown
-	FullIn                 time.Duration // until it freezes if it goes on growing as now; 0: it does not grow
-	NearFull               bool          // it freezes soon
+	FullIn                 time.Duration // time until it freezes at its current growth rate; 0 if it is not growing
+	NearFull               bool          // it will freeze soon
 	Full                   bool          // it has reached its limit
 	ReserveBytes           int64         // the disk reserve, if the disk reaches it before FreezeAt; otherwise 0
 	ReserveAt              float64       // the DiskUsage at which that reserve is reached
 	QuotaUsage             float64       // percent
-	StoredBytes, RoomBytes int64         // what it stores, and may store until it freezes, -1 if unknown
+	StoredBytes, RoomBytes int64         // bytes stored, and bytes left until it freezes (-1 if unknown)
 	Version                string
-	QuotaBytes             int64 // what it may store; 0: no quota
+	QuotaBytes             int64 // storage quota; 0 for none
 	Owned, Held            int
-	Rate                   float64   // multihashes a second
-	Lag                    int       // ads that are known and not done
-	Lookups                float64   // a second, negative if not known
-	LookupSeconds          float64   // within which it answers 99 of 100
+	Rate                   float64   // multihashes per second
+	Lag                    int       // ads that are known but not processed
+	Lookups                float64   // per second; negative if unknown
+	LookupSeconds          float64   // p99 latency
 	Measured               Measured  // by frontends
-	Plain                  bool      // it is no indexer of ours: Rate and Lag are not known
-	Old                    bool      // it does not answer, and these are the figures of Seen
-	Filling                int       // publishers of which it fetches older ads
-	Seen                   time.Time // the last look that succeeded
+	Plain                  bool      // not a Signpost indexer, so Rate and Lag are unknown
+	Old                    bool      // it is unresponsive, so the figures date from Seen
+	Filling                int       // number of publishers that it is backfilling
+	Seen                   time.Time // time of the last successful poll
 	Actions                []Action
-	Keep                   string // why it cannot be removed now; empty: it may be possible
+	Keep                   string // why it cannot be removed now; empty if removal may be possible
 }
 
-// Load was the part of an indexer in the pool's load.
+// Load describes an indexer's share of the pool's load.
 //
 // Deprecated: use Node.
 type Load struct {
@@ -172,68 +171,67 @@ type Load struct {
 	Rate, Share, Even float64
 }
 
-// Charts were those of an indexer.
+// Charts holds the charts of an indexer.
 //
 // Deprecated: use Chart.
 type Charts struct{ Ingest, Lag, Disk []float64 }
 
-// Chart has the values of some time until now, the oldest first. A NaN is a time without a value.
+// Chart is a time series that spans the duration Over and ends now. Values are ordered oldest first, with NaN for gaps.
 type Chart struct {
 	Over   time.Duration
 	Values []float64
 }
 
-// Task is what was asked for and goes node by node, such as an upgrade.
+// Task is an operation, such as an upgrade, that works on one indexer at a time.
 type Task struct {
 	ID, State, Why string
-	Done, Total    int // nodes it is done with, those skipped included
-	// Node is the one it is at, Step how that stands, and Text what it waits for.
+	Done, Total    int // finished indexers, including skipped ones, and all indexers
+	// Node is the current indexer, Step is the state of its step, and Text is what the step is waiting for.
 	Node       peer.ID
 	Step, Text string
 	Actions    []Action
 }
 
-// Leaving is a node that is frozen or drained, and how far its publishers are
-// gone on elsewhere.
+// Leaving is the progress of moving publishers off a frozen or draining indexer.
 type Leaving struct {
 	Node    peer.ID
-	Drained bool // all has to leave, not only what comes new
+	Drained bool // its stored content must move too, not only new ingest
 	Since   time.Time
 	Why     string
-	// Owned and Held are what is left of the totals, which are what it had when
-	// that began or this assigner first saw it.
+	// Owned and Held count the remaining publishers that it owns and for which it has any role. The totals are the
+	// counts from when the move started, or from when this assigner first observed it.
 	Owned, OwnedTotal, Held, HeldTotal int
 }
 
-// OwnedDone are the publishers that go on elsewhere.
+// OwnedDone returns the number of publishers that the indexer no longer owns.
 func (l Leaving) OwnedDone() int { return max(l.OwnedTotal-l.Owned, 0) }
 
-// HeldDone are the publishers of which it has nothing any more.
+// HeldDone returns the number of publishers for which the indexer no longer has a role.
 func (l Leaving) HeldDone() int { return max(l.HeldTotal-l.Held, 0) }
 
-// Steps are those under way of one kind between the same nodes.
+// Steps is a group of steps with the same kind, reason, indexer and source.
 type Steps struct {
 	Kind, Why string
 	On, From  peer.ID
-	// Done have succeeded and are not yet seen to have; Unsure ended without an
-	// answer.
+	// Done counts the steps that succeeded but are not yet confirmed by a poll. Unsure counts those that got no
+	// response.
 	Total, Done, Unsure int
 	// Deprecated: use Events.
 	Last time.Time
 }
 
-// Publisher is a publisher and how it stands, at the indexer that this is about.
+// Publisher is the state of a publisher. Node is the indexer that the state refers to.
 type Publisher struct {
 	ID        peer.ID
 	Node      peer.ID `json:",omitempty"`
 	Standing  judge.Judgement
-	Lag       int // ads with content that clients do not find
-	Gaps      int // places where its chain breaks off
+	Lag       int // ads whose content is not findable yet
+	Gaps      int // number of gaps in its chain
 	Rate      float64
 	LastError string
-	// IndexSeconds is how long it waits from an announce until its content is found; 0: not known.
+	// IndexSeconds is the time from an announce until its content is findable, or 0 if unknown.
 	IndexSeconds float64
-	Multihashes  float64 // taken from its ads, copies left out
+	Multihashes  float64 // multihashes ingested from its ads, per replica
 	// Owners has the peer IDs of all indexers that own the publisher, separated by spaces. It is a string so that
 	// Publisher is comparable.
 	Owners string `json:",omitempty"`
@@ -253,24 +251,24 @@ func (p Publisher) Indexers() []peer.ID {
 	return ids
 }
 
-// Proposal is a request that waits for a second operator until a time.
+// Proposal is a command that awaits a second operator's approval. It expires at Until.
 type Proposal struct {
 	ID, Text, By, Reason string
 	Since, Until         time.Time
 	Actions              []Action
 }
 
-// Spare is an indexer that the pool could do without, and what its drain would cost.
+// Spare is an indexer that could be removed from the pool, with the cost of draining it.
 type Spare struct {
 	Node       peer.ID
-	Publishers int   // that would move
-	Fetched    int   // publishers of which others would fetch content,
-	Bytes      int64 // at most so much
-	Days       int   // until the other disks would be full; 0: they do not grow
+	Publishers int   // number of publishers that would move
+	Fetched    int   // number of publishers whose content other indexers would have to fetch
+	Bytes      int64 // upper bound on the size of that content
+	Days       int   // days until the other disks would be full; 0 if they are not growing
 	Actions    []Action
 }
 
-// Event is something that happened.
+// Event is an entry in the pool's event log.
 type Event struct {
 	Time                     time.Time
 	Kind                     string
@@ -278,14 +276,14 @@ type Event struct {
 	Text, Error              string
 }
 
-// Detail is what is known of one publisher.
+// Detail holds the details of one publisher.
 type Detail struct {
 	ID       peer.ID
 	Places   []Place
 	Standing judge.Judgement
-	// Explained says that what follows is known.
+	// Explained is true if the planner's fields, which follow, are set.
 	Explained     bool
-	Wished, Whole int // copies; Whole is -1 if it is not known
+	Wished, Whole int // desired and complete replicas; Whole is -1 if unknown
 	Bound         []peer.ID
 	Waiting       string
 	Next          []Steps // what a plan would do now
@@ -295,7 +293,7 @@ type Detail struct {
 	Actions       []Action
 }
 
-// Place is what one node is to a publisher.
+// Place describes one indexer's role and progress for a publisher.
 type Place struct {
 	Node        peer.ID
 	State, Role string
@@ -308,32 +306,30 @@ type Place struct {
 	LastError   string
 }
 
-// Action is something an operator can ask for.
+// Action is an operator command, shown as a button.
 type Action struct {
 	Label string
-	// Do is method and path of the operator's API, with its query.
+	// Do is the method, path and query of the request to the operator API.
 	Do string
-	// Ask is what is asked before it is done.
+	// Ask is the confirmation prompt.
 	Ask string
-	// Field is a value that is asked for: a parameter of the query, or "body".
-	// FieldLabel says what it is.
+	// Field names an input that the operator is prompted for: a query parameter, or "body". FieldLabel is its label.
 	Field, FieldLabel string
-	// Apart sets it off from the others, as it cannot be taken back. The page then asks
-	// first whether it would be done.
+	// Apart marks an irreversible action. The page displays it separately, and performs a dry run first.
 	Apart bool
 }
 
-// Turn is a state of an indexer, with its time and the operator who asked for it.
+// Turn is one entry in an indexer's state history, with the operator who requested the state, if any.
 type Turn struct {
-	Since, Until time.Time // Until is the zero time if it still is so
+	Since, Until time.Time // Until is zero for the current state
 	State, Why   string
 	By, Reason   string
 }
 
-// Status is how the state is shown.
+// Status returns the display style of the state.
 func (t Turn) Status() state { return stateOf(Node{State: t.State}) }
 
-// Lasted is for how long the indexer was in the state.
+// Lasted returns how long the indexer was in the state.
 func (t Turn) Lasted(now time.Time) time.Duration {
 	if t.Until.IsZero() {
 		return now.Sub(t.Since)

@@ -1,20 +1,18 @@
-// Package page is the pool page: what is wrong in a pool, its indexers, publishers and
-// load, and what happened, for people with a browser.
+// Package page renders the pool page, the assigner's web UI. It shows the pool's problems, indexers, publishers, load
+// and events.
 //
 //	Config.Pool, Charts ──▶ see ─┐
 //	Config.Publisher, Find ──────┼─▶ templates ─▶ GET /            the page
-//	Config.Events ───────────────┘           └──▶ GET /?part=live  what of it changes
+//	Config.Events ───────────────┘           └──▶ GET /?part=live  its dynamic part
 //
-// The page is whole without scripts, and then loads itself anew. With them it asks
-// every two seconds for the part that changes and replaces what differs from before.
-// It needs nothing but its own two addresses, and lets a browser run nothing else. What
-// others wrote is text in it.
+// The page works without JavaScript, by reloading itself. With JavaScript, it fetches the dynamic part every two
+// seconds and replaces the elements that have changed. It loads no external resources, and its security policy permits
+// no other scripts. All text from other sources is escaped.
 //
-// Each section of the page is a template in a file of its name. A new section is a new
-// file, and a line in the template "live".
+// Each section of the page is a template in a file of the same name. To add a section, add a file and a line in the
+// template "live".
 //
-// The page does not decide who may act: a button asks the operator's API, which lets the
-// request in or not.
+// The page does not authorize actions. Its buttons call the operator API, which does.
 package page
 
 import (
@@ -36,45 +34,44 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// Bounds of the page: how many nodes one shows, how many pages are made at once, and
-// how long a request waits for its turn.
+// Limits of the page: the indexers per page, the concurrent renderings, and how long a request waits to be rendered.
 const (
 	NodesShown = 50
 	maxMaking  = 4
 	turnWithin = 2 * time.Second
-	maxName    = 200 // bytes of a publisher's ID in the address
-	leastPart  = 4   // characters of what is searched for
+	maxName    = 200 // maximum length of a query parameter
+	leastPart  = 4   // minimum length of a search term
 )
 
-// Access is what a reader may do.
+// Access is the permission level of the page's viewer.
 type Access int
 
 const (
-	// ReadOnly: nothing can be done from here.
+	// ReadOnly means that no actions are available.
 	ReadOnly Access = iota
-	// AskToken: something can, with the token of the admin API.
+	// AskToken means that actions are available once the viewer enters an admin token.
 	AskToken
-	// Operate: the request had what it takes.
+	// Operate means that the request is authorized for actions.
 	Operate
 )
 
-// Config of a page.
+// Config supplies the data of a page.
 type Config struct {
 	Access Access
-	// Pool is the pool as it is now. It is called for each page and part, and may
-	// return the same value often; it is not changed.
+	// Pool returns the current state of the pool. It is called for every request, and may return a cached value. The
+	// page does not modify it.
 	Pool func() *Pool
-	// Publisher is what is known of one publisher, or nil if nothing is.
+	// Publisher returns the details of a publisher, or nil if it is unknown.
 	Publisher func(peer.ID) *Detail
-	// Find has publishers with a text in their name, or in that of an indexer that has them, and
-	// reports whether there are more. Events has the events about an indexer or publisher that a text names. Chart
-	// has that of the pool, or of an indexer by its admin URL, with a name. Each may be nil.
+	// Find returns the publishers whose name, or whose indexer's name, contains part, and reports whether there are
+	// more. Events returns the events about the matching indexers or publishers. Chart returns the named chart; the
+	// names of an indexer's charts start with its admin URL. Each function may be nil.
 	Find   func(part string) (found []Publisher, more bool)
 	Events func(about string) []Event
 	Chart  func(name string) Chart
 	// Deprecated: use Chart.
 	Charts func(adminURL string) Charts
-	// History has the states that an indexer was in, the newest first. It may be nil.
+	// History returns an indexer's state history, newest first. It may be nil.
 	History func(peer.ID) []Turn
 }
 
@@ -91,33 +88,33 @@ var (
 	top          = look.Top("", look.Link{URL: "#nodes", Text: "Indexers"}, look.Link{URL: "#publishers", Text: "Publishers"}, look.Link{URL: "#moves", Text: "Moves"}, look.Link{URL: "#events", Text: "Events"})
 )
 
-// shown is what the templates get.
+// shown is the data passed to the templates.
 type shown struct {
 	cfg    Config
 	Access Access
 	Pool   *Pool
-	Nodes  []Node // all, by need
-	Shown  []Node // of this page
-	Page   int    // from 1
+	Nodes  []Node // all indexers, those that need attention first
+	Shown  []Node // the indexers on this page
+	Page   int    // starts at 1
 	Pages  int
 
-	Publisher string // that is asked for
-	Problem   string // with that
+	Publisher string // the publisher search term
+	Problem   string // why the search failed
 	Detail    *Detail
-	Found     []Publisher // with that in a name
+	Found     []Publisher // the publishers that match the search
 	MoreFound bool
 
-	Recalled peer.ID // whose history is asked for
+	Recalled peer.ID // the indexer whose history was requested
 	Turns    []Turn
 
-	About  string // that events are asked about
+	About  string // the event search term
 	Events []Event
 
 	Head, Top template.HTML
 	JS        template.JS
 }
 
-// Handler serves the page at the root. People who ask for any other path are led there.
+// Handler serves the page at the root path. Other paths return 404, with a link to the page for browsers.
 func Handler(cfg Config) http.Handler {
 	turns := semaphore.NewWeighted(maxMaking)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -146,10 +143,10 @@ func Handler(cfg Config) http.Handler {
 		s, status := see(cfg, q)
 		name := "page"
 		if q.Get("part") == "live" {
-			name, status = "live", http.StatusOK // else a browser would report it each time
+			name, status = "live", http.StatusOK // otherwise the browser would log an error at every refresh
 		}
 		var body bytes.Buffer
-		// A template that parsed, over values of ours, into memory: no error.
+		// This cannot fail: the template has been parsed, the data has known types, and the output is in memory.
 		_ = pageTemplate.ExecuteTemplate(&body, name, s)
 		look.SetHeaders(w.Header(), script)
 		w.Header().Set("Vary", "Authorization")
@@ -158,7 +155,7 @@ func Handler(cfg Config) http.Handler {
 	})
 }
 
-// see is what a reader sees who asked with q.
+// see returns the template data and the HTTP status for the query q.
 func see(cfg Config, q url.Values) (*shown, int) {
 	s := &shown{cfg: cfg, Access: cfg.Access, Pool: cfg.Pool(), Head: head, Top: top, JS: script}
 	s.Nodes = byNeed(s.Pool.Nodes)
@@ -188,7 +185,7 @@ func asked(q url.Values, key string) string {
 	return api.PlainText(strings.TrimSpace(q.Get(key)), maxName)
 }
 
-// search looks up the publisher that is asked for, by its peer ID or a part of it.
+// search looks up the requested publisher by its peer ID or a substring.
 func (s *shown) search() (status int) {
 	id, err := userinput.PeerID(s.Publisher)
 	if err != nil && len(s.Publisher) >= leastPart && s.cfg.Find != nil {
@@ -210,17 +207,16 @@ func (s *shown) search() (status int) {
 	return http.StatusOK
 }
 
-// part is a part of the page, for the template that shows it.
+// part is the data for one section's template.
 type part struct {
 	*shown
 	It any
 }
 
-// With is it as a part of the page.
+// With combines it with the page's data, for passing to a section's template.
 func (s *shown) With(it any) part { return part{s, it} }
 
-// Line draws the chart with a name. What says what it shows, and unit of what its values are: "s",
-// "%" or, if they are numbers, "".
+// Line draws the named chart. what is its description, and unit is "s", "%", or "" for plain numbers.
 func (s *shown) Line(name, what, unit string) template.HTML {
 	if s.cfg.Chart == nil {
 		return ""

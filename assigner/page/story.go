@@ -12,15 +12,15 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// maxLines is how many events, or groups of them, the page shows.
+// maxLines limits the number of events, or groups of events, on the page.
 const maxLines = 50
 
-// name is host and port of an indexer, what operators call a publisher, or else a short peer ID.
+// name returns an indexer's host and port, a publisher's display name, or else the abbreviated peer ID.
 func (p *Pool) name(id peer.ID) string {
 	return cmp.Or(cut(p.Names[id]), cut(p.Called[id]), short(id))
 }
 
-// daemonURL is a URL without a path, as indexers have.
+// daemonURL matches a URL without a path, such as an indexer's.
 var daemonURL = regexp.MustCompile(`\bhttps?://([^\s/?#"]+)(\s|$)`)
 
 // plain returns s with the names of indexers in place of their IDs and URLs, cut to maxText characters.
@@ -34,7 +34,7 @@ func (p *Pool) plain(s string) string {
 	return cut(daemonURL.ReplaceAllString(s, "$1$2")) // last, so that no ID is cut in the middle
 }
 
-// deeds say what each kind of step does with publishers, and what it has done.
+// deeds holds two templates for each kind of step: one for a planned or running step, and one for a finished step.
 var deeds = map[string][2]string{
 	"assign":   {"PUBLISHERS to ON", "assigned to ON"},
 	"handoff":  {"PUBLISHERS from FROM to ON", "moved from FROM to ON"},
@@ -43,7 +43,8 @@ var deeds = map[string][2]string{
 	"release":  {"PUBLISHERS removed from ON", "removed from ON"},
 }
 
-// step says what is done with publishers, now or later; without publishers, what was done.
+// step describes a planned or running step for the given publishers. If publishers is empty, it describes a finished
+// step.
 func (p *Pool) step(publishers, kind string, on, from peer.ID) string {
 	text := deeds[kind][0]
 	if publishers == "" {
@@ -56,16 +57,16 @@ func (p *Pool) step(publishers, kind string, on, from peer.ID) string {
 type Line struct {
 	Last, First time.Time
 	Times       int
-	Publisher   peer.ID // of the last; empty: none
-	Publishers  int     // how many
+	Publisher   peer.ID // the publisher of the newest event, if any
+	Publishers  int     // number of distinct publishers
 	Text, Error string
 }
 
-// Tell puts events into words, the newest first, and repetitions into one line. It leaves out what would be
-// more than most lines.
+// Tell formats events, which are ordered newest first, and merges similar ones into one line. It returns no more lines
+// than the argument most.
 func (p *Pool) Tell(events []Event, most int) []*Line {
 	var lines []*Line
-	known := make(map[Event]*Line) // by what they have in common
+	known := make(map[Event]*Line) // keyed by the fields that the merged events share
 	seen := make(map[*Line]map[peer.ID]bool)
 	for _, e := range events {
 		if strings.Contains(e.Text, e.Publisher.String()) {
@@ -94,7 +95,7 @@ func (p *Pool) Tell(events []Event, most int) []*Line {
 	return lines
 }
 
-// sentence is an event without its publisher, which is the subject if there is one.
+// sentence describes an event. It omits the publisher, which the page shows as the subject of the sentence.
 func (p *Pool) sentence(e Event) string {
 	if _, isStep := deeds[e.Kind]; isStep {
 		return strings.TrimSuffix(p.step("", e.Kind, e.Indexer, e.From)+": "+cut(e.Text), ": ")

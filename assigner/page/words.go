@@ -20,10 +20,10 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// maxText is how many characters of a text from elsewhere are shown.
+// maxText limits the number of characters shown of any external string.
 const maxText = 300
 
-// words are the functions of the template.
+// words holds the template functions.
 var words = template.FuncMap{
 	"comma":       func(n int) string { return humanize.Comma(int64(n)) },
 	"count":       text.Count,
@@ -59,10 +59,10 @@ var words = template.FuncMap{
 	"figure":      figure,
 }
 
-// state is how an indexer's state is shown. Indexers with a smaller need come first.
+// state is the display style of an indexer's state. Indexers are sorted by ascending need.
 type state struct {
 	need  int
-	Class string // of look.css
+	Class string // a class in look.css
 	Word  string
 }
 
@@ -92,17 +92,17 @@ func stateOf(n Node) state {
 	return state{3, "idle", cut(n.State)}
 }
 
-// byNeed are indexers that need attention, and then the others, each in their order.
+// byNeed returns the nodes in a stable order, with those that need attention first.
 func byNeed(nodes []Node) []Node {
 	return slices.SortedStableFunc(slices.Values(nodes), func(a, b Node) int { return cmp.Compare(stateOf(a).need, stateOf(b).need) })
 }
 
-// grave is how a severity is shown.
+// grave is the display style of a severity.
 type grave struct{ Class, Word string }
 
 var severities = map[string]grave{"critical": {"bad", "Critical"}, "warning": {"warn", "Warning"}, "info": {"calm", "Note"}}
 
-// Doubt says why a pool is not called well even without a problem; empty: it is.
+// Doubt returns the reason why the pool is not fully healthy even if it has no problems, or "" if there is none.
 func (p *Pool) Doubt() string {
 	switch {
 	case p.Unread > 0:
@@ -119,7 +119,7 @@ func (p *Pool) Doubt() string {
 	return ""
 }
 
-// Severities counts the problems.
+// Severities counts the problems by severity.
 func (p *Pool) Severities() map[health.Severity]int {
 	count := make(map[health.Severity]int)
 	for _, problem := range p.Problems {
@@ -128,7 +128,7 @@ func (p *Pool) Severities() map[health.Severity]int {
 	return count
 }
 
-// verdict is the headline of the page.
+// verdict returns the headline of the page.
 func verdict(p *Pool) grave {
 	if said := health.Tally(p.Severities()); said != "" {
 		return grave{severities[p.Problems[0].Severity].Class, said}
@@ -139,26 +139,26 @@ func verdict(p *Pool) grave {
 	return grave{"ok", "All is well"}
 }
 
-// cut is a text from elsewhere, which may be of any length, in one line.
+// cut reduces an external string to one line of at most maxText characters.
 func cut(s string) string { return api.PlainText(s[:min(len(s), utf8.UTFMax*maxText)], maxText) }
 
-// breaks are where URLs, hosts and paths may go on in the next line. Numbers and IP addresses stay whole.
+// breaks matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are never split.
 var breaks = regexp.MustCompile(`([./]+)([^./ 0-9])`)
 
-// soft is a text from elsewhere that may break after a dot or slash.
+// soft escapes an external string, and allows line breaks after its dots and slashes.
 func soft(s string) template.HTML {
 	return template.HTML(breaks.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(cut(s), " %", "\u00a0%")), "$1<wbr>$2"))
 }
 
-// short is a peer ID that people can tell from others, as it is in running text.
+// short abbreviates a peer ID for use in running text.
 func short(id peer.ID) string { return text.Short(id.String()) }
 
-// span is a length of time in whole numbers of one unit.
+// span formats a duration in a single unit, omitting a zero fraction.
 func span(d time.Duration) string {
 	return strings.Replace(text.Took(max(d.Truncate(time.Second), time.Second)), ".0 ", " ", 1)
 }
 
-// soon is a time to come, which is only foreseen.
+// soon formats the estimated time until a future event.
 func soon(d time.Duration) string {
 	if d < time.Minute {
 		return "within a minute"
@@ -174,7 +174,7 @@ func ago(t, now time.Time) string {
 	return span(d) + " ago"
 }
 
-// clock is a time with its zone, and with its date if that is not now's.
+// clock formats t in UTC, and includes the date if it differs from that of now.
 func clock(t, now time.Time) string {
 	t, now = t.UTC(), now.UTC()
 	if t.Format(time.DateOnly) == now.Format(time.DateOnly) {
@@ -188,7 +188,8 @@ func forecasts(nodes []Node) bool {
 	return slices.ContainsFunc(nodes, func(n Node) bool { return n.ID != "" && !n.Plain && !n.Old })
 }
 
-// unusable returns the state of an indexer that ingests nothing because it is frozen or has failed, and "" for any other.
+// unusable returns the state of an indexer that ingests nothing because it is frozen or has failed, and "" for any
+// other.
 func unusable(p *Pool, id peer.ID) string {
 	for _, n := range p.Nodes {
 		if n.ID == id && (n.Old || n.State == "frozen" || stateOf(n).need == 0) {
@@ -215,7 +216,7 @@ func buttons(p *Pool, problem Problem) []Action {
 	}
 	switch health.Code(problem.Code) {
 	case health.DiskFilling, health.Frozen, health.NoSpace, health.AssignerNoRoom, health.UnderReplicated:
-		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // adds an indexer
+		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // the first action is "Add an indexer"
 	}
 	return all
 }
@@ -278,7 +279,7 @@ func keepUnits(s string) string { return beforeUnit.ReplaceAllString(s, "$1\u00a
 
 func bytesText(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
 
-// figure is a number of things, or of seconds or percent.
+// figure formats a number in the given unit: "s", "%", or "" for a plain number.
 func figure(n float64, unit string) string {
 	switch unit {
 	case "s":
