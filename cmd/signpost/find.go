@@ -29,7 +29,7 @@ const (
 	flagFetch        = "fetch"
 	flagOutput       = "output"
 	flagFindProvider = "provider"
-	// maxShownContext is how much of a context ID a terminal shows.
+	// maxShownContext limits the displayed length of a context ID in a terminal.
 	maxShownContext = 24
 )
 
@@ -72,13 +72,13 @@ func runFind(c *cli.Context) error {
 		return err
 	}
 	stdout := c.App.Writer
-	if c.String(flagOutput) == "-" { // stdout gets the block alone
+	if c.String(flagOutput) == "-" { // reserve stdout for the block
 		c.App.Writer = c.App.ErrWriter
 	}
-	asked := make(map[string]string) // as given, by multihash
+	asked := make(map[string]string) // maps each multihash to the argument that named it
 	var cids []cid.Cid
 	var keys []multihash.Multihash
-	var bad error // of arguments that are no CIDs
+	var bad error // errors for invalid arguments
 	for _, arg := range c.Args().Slice() {
 		key, err := parseKey(arg)
 		if err != nil {
@@ -93,7 +93,7 @@ func runFind(c *cli.Context) error {
 		return bad
 	}
 	if len(keys) == 1 && c.Bool(flagFetch) && cids[0].Prefix().MhType == multihash.IDENTITY {
-		return fetchFound(c, stdout, cids[0], nil) // the CID carries the data
+		return fetchFound(c, stdout, cids[0], nil) // an identity CID contains its data
 	}
 	client, err := find.NewClient(c.String(flagFind), outsideClient(c))
 	if err != nil {
@@ -141,7 +141,7 @@ func findQuery(c *cli.Context) (q selection.Query, err error) {
 	return q, nil
 }
 
-// notAsked is the error of a lookup that no server answered.
+// notAsked adds a hint to the error of a failed lookup request.
 func notAsked(c *cli.Context, err error) error {
 	if errors.Is(err, find.ErrNoLookups) {
 		return fmt.Errorf("--%s: %w", flagFind, err)
@@ -149,7 +149,7 @@ func notAsked(c *cli.Context, err error) error {
 	return fmt.Errorf("ask %s: %w; is a frontend or indexer running at --%s?", c.String(flagFind), err, flagFind)
 }
 
-// parseKey reads a CID as people have it, or a multihash as a raw CID.
+// parseKey parses a CID in any form that find.ParseCID accepts. A multihash is returned as a raw CID.
 func parseKey(text string) (cid.Cid, error) {
 	key, _, err := find.ParseCID(text)
 	if err != nil {
@@ -158,7 +158,7 @@ func parseKey(text string) (cid.Cid, error) {
 	return key, nil
 }
 
-// parseAd reads the CID of an advertisement.
+// parseAd parses the CID of an advertisement.
 func parseAd(text string) (cid.Cid, error) {
 	ad, err := parseKey(text)
 	if err == nil && ad.Type() == cid.Raw {
@@ -167,8 +167,8 @@ func parseAd(text string) (cid.Cid, error) {
 	return ad, err
 }
 
-// lookup looks up keys, and merges and orders the results of each. It applies the selection.BatchQuery of ctx, also if
-// the server ignores it. It asks for a single key with GET, because a frontend may have cached that answer.
+// lookup looks up keys, and merges and orders the results for each. It applies the selection.BatchQuery of ctx even if
+// the server ignores it. It requests a single key with GET, because a frontend may have cached that response.
 func lookup(ctx context.Context, client *find.Client, keys ...multihash.Multihash) (find.Batch, error) {
 	var f find.Finder = client
 	if len(keys) == 1 {
@@ -200,14 +200,14 @@ type withoutBatches struct {
 
 func (withoutBatches) Selects(any) bool { return true }
 
-// denied is a denied key as a frontend's answer has it.
+// denied is the JSON form of a denied key, as in a frontend's response.
 type denied struct {
 	Key    string
 	Kind   find.DenyKind
 	Reason string
 }
 
-// printFound prints an answer. asked has the keys as they were given.
+// printFound prints the results. asked maps each multihash to the argument that named it.
 func printFound(c *cli.Context, b find.Batch, asked map[string]string) error {
 	out := struct {
 		MultihashResults []find.MultihashResult `json:",omitzero"`
@@ -238,7 +238,7 @@ func printFound(c *cli.Context, b find.Batch, asked map[string]string) error {
 	})
 }
 
-// notFound names the keys that were not found, those not decided, and those denied.
+// notFound returns an error that lists the keys that were not found, inconclusive or denied, or nil if there are none.
 func notFound(b find.Batch, keys []multihash.Multihash, asked map[string]string) error {
 	var nobody, open []string
 	for _, mh := range keys {
