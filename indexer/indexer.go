@@ -1,17 +1,14 @@
-// Package indexer is the indexer: it opens the parts of one indexer and runs them
-// together.
+// Package indexer implements the indexer daemon. It opens the components of one indexer and runs them together.
 //
 //	announces ──► ingest ──► store ◄── find (clients, frontends)
 //	(HTTP, gossip)             ▲
 //	                         admin (assigner, operators)
 //
-// It decides which publishers' announces the indexer takes, when the indexer freezes,
-// and how it accepts a handoff. Package store keeps the index, and package ingest
-// follows chains.
+// This package decides which publishers' announces the indexer accepts, when it freezes, and how it accepts a handoff.
+// Package store maintains the index, and package ingest syncs advertisement chains.
 //
-// The caller opens the listeners, so that it can name the flag if an address is in
-// use. Run serves until its context ends, and returns when everything that it started
-// has ended. Close releases the store.
+// The caller opens the listeners, so that it can name the flag if an address is in use. Run serves until its context is
+// canceled, and returns after all of its goroutines have exited. Close closes the store.
 package indexer
 
 import (
@@ -66,91 +63,89 @@ import (
 // DefaultFreezePercent is the disk usage at which an indexer freezes, in percent.
 const DefaultFreezePercent = 95
 
-// Config of an indexer. DataDir and Key are required. An API whose listener is nil is not served.
+// Config configures an indexer. DataDir and Key are required. An API whose listener is nil is not served.
 type Config struct {
 	DataDir             string
 	Key                 crypto.PrivKey
 	Find, Ingest, Admin net.Listener
-	Metrics             net.Listener   // nil: metrics on the admin listener only
+	Metrics             net.Listener   // if nil, metrics are served only on the admin listener
 	Mirror              net.Listener   // serves MirrorTo, or else MirrorFrom, to other indexers; may be nil
-	Relay               net.Listener   // nil: no storetheindex keeps its index here
-	Gossip              *gossip.Config // nil: no gossip
+	Relay               net.Listener   // serves as the index store of a storetheindex daemon; may be nil
+	Gossip              *gossip.Config // nil disables gossip
 
-	// RelayToken returns what clients of Relay have to send as password. Nil: only clients
-	// of this machine are served.
+	// RelayToken returns the password that clients of Relay must send. If it is nil, only local clients are served.
 	RelayToken func() string
 	// AssignedOnly makes the indexer a member of a pool: it accepts announces only for publishers that
 	// an assigner has assigned to it, and for those whose content it already stores.
 	AssignedOnly bool
-	// AllowPrivate lets publishers be dialled at private and loopback addresses.
+	// AllowPrivate allows connections to publishers at private and loopback addresses.
 	AllowPrivate bool
-	// AnyPublisher makes Publish true in the policy: ads for a provider are
-	// accepted from any signer, in any chain, but for the policy's exceptions.
+	// AnyPublisher sets Publish in the policy, so that any signer may publish ads for any provider, apart from the
+	// policy's exceptions.
 	AnyPublisher bool
-	// Polling is about publishers that are silent.
+	// Polling configures the polling and removal of publishers that have stopped announcing.
 	Polling PollConfig
-	// PublisherRate is the most that is read from one publisher, in bytes a second; 0
-	// is no limit.
+	// PublisherRate limits the download rate from each publisher, in bytes per second. Zero means no limit.
 	PublisherRate int64
-	// FetchTimeout is the longest that a request to a slow publisher waits; see
-	// ipnihttp.ClientConfig.MaxTimeout. 0 means ipnihttp.DefaultMaxTimeout.
+	// FetchTimeout is the maximum timeout for a request to a slow publisher; see ipnihttp.ClientConfig.MaxTimeout. Zero
+	// means ipnihttp.DefaultMaxTimeout.
 	FetchTimeout time.Duration
-	// PublisherAllowance bounds what the indexer takes from one publisher.
+	// PublisherAllowance is the ingest quota of each publisher.
 	PublisherAllowance ingest.Allowance
-	// MirrorTo is where applied ads are written as CAR files, MirrorFrom where
-	// blocks are read before a publisher is asked: URLs as package mirror takes
-	// them. Empty: nowhere.
+	// MirrorTo is where applied ads are written as CAR files. MirrorFrom is where blocks are looked for before they are
+	// fetched from a publisher. Both are URLs in a format that package mirror accepts, or empty to disable the feature.
 	MirrorTo, MirrorFrom string
-	// FreezePercent is the usage, 0 to 100, of a file system the node writes to, or
-	// of the quota, at which the node freezes; negative never freezes by itself; 0
-	// means DefaultFreezePercent.
+	// FreezePercent is the usage, from 0 to 100, at which the indexer freezes. It applies to the quota and to every
+	// file system that the indexer writes to. Zero means DefaultFreezePercent, and a negative value disables automatic
+	// freezing.
 	FreezePercent float64
-	// DiskQuotaBytes bounds what the store has on disk; 0 for none.
+	// DiskQuotaBytes limits the store's size on disk. Zero means no limit.
 	DiskQuotaBytes int64
-	// DiskReserveBytes is what stays free on the disk of the store: a sixteenth
-	// above it the node freezes, unless FreezePercent is negative, and below no
-	// content is taken. 0 for the store's default, negative for none.
+	// DiskReserveBytes is the space that must stay free on the store's disk; below it, the store rejects new content.
+	// Unless FreezePercent is negative, the indexer freezes earlier, at 17/16 of the reserve. Zero means the store's
+	// default, and a negative value means no reserve.
 	DiskReserveBytes int64
 	Processors       int   // see store.Config
 	StoreMemory      int64 // bytes, 0 for the store's default
 	IngestMemory     int64 // bytes, 0 for ingest.DefaultMemoryBytes
-	// IndexSecret is the pool's secret, which keys the hashes of the index. The store is bound to it on first use and refuses
-	// another. If it is empty, the store uses the file "index-secret" in DataDir, as the signpost command does, and the indexer
-	// neither shares its keys with frontends nor copies content from other indexers. Without that file too, a new store has no
-	// secret, so a malicious publisher can craft multihashes that collide in it.
+	// IndexSecret is the pool's secret key for the hashes in the index. The store is bound to it on first use, and
+	// rejects any other.
+	//
+	// If it is empty, the store uses the file "index-secret" in DataDir, as the signpost command does. The indexer then
+	// neither shares its fingerprints with frontends nor copies content from other indexers. If that file is missing
+	// too, a new store has no secret, so a malicious publisher can craft multihashes that collide in it.
 	IndexSecret []byte
-	// NoFilter withholds the keys from frontends, which then ask for every multihash.
+	// NoFilter withholds the fingerprints from frontends, which then query this indexer for every multihash.
 	NoFilter bool
-	// Denylist lists what the indexer does not answer lookups for; nil denies nothing.
-	// The caller keeps it up to date with its file.
+	// Denylist lists the lookups that the indexer refuses. If it is nil, nothing is denied. The caller is responsible
+	// for reloading it from its file.
 	Denylist *deny.List
-	// ClientLimit is how many lookups each client may ask for. Its Registerer is
-	// not used.
+	// ClientLimit limits the lookups of each client. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
-	// The caller closes Draining some time before the context of Run ends. Lookup
-	// clients are then asked to close their connections. Nil: they are not asked.
+	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
+	// context, lookup clients are asked to close their connections.
 	Draining <-chan struct{}
-	// AwayFor is how long frontends do without the indexer after Draining was closed, if other
-	// indexers have all it has. The indexer then calls Left when frontends know that, and the caller
-	// may end the context of Run. 0: they do not, and Left may be nil.
+	// AwayFor is how long frontends may skip this indexer after Draining is closed, provided that other indexers have
+	// all of its content. The indexer calls Left once the frontends have been informed, and the caller may then cancel
+	// Run's context. Zero disables this, and Left may then be nil.
 	AwayFor time.Duration
 	Left    func()
-	// Access decides which requests the admin API accepts.
+	// Access controls which requests the admin API accepts.
 	Access  admin.Access
 	Version string
 	Logger  *slog.Logger
-	// Tracers make spans of lookups and syncs; nil makes none.
+	// Tracers records spans for lookups and syncs. If it is nil, tracing is disabled.
 	Tracers trace.TracerProvider
-	// LogLevel is that of Logger, if it can be set at run time; else nil.
+	// LogLevel is Logger's level if that can be changed at run time, and nil otherwise.
 	LogLevel *slog.LevelVar
-	// Roots are the authorities that may sign the certificates of publishers, and of
-	// indexers whose providers are imported; nil: those of the system.
+	// Roots returns the certificate authorities for publishers, and for indexers whose providers are imported. If it is
+	// nil, the system's roots are used.
 	Roots func() *x509.CertPool
-	// Reload makes the process read its settings again; nil if it cannot.
+	// Reload makes the process reload its settings. It is nil if that is not supported.
 	Reload func() error
 }
 
-// Validate reports the first setting that cannot work.
+// Validate returns an error for the first invalid setting.
 func (c Config) Validate() error {
 	switch {
 	case c.DataDir == "":
@@ -163,10 +158,10 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// OffHeapBytes is how much of StoreMemory is used outside of Go's heap.
+// OffHeapBytes returns how much of StoreMemory is allocated outside the Go heap.
 func (c Config) OffHeapBytes() int64 { return store.OffHeapBytes(c.StoreMemory) }
 
-// Indexer is one node. It is safe for concurrent use.
+// Indexer is one indexer daemon. It is safe for concurrent use.
 type Indexer struct {
 	cfg       Config
 	log       *slog.Logger
@@ -177,16 +172,16 @@ type Indexer struct {
 	gossip    *gossip.Node
 	registry  *prometheus.Registry
 	disk      *diskWatch
-	clients   *api.Limit // of lookup clients
+	clients   *api.Limit // rate limiter for lookup clients
 	lag       *lagWatch
 	board     *health.Board
 	assigners assigners.Registry
-	announces *prometheus.CounterVec // announces by way, result
-	taken     atomic.Uint64          // multihashes a second over the last minute, as math.Float64bits
+	announces *prometheus.CounterVec // counts announces by transport and result
+	taken     atomic.Uint64          // multihashes per second over the last minute, as math.Float64bits
 	lookups   metrics.Lookups
 	rates     publisherRates
-	since     time.Time  // of this run
-	mapping   sync.Mutex // the pool map's file
+	since     time.Time  // when Open was called
+	mapping   sync.Mutex // guards the pool map file
 	copier    *copier
 	inventory *inventory
 	covered   memo.Last[struct{}, covered]
@@ -201,26 +196,26 @@ type Indexer struct {
 	book          *publisherBook
 	restored      *restored
 	policy        atomic.Pointer[policy]             // never nil once opened
-	policing      sync.Mutex                         // one change of the policy at a time, until it is on disk
-	probes        chan struct{}                      // one element for each that runs
-	tried         *memo.Memo[peer.ID, *rate.Limiter] // how often a page may have a publisher probed
-	// mirror is written, mirrorFrom read; nil without. They may be the same.
+	policing      sync.Mutex                         // serializes policy changes, including their writes to disk
+	probes        chan struct{}                      // semaphore for running probes
+	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
+	// mirror is written to and mirrorFrom is read from. Either may be nil, and they may be the same.
 	mirror, mirrorFrom *mirror.Mirror
 	mirrorHandler      *mirror.Handler // nil if it is not served
 
-	storeSecret []byte // what the store is keyed with; see openStore
+	storeSecret []byte // the store's hash key; see openStore
 
-	unassigned sync.Map // its keys are the publishers given up in this run; not preferred until restart
+	unassigned sync.Map // set of publishers released since startup; they are not reported as preferred
 
-	closers []func() error // of the parts that are open; the last is called first
-	close   func() error   // once
+	closers []func() error // close the open components; called in reverse order
+	close   func() error   // calls end once
 
-	reindexingFailures wait.Streak // of reading the progress, which every poll of the assigner does
-	thawFailures       wait.Streak // of unfreezing after a hold
+	reindexingFailures wait.Streak // failures to read the re-index progress, which each assigner poll requests
+	thawFailures       wait.Streak // failures to unfreeze after a maintenance hold
 }
 
-// Open opens the data directory and joins the parts; nothing is served yet.
-// The listeners belong to the Indexer once Open has returned without error.
+// Open opens the data directory and sets up the components. Nothing is served until Run is called. If Open succeeds,
+// the Indexer takes ownership of the listeners.
 func Open(cfg Config) (*Indexer, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -235,7 +230,7 @@ func Open(cfg Config) (*Indexer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
 	}
-	seenProviders, _ := lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails for sizes below 1 only
+	seenProviders, _ := lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
 		seenProviders: seenProviders,
@@ -321,10 +316,10 @@ func (ix *Indexer) open() error {
 	return nil
 }
 
-// ID is the node's peer ID.
+// ID returns the indexer's peer ID.
 func (ix *Indexer) ID() peer.ID { return ix.id }
 
-// P2PAddrs are the addresses of the gossip host, with /p2p/; nil without gossip.
+// P2PAddrs returns the addresses of the gossip host, including /p2p/. It returns nil if gossip is disabled.
 func (ix *Indexer) P2PAddrs() []multiaddr.Multiaddr {
 	if ix.gossip == nil {
 		return nil
@@ -332,9 +327,8 @@ func (ix *Indexer) P2PAddrs() []multiaddr.Multiaddr {
 	return ix.gossip.Addrs()
 }
 
-// Run serves until ctx ends or a part fails, and returns when all has stopped.
-// The order of stopping: listeners drain, ingest ends, the store stays open
-// until Close.
+// Run serves until ctx is canceled or a component fails. It returns once the listeners have drained and ingest has
+// stopped. The store stays open until Close.
 func (ix *Indexer) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	serve := func(ln net.Listener, h http.Handler) {
@@ -390,7 +384,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// findHandler serves lookups, and what frontends and other indexers need besides.
+// findHandler serves lookups, and the other endpoints that frontends and other indexers use.
 func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	token, status := ix.keysToken(), ix.adStatus()
 	var h http.Handler = find.NewHandler(ix.cfg.Denylist.Finder(ix.Finder(), false), find.Config{
@@ -399,7 +393,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
 	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
 	if ix.cfg.AssignedOnly {
-		if len(ix.cfg.IndexSecret) > 0 { // else any client could make the token
+		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
 			ix.copier.served.Ended = ctx.Done()
 			h = api.Below(copies.Path, ix.copier.served, h)
 		}
@@ -415,11 +409,11 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 // SetClientLimit replaces Config.ClientLimit.
 func (ix *Indexer) SetClientLimit(limit api.LimitConfig) { ix.clients.Set(limit) }
 
-// SetFreezePercent replaces Config.FreezePercent, within ten seconds; not 0. A
-// node that is frozen stays so.
+// SetFreezePercent replaces Config.FreezePercent. The change takes effect within ten seconds, and does not unfreeze a
+// frozen indexer. percent must not be 0.
 func (ix *Indexer) SetFreezePercent(percent float64) { ix.disk.setLimit(percent) }
 
-// Close ends what Run left open. It is safe to call twice and without Run.
+// Close closes the store and the other components. It is idempotent, and may be called without Run.
 func (ix *Indexer) Close() error { return ix.close() }
 
 func (ix *Indexer) end() (err error) {
@@ -431,7 +425,7 @@ func (ix *Indexer) end() (err error) {
 	return err
 }
 
-// allow decides whose chains this node follows.
+// allow returns message.ErrNotAllowed if the policy or the assignments exclude the publisher.
 func (ix *Indexer) allow(publisher peer.ID) error {
 	if !ix.policy.Load().allowed(publisher) || ix.cfg.AssignedOnly && !ix.isAssigned(publisher) {
 		return message.ErrNotAllowed

@@ -15,20 +15,20 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// reindexRetry is the pause after a reindex that ingest did not take.
+// reindexRetry is the delay before retrying a reindex that ingest rejected.
 const reindexRetry = time.Minute
 
-// look is one look at all publishers, and what it finds to be done.
+// look holds the state of one pass of review over all publishers.
 type look struct {
 	now     time.Time
-	frozen  bool             // the node takes no content
-	running map[peer.ID]bool // are being indexed again
-	asking  int              // polls under way
+	frozen  bool             // the indexer is frozen
+	running map[peer.ID]bool // publishers that ingest is syncing
+	asking  int              // number of polls in progress
 	remove  []peer.ID
-	next    time.Time // when to look again
+	next    time.Time // when the next pass is due
 }
 
-// review does what is due and says when to look again.
+// review performs the polls, phase changes and removals that are due, and returns the time of the next pass.
 func (b *publisherBook) review(ctx context.Context, now time.Time) time.Time {
 	b.meet(now)
 	l := look{now: now, frozen: b.store.Frozen(), running: make(map[peer.ID]bool), next: now.Add(lookMax)}
@@ -64,13 +64,14 @@ func (b *publisherBook) review(ctx context.Context, now time.Time) time.Time {
 	b.mu.Unlock()
 	b.remove(ctx, l.remove, now)
 	if len(l.remove) > 0 {
-		return now // there may be more
+		return now // more removals may be due
 	}
 	return l.next
 }
 
-// decide says what is to be done about one publisher now: pollAsk at addrs, pollReindex, or nothing.
-// endless: ingest still tries to reach a silent publisher, and has to stop, as polling does that.
+// decide applies any due phase change to one publisher, and returns the due action. The caller executes pollAsk, at
+// addrs, and pollReindex. endless is true if ingest keeps retrying an unresponsive publisher and should be stopped,
+// because polling takes over.
 func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []string, endless bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -85,7 +86,8 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 	}
 	c := b.cfg.of(e.st)
 	action, when := nextPoll(e.st, c, l.now)
-	// A frozen node could not take the content again.
+	// Poll instead of hiding or removing the publisher while most publishers are unreachable. Also postpone a removal
+	// while the indexer is frozen, because it could not ingest the content again.
 	if (action == pollDeactivate || action == pollRemove) && b.well.IsZero() || action == pollRemove && (l.frozen || len(l.remove) >= removalsAtOnce) {
 		action, when = askAt(e.st.Tried.Add(c.Retry), l.now)
 	}
@@ -120,7 +122,8 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 	return action, slices.Concat(e.st.Addrs, e.announcedAddrs), endless
 }
 
-// ask polls one publisher. If ingest does not take the poll, as no address is known, that is no silence.
+// ask polls one publisher. If the poll cannot be started, for example because no address is known, it is postponed and
+// not recorded as the publisher's failure.
 func (b *publisherBook) ask(id peer.ID, addrs []string, now time.Time) {
 	err := b.poll(peer.AddrInfo{ID: id, Addrs: httpath.Parse(addrs)})
 	if err == nil {
@@ -134,8 +137,8 @@ func (b *publisherBook) ask(id peer.ID, addrs []string, now time.Time) {
 	e.asked, e.notBefore = time.Time{}, now.Add(b.cfg.of(e.st).Retry)
 }
 
-// reindex has a returned publisher indexed again. If the indexer restarts before that is done, it asks
-// ingest again.
+// reindex starts a resync of a removed publisher that has returned. If the indexer restarts before the resync finishes,
+// it is requested again.
 func (b *publisherBook) reindex(id peer.ID, now time.Time) {
 	err := b.syncs.Sync(id, ingest.SyncOptions{Resync: true})
 	b.mu.Lock()
@@ -145,14 +148,14 @@ func (b *publisherBook) reindex(id peer.ID, now time.Time) {
 	if err == nil {
 		b.reindexFailures.End()
 	}
-	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // whose address is stored in a moment
+	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // its address is about to be stored
 		e.notBefore = now.Add(reindexRetry)
 		level := b.reindexFailures.Fail(slog.LevelWarn)
 		b.log.Log(context.Background(), level, "reindex of a returned publisher not begun; will be tried again", "publisher", id, "err", err)
 	}
 }
 
-// remove removes what publishers that are silent for too long have published.
+// remove removes the content of the given publishers, which have been unresponsive for too long.
 func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	if len(ids) == 0 {
 		return
@@ -164,7 +167,7 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 	}
 	for _, id := range ids {
 		gone := func(p peer.ID) bool { return p == id || b.state(p).Phase == store.PhaseRemoved }
-		var candidates []peer.ID // also of publishers removed before, for which this one published
+		var candidates []peer.ID // includes providers of publishers removed earlier, which this one may have shared
 		for p, providers := range byPublisher {
 			if gone(p) {
 				candidates = append(candidates, providers...)
@@ -181,7 +184,7 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 	b.removeFailures.End()
 }
 
-// servedOnlyBy returns those of some providers for which only publishers that are gone have published.
+// servedOnlyBy returns the candidate providers for which only gone publishers have published.
 func servedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, gone func(peer.ID) bool) (providers []peer.ID, err error) {
 	for _, p := range candidates {
 		only, err := st.ServedOnlyBy(ctx, p, gone)
@@ -195,9 +198,8 @@ func servedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, go
 	return providers, nil
 }
 
-// removeOne removes one publisher, unless it is heard from meanwhile. One batch of the store
-// removes its providers and notes that it is removed. So each publisher is removed once, whenever
-// the indexer is killed.
+// removeOne removes one publisher, unless it has responded in the meantime. A single store batch removes its providers
+// and marks it as removed, so the removal happens exactly once even if the indexer crashes.
 func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []peer.ID, gone func(peer.ID) bool, now time.Time) error {
 	providers, err := servedOnlyBy(ctx, b.store, candidates, gone)
 	if err != nil {
@@ -223,7 +225,7 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 	returned := e.st.Silent == 0
 	contact := e.st.Contact
 	e.st, e.reindexed, e.failures = resumed(st, now), false, 0
-	if returned { // while it was being removed
+	if returned { // it responded during the removal
 		e.st.Phase, e.st.Contact, e.st.Silent, b.changed[id] = store.PhaseReturning, contact, 0, true
 	}
 	b.showFailing(id, e)
@@ -235,8 +237,8 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 	return b.revisitLeaning()
 }
 
-// revisitLeaning wakes the publishers of which ads are to be looked at again:
-// those whose ads stood as those of one removed, or were skipped.
+// revisitLeaning starts a sync of each publisher that has ads to reprocess. These ads were skipped, or relied on the
+// same ad in the chain of a publisher that has been removed.
 func (b *publisherBook) revisitLeaning() error {
 	ids, err := b.store.Revisits()
 	for _, id := range ids {

@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	// pollsAtOnce bounds the polls under way. A poll without an outcome counts as over after
-	// pollPatience, since the publisher is being synced, and is repeated after twice that time.
+	// pollsAtOnce limits the concurrent polls. A poll that has no result after pollPatience is assumed to have turned
+	// into a sync and no longer occupies a slot. It is repeated after twice that time.
 	pollsAtOnce  = 32
 	pollPatience = 2 * time.Minute
-	// After failuresOfSilent failures in a row the indexer ends the sync of a silent publisher.
-	// Ingest would try again every few minutes, polling does so every PollConfig.Retry.
+	// failuresOfSilent is the number of consecutive failures after which the sync of an unresponsive publisher is
+	// stopped. Ingest would retry every few minutes, whereas polling retries only every PollConfig.Retry.
 	failuresOfSilent = 4
-	// retryAnnounceFor is how long after an announce ingest keeps retrying a silent publisher nevertheless.
+	// retryAnnounceFor is how long after an announce ingest keeps retrying, regardless of failuresOfSilent.
 	retryAnnounceFor = time.Hour
-	// lookMin and lookMax bound the time between two looks at all publishers.
+	// lookMin and lookMax are the minimum and maximum interval between passes over all publishers.
 	lookMin, lookMax = time.Second, time.Minute
-	// removalsAtOnce bounds the removals of one look.
+	// removalsAtOnce limits the removals in one pass.
 	removalsAtOnce = 256
 )
 
-// syncs is what the book of publishers asks of an ingest.Ingester.
+// syncs is the part of ingest.Ingester that publisherBook uses.
 type syncs interface {
 	Notify(info peer.AddrInfo, head cid.Cid) error
 	Sync(publisher peer.ID, o ingest.SyncOptions) error
@@ -43,12 +43,16 @@ type syncs interface {
 	Forget(publisher peer.ID)
 }
 
-// publisherBook knows of each publisher whether it is heard from, polls the
-// silent ones, and removes those that are silent for too long.
+// publisherBook tracks the liveness of publishers. It polls those that have stopped announcing, and hides and
+// eventually removes the content of those that stay unresponsive.
 //
-// What it knows is in memory, and on disk as the store's publisher states. Only
-// its loop removes and changes phases, but for reached, which brings
-// publishers back. mu is never held while the store or ingest is asked.
+// An unresponsive publisher goes from the active phase to inactive (hidden from lookups), and then to removed. If it
+// responds again, an inactive publisher becomes active immediately, and a removed one is in the returning phase until
+// its chain has been reindexed. No publisher is hidden or removed while fewer than half of the recently tried
+// publishers are reachable, because the fault is then probably in the indexer's own network.
+//
+// The state is kept in memory and saved as the store's publisher states. Only the run loop removes publishers and
+// changes their phases, except that reached revives them. mu is never held during a call to the store or to ingest.
 type publisherBook struct {
 	store   *store.Store
 	syncs   syncs
@@ -57,7 +61,7 @@ type publisherBook struct {
 	log     *slog.Logger
 	metrics *pollMetrics
 	now     func() time.Time
-	wake    chan struct{} // capacity 1: look again
+	wake    chan struct{} // capacity 1; triggers another pass
 
 	inactive atomic.Pointer[map[peer.ID]bool] // never nil once opened
 	// failing is the set of publishers that did not respond to the last attempt. Lookups read it without mu.
@@ -65,27 +69,27 @@ type publisherBook struct {
 
 	mu      sync.Mutex
 	entries map[peer.ID]*publisherEntry
-	changed map[peer.ID]bool // to be saved
-	well    time.Time        // since when half are reached, so that silence counts; zero: they are not
+	changed map[peer.ID]bool // entries that need to be saved
+	well    time.Time        // since when at least half of the tried publishers have been reachable; otherwise zero
 
 	// These are safe for concurrent use.
 	loadFailures, saveFailures, removeFailures, reindexFailures wait.Streak
 }
 
-// publisherEntry is what is known of one publisher.
+// publisherEntry is the in-memory state of one publisher.
 type publisherEntry struct {
 	st        store.PublisherState
-	failures  int       // in a row
-	asked     time.Time // when a poll without an outcome began
-	notBefore time.Time // nothing is begun
-	reindexed bool      // a reindex was asked for
+	failures  int       // consecutive failed attempts
+	asked     time.Time // start of the poll in progress; zero if there is none
+	notBefore time.Time // no action is started before this time
+	reindexed bool      // a reindex has been requested
 
 	// announcedAddrs and announcedAt describe the last announce since the publisher was last reached.
 	announcedAddrs []string
 	announcedAt    time.Time
 }
 
-// openBook reads what is on disk. The caller sets syncs. now is time.Now, but for tests.
+// openBook loads the publisher states from the store. The caller must set syncs. now is time.Now, except in tests.
 func openBook(st *store.Store, allow func(peer.ID) error, cfg PollConfig, log *slog.Logger, reg prometheus.Registerer, now func() time.Time) (*publisherBook, error) {
 	b := &publisherBook{
 		store: st, allow: allow, cfg: cfg.withDefaults(), log: log, now: now,
@@ -123,8 +127,8 @@ func (b *publisherBook) load() error {
 	return nil
 }
 
-// entry returns what is known of a publisher, and makes an entry for an
-// unknown one, which counts as heard from now. The caller holds mu.
+// entry returns a publisher's entry. For an unknown publisher, it creates one with now as the last contact. The caller
+// holds mu.
 func (b *publisherBook) entry(id peer.ID, now time.Time) *publisherEntry {
 	e := b.entries[id]
 	if e == nil {
@@ -134,9 +138,8 @@ func (b *publisherBook) entry(id peer.ID, now time.Time) *publisherEntry {
 	return e
 }
 
-// reached takes note that the head of a publisher was fetched, or tried in
-// vain. A failure says nothing of an unknown publisher: an attacker can
-// announce any.
+// reached records the result of fetching a publisher's head. Failures of unknown publishers are ignored, because an
+// attacker can announce any peer ID.
 func (b *publisherBook) reached(id peer.ID, err error) {
 	if errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFailed) {
 		return // not the publisher's fault
@@ -156,7 +159,7 @@ func (b *publisherBook) reached(id peer.ID, err error) {
 	wait.Wake(b.wake)
 }
 
-// heard notes a contact. The caller holds mu.
+// heard records a successful contact, and revives an inactive or removed publisher. The caller holds mu.
 func (b *publisherBook) heard(id peer.ID, e *publisherEntry, now time.Time) {
 	e.asked, e.failures = time.Time{}, 0
 	e.announcedAddrs = nil
@@ -175,8 +178,8 @@ func (b *publisherBook) heard(id peer.ID, e *publisherEntry, now time.Time) {
 	}
 }
 
-// lately counts the publishers that were tried lately, and those of them that were reached when
-// they were tried last. A publisher that is new counts as reached. The caller holds mu.
+// lately counts the publishers that were tried recently, and those among them whose last attempt succeeded. A new
+// publisher is counted as reached. The caller holds mu.
 func (b *publisherBook) lately(now time.Time) (tried, reached int) {
 	since := now.Add(-b.cfg.recent())
 	for _, e := range b.entries {
@@ -191,7 +194,7 @@ func (b *publisherBook) lately(now time.Time) (tried, reached int) {
 	return tried, reached
 }
 
-// judge finds out whether silence counts. The caller holds mu.
+// judge updates b.well, which determines whether failures are held against publishers. The caller holds mu.
 func (b *publisherBook) judge(now time.Time) {
 	switch ok := silenceCounts(b.lately(now)); {
 	case !ok && !b.well.IsZero():
@@ -202,7 +205,7 @@ func (b *publisherBook) judge(now time.Time) {
 	}
 }
 
-// showPhases makes the set that lookups ask, and the metric. The caller holds mu.
+// showPhases updates the set of inactive publishers that lookups read, and the phase metric. The caller holds mu.
 func (b *publisherBook) showPhases() {
 	inactive, phases := make(map[peer.ID]bool), make(map[store.Phase]int)
 	for id, e := range b.entries {
@@ -214,7 +217,8 @@ func (b *publisherBook) showPhases() {
 	b.metrics.show(phases)
 }
 
-// showFailing updates b.failing after the time of a publisher's last contact or failure has changed. The caller holds mu.
+// showFailing updates b.failing after the time of a publisher's last contact or failure has changed. The caller holds
+// mu.
 func (b *publisherBook) showFailing(id peer.ID, e *publisherEntry) {
 	if unanswered(e.st) {
 		b.failing.Store(id, true)
@@ -229,10 +233,10 @@ func (b *publisherBook) isFailing(publisher peer.ID) bool {
 	return failing
 }
 
-// isInactive says whether what a publisher published is hidden.
+// isInactive reports whether a publisher is inactive, which hides its content from lookups.
 func (b *publisherBook) isInactive(publisher peer.ID) bool { return (*b.inactive.Load())[publisher] }
 
-// state is that of a publisher. An unknown one is active, and no try has failed.
+// state returns a publisher's state. For an unknown publisher it returns the zero value: active, with no failures.
 func (b *publisherBook) state(publisher peer.ID) (st store.PublisherState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -242,8 +246,8 @@ func (b *publisherBook) state(publisher peer.ID) (st store.PublisherState) {
 	return st
 }
 
-// isReachable reports whether a publisher is active and responded to the last attempt. Otherwise its
-// announces are followed even if they contain nothing new, because they may mean that it is back.
+// isReachable reports whether a publisher is active and responded to the last attempt. If not, its announces are
+// processed even if they contain nothing new, because they may mean that it is back.
 func (b *publisherBook) isReachable(publisher peer.ID) bool {
 	st := b.state(publisher)
 	return st.Phase == store.PhaseActive && !unanswered(st)
@@ -272,7 +276,7 @@ func (b *publisherBook) isGone(publisher peer.ID) bool {
 	return phase == store.PhaseRemoved || phase == store.PhaseReturning
 }
 
-// assigned ends a publisher's silence: the indexer did not poll it before the assignment.
+// assigned resets a newly assigned publisher's time without contact, because the indexer was not polling it before.
 func (b *publisherBook) assigned(id peer.ID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -282,8 +286,8 @@ func (b *publisherBook) assigned(id peer.ID) {
 	wait.Wake(b.wake)
 }
 
-// forget ends a publisher's sync, poll and reindex. The reindex begins again once the policy
-// and the assigner let the indexer follow the publisher.
+// forget cancels a publisher's sync, poll and reindex. The reindex restarts once the policy and the assignments allow
+// the publisher again.
 func (b *publisherBook) forget(id peer.ID) {
 	b.mu.Lock()
 	if e := b.entries[id]; e != nil {
@@ -293,7 +297,7 @@ func (b *publisherBook) forget(id peer.ID) {
 	b.syncs.Forget(id)
 }
 
-// poll has the head of a publisher fetched. Its outcome comes to reached.
+// poll tells ingest to fetch a publisher's head. Ingest reports the result by calling reached.
 func (b *publisherBook) poll(info peer.AddrInfo) error {
 	if len(info.Addrs) == 0 && len(b.store.PublisherAddrs(info.ID)) == 0 {
 		return ingest.ErrUnknownPublisher
@@ -301,15 +305,15 @@ func (b *publisherBook) poll(info peer.AddrInfo) error {
 	return b.syncs.Notify(info, cid.Undef)
 }
 
-// sync has a publisher synced if an address is known.
+// sync starts a sync of a publisher if an address is known.
 func (b *publisherBook) sync(info peer.AddrInfo) {
 	if err := b.poll(info); err != nil {
 		b.log.Debug("sync not started; the next announce starts it", "publisher", info.ID, "err", err)
 	}
 }
 
-// setPolling changes how one publisher is polled. It is on disk when it
-// returns nil; known is false if there is no such publisher.
+// setPolling sets one publisher's poll and retry intervals. The change is durable if err is nil. known is false if
+// there is no such publisher.
 func (b *publisherBook) setPolling(id peer.ID, interval, retry time.Duration) (known bool, err error) {
 	b.meet(b.now())
 	b.mu.Lock()
@@ -322,7 +326,7 @@ func (b *publisherBook) setPolling(id peer.ID, interval, retry time.Duration) (k
 		return false, nil
 	}
 	_, err = b.store.UpdatePublisherState(id, func(st *store.PublisherState) {
-		st.PollInterval, st.PollRetry = interval, retry // the loop alone writes the rest
+		st.PollInterval, st.PollRetry = interval, retry // only the run loop writes the other fields
 	})
 	if err == nil {
 		err = b.store.Sync()
@@ -331,7 +335,7 @@ func (b *publisherBook) setPolling(id peer.ID, interval, retry time.Duration) (k
 	return true, err
 }
 
-// snapshot is the state of all publishers the node knows.
+// snapshot returns the states of all known publishers.
 func (b *publisherBook) snapshot() map[peer.ID]store.PublisherState {
 	b.meet(b.now())
 	b.mu.Lock()
@@ -343,7 +347,7 @@ func (b *publisherBook) snapshot() map[peer.ID]store.PublisherState {
 	return all
 }
 
-// meet makes entries of publishers that are new in the store.
+// meet creates entries for the publishers that are new in the store.
 func (b *publisherBook) meet(now time.Time) {
 	publishers := b.store.Publishers()
 	b.mu.Lock()
@@ -353,14 +357,14 @@ func (b *publisherBook) meet(now time.Time) {
 	}
 }
 
-// run looks after the publishers until ctx ends, and saves what it knows.
+// run reviews the publishers and saves their states until ctx is canceled.
 func (b *publisherBook) run(ctx context.Context) error {
 	recovered := b.store.Recovered()
 	for {
 		next := b.review(ctx, b.now())
 		b.save()
 		rest := min(max(next.Sub(b.now()), lookMin), lookMax)
-		// Two looks are never closer than lookMin, however often it is woken.
+		// Passes are at least lookMin apart, however often wake is signalled.
 		if !wait.For(ctx, lookMin) || !wait.Or(ctx, rest-lookMin, b.wake) {
 			b.save()
 			return nil
@@ -368,7 +372,7 @@ func (b *publisherBook) run(ctx context.Context) error {
 		select {
 		case <-recovered:
 			again := b.store.Recovered()
-			err := b.load() // what was not durable is lost
+			err := b.load() // the recovery discarded changes that were not durable
 			level := b.loadFailures.Level(err, slog.LevelError)
 			if err != nil {
 				b.log.Log(ctx, level, "publishers are not read after a recovery; will be tried again", "err", err)
@@ -380,8 +384,9 @@ func (b *publisherBook) run(ctx context.Context) error {
 	}
 }
 
-// every calls f until ctx ends, pausing for at least the given time between calls. The pause grows to twenty times the duration of
-// the last call, which bounds the share of CPU that f uses, but only up to lookMax, so that one stall does not suspend f for hours.
+// every calls f until ctx ends, pausing for at least the given time between calls. The pause grows to twenty times the
+// duration of the last call, which bounds the share of CPU that f uses, but only up to lookMax, so that one stall does
+// not suspend f for hours.
 func every(ctx context.Context, least time.Duration, f func()) error {
 	for {
 		start := time.Now()
@@ -392,7 +397,7 @@ func every(ctx context.Context, least time.Duration, f func()) error {
 	}
 }
 
-// save writes what has changed. Only the loop calls it.
+// save writes the changed entries to the store. Only the run loop calls it.
 func (b *publisherBook) save() {
 	b.mu.Lock()
 	changed := b.changed

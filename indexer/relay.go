@@ -13,11 +13,11 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// relayStore is the relayed part of the store as a relay.Store. The policy does not apply
-// to it, as storetheindex has one.
+// relayStore implements relay.Store with the store's relayed records. The indexer's policy does not apply to them,
+// because storetheindex has its own.
 type relayStore struct{ ix *Indexer }
 
-// Find leaves out what the denylist denies.
+// Find returns the values for mh, except for those that the denylist blocks.
 func (r relayStore) Find(ctx context.Context, mh multihash.Multihash) (values []relay.Value, err error) {
 	for p, err := range r.ix.cfg.Denylist.Finder(localFinder{ix: r.ix, forRelay: true}, false).Find(ctx, mh) {
 		if _, denied := errors.AsType[*find.DeniedError](err); denied {
@@ -47,7 +47,7 @@ func (r relayStore) Remove(ctx context.Context, provider peer.ID, contextID []by
 	return r.durable(ctx, seq, err)
 }
 
-// durable waits for a commit, unless it failed.
+// durable waits until the commit seq is durable. If err is not nil, it returns err immediately.
 func (r relayStore) durable(ctx context.Context, seq store.Seq, err error) error {
 	if err != nil {
 		return err
