@@ -59,7 +59,7 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, false) })
 	status := adstatus.NewPool(func() (all []adstatus.Indexer) {
 		for _, s := range a.pool.Members(time.Now()) {
-			all = append(all, adstatus.Indexer{Find: s.Find, Ingest: s.Ingest})
+			all = append(all, adstatus.Indexer{Find: s.Find, Ingest: s.Ingest, Joining: s.New})
 		}
 		return all
 	}, a.http)

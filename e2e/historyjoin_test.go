@@ -54,7 +54,7 @@ func (w *world) joinWithContent(name string, known *worldPublisher, origin strin
 	w.addMember(name, ix).frozen = origin == "frozen"
 	said := w.operator(append([]string{"add"}, strings.Fields(poolLine(ix))...)...)
 	w.calm = time.Now()
-	// The pool's promises cover the content that an indexer brings along only once all frontends know the indexer.
+	w.joinedWithContent = w.calm
 	within(w.trial, patience, "all frontends find the content of "+name, func() error {
 		for _, frontend := range w.informedFrontends() {
 			r := own.records[1]

@@ -13,6 +13,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
+// introducedWithin is how soon all frontends know a new indexer.
+const introducedWithin = 4 * time.Second
+
 // A report is a statement of a frontend or an assigner that an advertisement is indexed. An indexer's own status is not a report.
 type report struct {
 	ad    cid.Cid
@@ -55,8 +58,12 @@ func (w *world) noteReports() {
 			queries = append(queries, func() []report { return providerReports(ctx, name, base, "/"+p.id.String()) })
 		}
 	}
-	for name, f := range w.frontends {
-		query("frontend "+name, f.url(), true)
+	// A frontend may report the content that an indexer brings along before the other frontends know that indexer
+	// (doc/engineers/decisions/README.md). An assigner may not.
+	if time.Since(w.joinedWithContent) > introducedWithin {
+		for name, f := range w.frontends {
+			query("frontend "+name, f.url(), true)
+		}
 	}
 	for _, a := range w.assignersUp() {
 		query("the "+a.name, a.announce, false)

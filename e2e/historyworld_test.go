@@ -33,24 +33,25 @@ const slowToSettle = 5 * time.Second
 // Its steps are those of operators, providers and machines.
 type world struct {
 	*trial
-	shape      shape
-	dir        string
-	file       string              // the pool file
-	assigners  []*worldAssigner    // the primary, then the standby if there is one
-	preferred  *worldAssigner      // the assigner that the operator uses while it is up; nil for the active one
-	previous   map[cid.Cid]cid.Cid // each advertisement's predecessor, on all branches
-	secret     string
-	members    map[string]*worldIndexer
-	frontends  map[string]*worldFrontend
-	publishers map[string]*worldPublisher
-	records    []*record
-	sharer     *sharer
-	calm       time.Time // since when all that runs has been left alone
-	emptied    time.Time // when an indexer last came back with an empty disk
-	diskLost   bool      // with what no publisher has any more
-	rolledBack bool      // an indexer was restored from a snapshot, and lacks what came later
-	plain      bool      // there is or was a member that cannot tell as much as ours
-	added      int       // indexers that the operator added because none could take content
+	shape             shape
+	dir               string
+	file              string              // the pool file
+	assigners         []*worldAssigner    // the primary, then the standby if there is one
+	preferred         *worldAssigner      // the assigner that the operator uses while it is up; nil for the active one
+	previous          map[cid.Cid]cid.Cid // each advertisement's predecessor, on all branches
+	secret            string
+	members           map[string]*worldIndexer
+	frontends         map[string]*worldFrontend
+	publishers        map[string]*worldPublisher
+	records           []*record
+	sharer            *sharer
+	calm              time.Time // since when all that runs has been left alone
+	joinedWithContent time.Time // when an indexer with content was last added
+	emptied           time.Time // when an indexer last came back with an empty disk
+	diskLost          bool      // with what no publisher has any more
+	rolledBack        bool      // an indexer was restored from a snapshot, and lacks what came later
+	plain             bool      // there is or was a member that cannot tell as much as ours
+	added             int       // indexers that the operator added because none could take content
 
 	intents map[intent]string // what accepted commands have asked for
 	// unreplicatedIntents is true if a command was accepted while no indexer ran, so that only an assigner may know of it.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -329,4 +330,32 @@ func TestUnassignedContentKeepsAnIndexerInThePool(t *testing.T) {
 	}
 	commandOK(t, "store", "remove-provider", c.id.String(), "--admin", old.Admin)
 	s.retire(old)
+}
+
+// TestTheAssignerReportsJoinedContentOnlyWhenFrontendsFindIt adds an indexer with content to a running pool. The
+// assigner knows the indexer before the frontend does.
+func TestTheAssignerReportsJoinedContentOnlyWhenFrontendsFindIt(t *testing.T) {
+	t.Parallel()
+	s := newJoinStory(t)
+	s.startIndexer("first", "--assigned-only")
+	s.start()
+	s.awaitStatus(s.frontend, http.StatusNotFound, "brought")
+
+	c := goneChain(t, "gone")
+	record := s.publish(c, "brought")
+	importRecords(t, filepath.Join(s.dir, "second"), s.secret, c, c.head, record)
+	second := s.startIndexer("second", "--assigned-only")
+	s.mustSucceed(append([]string{"add"}, strings.Fields(poolLine(second))...)...)
+
+	eventually(t, "the assigner reports the advertisement", func() error {
+		reports := statusReports(t.Context(), "the assigner", s.announce, []cid.Cid{c.head})
+		reports = append(reports, providerReports(t.Context(), "the assigner", s.announce, "/"+c.id.String())...)
+		if !slices.ContainsFunc(reports, func(r report) bool { return r.ad == c.head }) {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+	if a := mustGet(t, s.frontend+"/multihash/"+record.mhs[0].B58String(), asJSON); a.status != http.StatusOK {
+		t.Errorf("a lookup of reported content returned %d, want 200", a.status)
+	}
 }

@@ -14,12 +14,25 @@ func confirm(merged Ad, answers []Ad) Ad {
 	merged.Recent = nil
 	merged.Complete = confirmed(answers, func(a Ad) bool { return a.Complete })
 	if merged.Indexed && !confirmed(answers, func(a Ad) bool { return a.Indexed }) {
-		return Ad{
-			Ad: merged.Ad, State: Pending, Verdict: string(Pending), Replicating: true, Time: merged.Time, Stages: merged.Stages,
-			Reason: "waiting for the other replicas",
-		}
+		merged = withheld(merged, "waiting for the other replicas")
+		merged.Replicating = true
 	}
 	return merged
+}
+
+// withheld returns the pending status of an advertisement that an indexer has, but that the pool must not report yet.
+func withheld(a Ad, reason string) Ad {
+	return Ad{Ad: a.Ad, State: Pending, Verdict: string(Pending), Time: a.Time, Stages: a.Stages, Reason: reason}
+}
+
+// withholdAll changes the statuses from a joining indexer so that none is Indexed or Complete.
+func withholdAll(statuses []Ad) {
+	for i := range statuses {
+		if statuses[i].Indexed {
+			statuses[i] = withheld(statuses[i], "waiting for the frontends to learn of a new indexer")
+		}
+		statuses[i].Complete = false
+	}
 }
 
 // confirmed reports whether enough answers satisfy the predicate has for the pool as a whole to report that property.

@@ -43,7 +43,13 @@ type Indexer struct {
 	Find string // base URL of its find API
 	// Ingest is the base URL of its ingest API, where storetheindex serves the status. It is empty if unknown.
 	Ingest string
+	// Joining is true while some frontends may not know the indexer yet. They would answer "not found" for content
+	// that only this indexer has, so the pool does not report that content as indexed.
+	Joining bool
 }
+
+// errJoining makes an answer partial instead of reporting the progress of a joining indexer.
+var errJoining = errors.New("the indexer is joining the pool")
 
 // Pool is a Source that queries every indexer of a pool and merges their responses.
 type Pool struct {
@@ -75,7 +81,13 @@ func NewClient(url string, client *http.Client) *Pool {
 // Ads returns the status of advertisements in the pool. With one replica, an advertisement is indexed as soon as any
 // indexer has it. With more, it stays pending until the crash of an indexer can no longer turn it into "not found".
 func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
-	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) { return p.adsAt(ctx, ix, ads) })
+	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) {
+		statuses, err := p.adsAt(ctx, ix, ads)
+		if ix.Joining {
+			withholdAll(statuses)
+		}
+		return statuses, err
+	})
 	out := make([]Ad, len(ads))
 	for n, ad := range ads {
 		var of []Ad
@@ -188,7 +200,13 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 
 // Provider returns the merged response to GET /providers/{id}, or nil if no indexer knows the provider.
 func (p *Pool) Provider(ctx context.Context, id peer.ID) (json.RawMessage, error) {
-	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) (*find.ProviderInfo, error) { return p.provider(ctx, ix, id) })
+	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) (*find.ProviderInfo, error) {
+		info, err := p.provider(ctx, ix, id)
+		if ix.Joining && info != nil {
+			return nil, errJoining
+		}
+		return info, err
+	})
 	answers = slices.DeleteFunc(answers, func(info *find.ProviderInfo) bool { return info == nil })
 	if len(answers) == 0 {
 		return nil, partial

@@ -16,10 +16,19 @@ const introduction = 4 * time.Second
 func (p *Pool) untilIntroduced(n *Member, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.introductionLeft(n, now)
+}
+
+// introductionLeft returns for how long frontends may still be unaware of a member. The caller must hold mu.
+func (p *Pool) introductionLeft(n *Member, now time.Time) time.Duration {
+	left := introduction - now.Sub(n.since)
+	if left <= 0 {
+		return 0
+	}
 	// A member is new if it has joined the running pool, or if it was added while no assigner ran.
 	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.Admin }
 	if n.since.After(p.firstPlanned) || p.hint != nil && !slices.ContainsFunc(p.hint.Members, isMapped) {
-		return max(introduction-now.Sub(n.since), 0)
+		return left
 	}
 	return 0
 }

@@ -22,6 +22,7 @@ type Seen struct {
 	Hinted   bool // Facts are from a pool map
 	Joins    bool // it has never been polled successfully, and may still be starting
 	Awaited  bool // the pool is waiting for its first facts, and does not assume that it is a restarting indexer
+	New      bool // frontends may not know the member yet
 	Resting  bool // it is frozen for a restart, and keeps its publishers
 	LostDisk bool // it is a placeholder for an indexer that is gone, whose content others have yet to fetch
 	// Missing is true if it is currently unavailable: down, restarting or in a crash loop.
@@ -111,6 +112,7 @@ func (p *Pool) see(n *Member, now time.Time) Seen {
 		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.looked,
 		Steps: len(n.underway), Leaving: n.leaving, Expected: p.expected(n, now), Moved: n.moved,
 	}
+	s.New = p.introductionLeft(n, now) > 0
 	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
