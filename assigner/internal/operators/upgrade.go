@@ -43,11 +43,13 @@ const (
 func (s UpgradeSettings) mostDown(n int) (int, error) {
 	number, share := strings.CutSuffix(s.MaxDown, "%")
 	most, err := strconv.Atoi(number)
-	if err == nil && share && most <= 100 {
+	valid := err == nil && (!share || most <= 100)
+	if share {
 		most = n * most / 100
 	}
-	if err != nil || most < 1 || share && most > n {
-		return 0, fmt.Errorf("%w: max-down=%q of %d indexers: want a number from 1 on, or a share such as 25%% that is at least one of them", admin.ErrBadRequest, s.MaxDown, n)
+	if !valid || most < 1 {
+		return 0, fmt.Errorf("%w: max-down=%q of %d indexers: want a positive number, or a percentage up to 100%% that is at least one indexer",
+			admin.ErrBadRequest, s.MaxDown, n)
 	}
 	return most, nil
 }

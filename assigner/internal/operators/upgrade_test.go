@@ -13,4 +13,7 @@ func TestHowManyMayBeDown(t *testing.T) {
 			t.Errorf("%q of 8: %d, %v; want %d", text, got, err, want)
 		}
 	}
+	if got, err := (UpgradeSettings{MaxDown: "150%"}).mostDown(200); err == nil {
+		t.Errorf("150%% of 200: got %d, want an error", got)
+	}
 }
