@@ -221,6 +221,11 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 		info.LastAdvertisement = progress.Mark.Ad
 		info.LastAdvertisementTime = progress.MarkTime
 		info.Lag = progress.Pending + int(p.LeftOut)
+		if floor := p.SkippedAbove; floor != nil && floor.Pos < progress.Mark.Pos {
+			// The checkpoint has passed advertisements whose content cannot be found yet.
+			info.LastAdvertisement = floor.Ad
+			info.Lag = max(info.Lag, 1)
+		}
 		info.Publisher = &peer.AddrInfo{ID: p.Publisher}
 		addrs := ix.store.PublisherAddrs(p.Publisher)
 		if len(addrs) == 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find"
 )
 
 // TestFreezeAndUnfreezeLive freezes a node over its admin API, starts it again,
@@ -86,5 +87,44 @@ func TestUnfreezeAtAFullQuotaIsRefused(t *testing.T) {
 	}
 	if s, err := client.Node(t.Context()); err != nil || !s.Frozen || s.QuotaBytes != 1 {
 		t.Errorf("node %+v, %v", s, err)
+	}
+}
+
+// TestLastAdvertisementWaitsForContentSkippedDuringAFreeze unfreezes an indexer while the publisher is unreachable.
+func TestLastAdvertisementWaitsForContentSkippedDuringAFreeze(t *testing.T) {
+	t.Parallel()
+	n, a := startNode(t, nil), newAuthor(t)
+	client, err := admin.NewClient(n.admin, http.DefaultClient, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	record := func() *find.ProviderInfo {
+		info, err := localFinder{ix: n.ix}.Provider(t.Context(), a.provider)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info
+	}
+	a.publish("stored", "metadata")
+	a.index(n)
+	if err := client.Freeze(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	a.publish("skipped", "metadata")
+	a.index(n)
+
+	a.away.Store(true)
+	if err := client.Unfreeze(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if info := record(); info.LastAdvertisement != a.ads[0] || info.Lag == 0 {
+		t.Errorf("got LastAdvertisement %s with lag %d, want %s with a lag", info.LastAdvertisement, info.Lag, a.ads[0])
+	}
+
+	a.away.Store(false)
+	a.index(n)
+	n.eventually("the head is reported", func() bool { return record().LastAdvertisement == a.head })
+	if found, _ := n.lookUpContext("skipped"); !found {
+		t.Error("the content of the reported advertisement is not found")
 	}
 }

@@ -301,9 +301,13 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		}
 		return err
 	})
-	var a rows.Assignment // read from the durable state, because other indexers rely on FrozenAt
+	// These are read from the durable state, because other indexers rely on FrozenAt and SkippedAbove.
+	var a rows.Assignment
+	var revisit rows.Revisit
 	err = errors.Join(err, s.Syncer.Read(func(r engine.Reader) (err error) {
-		a, _, err = engine.Get[rows.Assignment](r, p.Publisher)
+		if a, _, err = engine.Get[rows.Assignment](r, p.Publisher); err == nil {
+			revisit, _, err = engine.Get[rows.Revisit](r, p.Publisher)
+		}
 		return err
 	}))
 	s.View.RLock()
@@ -315,6 +319,10 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		p.FrozenAt, p.FrozenAtTime = a.Stop.Ad, a.Time
 	case s.Frozen.Load():
 		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, s.FrozenTime
+	case revisit.Skipped:
+		p.SkippedAbove = &revisit.Floor
+	case known.Revisit.Skipped: // the store has just been unfrozen
+		p.SkippedAbove = new(known.Revisit.Floor)
 	}
 	if a.Role != rows.RoleHolder { // for a holder, the new owner is responsible for the skipped content
 		p.LeftOut = known.LeftOut

@@ -90,6 +90,9 @@ type Provider struct {
 	LeftOut        uint64 // number of ads whose content was skipped because the store is frozen
 	LastError      string
 	LastErrorTime  time.Time
+	// SkippedAbove is not nil while the store accepts the publisher's content again, but has yet to fetch content that
+	// it skipped during a freeze or handoff. It is the progress just before the skipped ads.
+	SkippedAbove *rows.Stand
 }
 
 // MaxListed is the maximum length of each list in a Progress or a Provider. Further items are omitted.
