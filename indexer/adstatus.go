@@ -41,7 +41,7 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 			describe(&out[n], st)
 			mark, ok := marks[st.Publisher]
 			if !ok {
-				mark = s.ix.store.DurableProgress(st.Publisher).Mark.Pos
+				mark = s.completeUpTo(st.Publisher)
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
@@ -54,6 +54,22 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 		}
 	}
 	return out, nil
+}
+
+// completeUpTo returns the position up to which a publisher's advertisements are Complete.
+func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
+	if a, _ := s.ix.store.Assignment(publisher); s.ix.replicas() > 1 && justTakenOver(a) {
+		return 0
+	}
+	mark := s.ix.store.DurableProgress(publisher).Mark.Pos
+	revisit, _, err := s.ix.store.Revisit(publisher)
+	switch {
+	case err != nil:
+		return 0
+	case revisit.Skipped: // content that was skipped during a freeze is still missing
+		return min(mark, revisit.Floor.Pos)
+	}
+	return mark
 }
 
 // describe sets the state of an advertisement, in both storetheindex's fields and Signpost's.

@@ -48,6 +48,15 @@ func ageOf(stored time.Time) time.Duration {
 	return max(age, 0).Truncate(time.Millisecond)
 }
 
+// justTakenOver reports whether an owner has started in the middle of a chain so recently that the content before its
+// start may be on a single indexer, and in none of that indexer's coverage reports.
+func justTakenOver(a store.Assignment) bool {
+	if a.Role != store.RoleOwner || len(a.Ranges) == 0 {
+		return false
+	}
+	return a.Ranges[len(a.Ranges)-1].From.Defined() && ageOf(a.Time) < holdings.ReportedAfter
+}
+
 // withReplica adds the progress of this indexer's replica to a provider record, if the indexer owns the publisher in a
 // replicated pool.
 func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
@@ -59,7 +68,7 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info
 	}
-	info.Replica = &find.ReplicaProgress{Indexer: ix.id, Replicas: ix.replicas()}
+	info.Replica = &find.ReplicaProgress{Indexer: ix.id, Replicas: ix.replicas(), Partial: justTakenOver(st.Assignment)}
 	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
 		return info
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -44,4 +45,40 @@ func TestEarlierCheckpointsOfABusyPublisher(t *testing.T) {
 	}
 	report("new", 1)
 	check("after the publisher restarted its chain", 1)
+}
+
+// TestANewOwnerIsNoReplicaOfOlderContent hands a publisher off without its content. If the new owner counted as a
+// second replica, the pool would report content that only the previous owner has.
+func TestANewOwnerIsNoReplicaOfOlderContent(t *testing.T) {
+	t.Parallel()
+	nodes, a := inOnePool(t, 2), newAuthor(t)
+	from, to := nodes[0], nodes[1]
+	a.own(from)
+	a.publish("old", "metadata")
+	a.index(from)
+	m := admin.PoolMap{Version: 100, Replicas: 2}
+	for _, n := range nodes {
+		m.Members = append(m.Members, admin.MappedMember{ID: n.ix.id, Admin: n.admin, Find: n.find})
+	}
+	if err := to.roleClient().SetPoolMap(t.Context(), m); err != nil {
+		t.Fatal(err)
+	}
+	from.handOff(to, a.info.ID)
+	a.publish("new", "metadata")
+	a.index(to)
+
+	info, err := localFinder{ix: to.ix}.Provider(t.Context(), a.provider)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if info.Replica == nil || !info.Replica.Partial {
+		t.Errorf("got the replica %+v, want a partial one", info.Replica)
+	}
+	statuses, err := localStatus{to.ix}.Ads(t.Context(), []cid.Cid{a.head})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := statuses[0]; !got.Indexed || got.Complete {
+		t.Errorf("got the status %+v, want Indexed but not Complete", got)
+	}
 }

@@ -15,6 +15,9 @@ type ReplicaProgress struct {
 	Replicas int
 	// Checkpoints are the current checkpoint and some earlier ones, newest first.
 	Checkpoints []Checkpoint `json:",omitempty"`
+	// Partial is true if the indexer has just taken the chain over and lacks the content of its older advertisements.
+	// It does not count as a replica of its checkpoints.
+	Partial bool `json:",omitempty"`
 }
 
 // Checkpoint is an advertisement that an indexer has applied, together with all older ones.

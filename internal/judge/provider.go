@@ -81,7 +81,7 @@ func reached(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, laggin
 		case !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad }):
 			behind := len(own) == 0 || own[0].Height <= c.Height
 			lagging = lagging || behind && r.Lag > 0 && r.FrozenAtTime.IsZero()
-		case !slices.Contains(indexers, r.Replica.Indexer):
+		case !r.Replica.Partial && !slices.Contains(indexers, r.Replica.Indexer):
 			indexers = append(indexers, r.Replica.Indexer)
 		}
 	}

@@ -43,6 +43,10 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.LastAdvertisement, info.Replica.Checkpoints[0].Ad = adAt(1000), adAt(1000)
 		return info
 	}
+	partial := func(info *find.ProviderInfo) *find.ProviderInfo {
+		info.Replica.Partial = true
+		return info
+	}
 	for _, c := range []struct {
 		name    string
 		records []*find.ProviderInfo
@@ -57,6 +61,7 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"one answers at two addresses", []*find.ProviderInfo{record("a", 0, 1, 0), record("a", 0, 1, 0)}, 0},
 		{"the other is far behind", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15, 3, 60), record("b", 8, 1, 0)}, 3},
 		{"a new owner continues from a holder", []*find.ProviderInfo{record("a", 0, 9, 0), plain(record("b", 0, 8, 30))}, 8},
+		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
 	} {
 		for range 2 {
