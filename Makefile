@@ -11,8 +11,9 @@ HELIA   ?= 2026-12-20
 HELM    ?= v4.3.2
 VULN    ?= v1.1.4
 VULNDB  ?= latest
-# The commit that side-by-side compares with.
-OTHER   ?= 6e51c4a
+# A commit that side-by-side also measures, and its options, such as -size 40000.
+OTHER   ?=
+FLAGS   ?=
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= 50c7eec
 # What bench and bench-long measure of the store: KIND/SIZE[/MEMORY[/WRITERS]],
@@ -90,7 +91,7 @@ TEST = $(GO) test -p $$(expr 2 '*' $$(getconf _NPROCESSORS_ONLN)) -ldflags '-s -
 # take longest; and of these the ones that the race detector has nothing to say of: no
 # goroutines, or only those of other packages.
 UNITS   = $$($(GO) list ./... | grep -v '/e2e$$' | sort -r)
-NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|ingest/metadata|ingest/schema|internal/(branch|durable|filestamp|holdings|httpath|indexed|judge|look|rawio|text|userinput)|store/objects
+NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|e2e/internal/mix|e2e/sidebyside|ingest/metadata|ingest/schema|internal/(branch|durable|filestamp|holdings|httpath|indexed|judge|look|rawio|text|userinput)|store/objects
 # What race leaves to unit: those, and the packages with tests that have a short form or that
 # race skips (internal/race).
 LONG    = $$(grep -rlE 'testing\.Short\(\)|race\.(SkipSequential|Enabled)' --include='*_test.go' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)
@@ -166,12 +167,17 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	SIGNPOST_BENCH=1 $(GO) test -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|Popular|Beside|Snapshot)$$' -v ./e2e
 	@$(MAKE) side-by-side
 
-side-by-side: ## compare with storetheindex and with the commit OTHER, in alternating runs
-	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow, or name another with OTHER=COMMIT'; exit 1; }
+side-by-side: export CGO_ENABLED := 0
+side-by-side: ## compare with storetheindex on the production mix; FLAGS=-h lists the options
+	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost ./e2e/sidebyside
+	cd e2e/interop && $(GO) build -trimpath -ldflags '-s -w' -o ../../bin/bench/ github.com/ipni/storetheindex github.com/ipni/indexstar
+ifneq ($(OTHER),)
+	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow'; exit 1; }
 	rm -rf bin/other && mkdir -p bin/other && git archive $(OTHER) | tar -x -C bin/other
-	cd bin/other && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-other ./cmd/signpost
+	cd bin/other && $(GO) build -trimpath -ldflags '-s -w' -o ../bench/signpost-other ./cmd/signpost
 	rm -rf bin/other
-	SIGNPOST_BENCH=1 SIGNPOST_BENCH_OTHER=$(CURDIR)/bin/signpost-other $(GO) test -count 1 -timeout 1h -run '^TestBenchSideBySide$$' -v ./e2e
+endif
+	bin/bench/sidebyside -bin bin/bench $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
 
 rollback: ## take a pool back to the commit OLDER, as doc/manual/upgrade.md describes
 	@git cat-file -e '$(OLDER)^{commit}' || { echo 'this clone lacks commit $(OLDER): run git fetch --unshallow'; exit 1; }

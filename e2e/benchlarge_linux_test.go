@@ -41,7 +41,7 @@ func TestBenchLarge(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		untilIdle(t, ix.process)
-		targets = append(targets, sideTarget{name, false, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.cmd.Process.Pid})
+		targets = append(targets, sideTarget{name, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.cmd.Process.Pid})
 	}
 	runtime.GC()
 	release := holdInCache(t, filepath.Join(dir, targets[0].program), ix.dir)

@@ -1,0 +1,135 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Parameters of the benchmarks that measure several servers in turns.
+const (
+	sideRounds = 5
+	// sideAds is the number of chunks in a small index: 3.3 million multihashes.
+	sideAds = 200
+	// sideConns ask each target for sideSlice, sideSlices times.
+	sideConns  = 32
+	sideSlice  = 400 * time.Millisecond
+	sideSlices = 15
+)
+
+// Columns of the table.
+const (
+	sideThis      = "this"
+	sideOther     = "SIGNPOST_BENCH_OTHER"
+	sideReference = "storetheindex"
+	sideStatic    = "bare net/http handler"
+)
+
+// inTurns calls run so many times for each signpost, which is the binary under test meanwhile.
+func inTurns(t *testing.T, rounds int, run func(t *testing.T, program string)) {
+	for range rounds {
+		eachSignpost(func(program string) { t.Run(program, func(t *testing.T) { run(t, program) }) })
+	}
+}
+
+func eachSignpost(run func(program string)) {
+	run(sideThis)
+	if other := os.Getenv(sideOther); other != "" {
+		defer func(this string) { signpost = this }(signpost)
+		signpost = other
+		run(sideOther)
+	}
+}
+
+// sideTarget is a server that is asked.
+type sideTarget struct {
+	program string
+	load    load
+	pid     int
+}
+
+// sideAsk asks the targets in turns.
+func sideAsk(t *testing.T, targets []sideTarget, table *sideTable) {
+	for slice := range sideSlices + 1 {
+		for hits, kind := range []string{"misses", "hits"} {
+			for _, target := range targets {
+				l := target.load
+				l.conns, l.hits, l.seed = sideConns, float64(hits), fmt.Sprint(slice)
+				cpu := cpuOf(t, target.pid)
+				f, err := l.run(sideSlice)
+				if err != nil || f.undecided > 0 {
+					t.Fatalf("%s: %d answers were 503 or partial; %v", target.program, f.undecided, err)
+				}
+				if slice == 0 { // caches fill
+					continue
+				}
+				row, rate := kind+" at one indexer", float64(len(f.took))/f.elapsed.Seconds()
+				table.add(row+": a second", target.program, rate)
+				table.add(row+": us of its CPU each", target.program, perUnit(cpuOf(t, target.pid)-cpu, len(f.took)))
+			}
+		}
+	}
+}
+
+// startSideStatic starts a server that gives the answers of an indexer.
+func startSideStatic(t *testing.T, l load) sideTarget {
+	ask := func(key []byte) staticAnswer {
+		return asStatic(mustGet(t, "http://"+l.addr+"/cid/"+raw(key).String(), asJSON))
+	}
+	answers := staticAnswers{Hit: ask(l.stocks[0].mhs[0]), Miss: ask(multihashes("not held", 1)[0])}
+	if answers.Hit.Status != http.StatusOK || answers.Miss.Status != http.StatusNotFound {
+		t.Fatalf("the indexer answers %+v", answers)
+	}
+	addr, pid := startStatic(t, answers)
+	return sideTarget{sideStatic, load{addr: addr, stocks: l.stocks, miss: staticMiss}, pid}
+}
+
+// sideTable collects figures by what was measured and of which program.
+type sideTable struct {
+	rows, programs []string
+	figures        map[[2]string][]float64
+}
+
+func (s *sideTable) add(row, program string, figure float64) {
+	if s.figures == nil {
+		s.figures = make(map[[2]string][]float64)
+	}
+	if !slices.Contains(s.rows, row) {
+		s.rows = append(s.rows, row)
+	}
+	if !slices.Contains(s.programs, program) {
+		s.programs = append(s.programs, program)
+	}
+	s.figures[[2]string{row, program}] = append(s.figures[[2]string{row, program}], figure)
+}
+
+// String is the table in Markdown: medians, and the quartiles in brackets.
+func (s *sideTable) String() string {
+	short := func(v float64) string {
+		if v >= 100 {
+			return fmt.Sprintf("%.0f", v)
+		}
+		return fmt.Sprintf("%.3g", v)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "| median (quartiles) | %s |\n|---|%s\n", strings.Join(s.programs, " | "), strings.Repeat("---|", len(s.programs)))
+	for _, row := range s.rows {
+		fmt.Fprintf(&b, "| %s |", row)
+		for _, program := range s.programs {
+			switch v := slices.Sorted(slices.Values(s.figures[[2]string{row, program}])); len(v) {
+			case 0:
+				b.WriteString(" – |")
+			case 1:
+				fmt.Fprintf(&b, " %s |", short(v[0]))
+			default:
+				fmt.Fprintf(&b, " %s (%s to %s) |", short(v[len(v)/2]), short(v[len(v)/4]), short(v[len(v)-1-len(v)/4]))
+			}
+		}
+		b.WriteString("\n")
+	}
+	return b.String()
+}

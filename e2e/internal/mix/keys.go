@@ -1,0 +1,91 @@
+package mix
+
+import (
+	"encoding/binary"
+	"math"
+	"math/rand/v2"
+
+	"github.com/multiformats/go-multihash"
+)
+
+// Key identifies a multihash of a workload.
+type Key uint64
+
+// Each class of keys has its own range. Ordinary keys, which fill the slots, start at zero.
+const (
+	ownKeys     Key = 1 << 56 // plus the index of an advertisement
+	popularKeys Key = 2 << 56
+	absentKeys  Key = 3 << 56
+)
+
+const (
+	multihashBytes = 2 + 32
+
+	missShare      = 0.7
+	lookupExponent = 0.9
+	// popularRankStep spaces the popular multihashes in the ranking of lookups: they have ranks 100, 200 and so on. At the
+	// very top, a few multihashes would determine the cost of all lookups.
+	popularRankStep = 100
+)
+
+// OwnKey returns the key of the last entry of content advertisement n. No other advertisement contains it.
+func OwnKey(n int) Key { return ownKeys + Key(n) }
+
+// PopularKeys returns the keys of the popular multihashes, the one with the most records first.
+func (w *Workload) PopularKeys() []Key {
+	keys := make([]Key, len(w.popular))
+	for k := range keys {
+		keys[k] = popularKeys + Key(k)
+	}
+	return keys
+}
+
+// RandomKey returns an ordinary key, all with the same probability.
+func (w *Workload) RandomKey(rnd *rand.Rand) Key { return Key(rnd.Uint64N(w.layout.keys())) }
+
+// NextLookup returns the key that a client asks for next. It is either in no advertisement, or chosen by Zipf's law among
+// the keys that have a record at the end of the backlog.
+func (w *Workload) NextLookup(rnd *rand.Rand) Key {
+	if rnd.Float64() < missShare {
+		return absentKeys + Key(rnd.Uint64N(1<<56))
+	}
+	keys := w.layout.keys()
+	for {
+		// This inverts the distribution function of a continuous power law. rand.Zipf requires an exponent above 1.
+		const power = 1 - lookupExponent
+		rank := uint64(math.Pow(1+rnd.Float64()*(math.Pow(float64(keys), power)-1), 1/power))
+		key := Key(splitMix(w.seed+rank) % keys)
+		if rank%popularRankStep == 0 && rank/popularRankStep <= uint64(len(w.popular)) {
+			key = popularKeys + Key(rank/popularRankStep-1)
+		}
+		for _, n := range w.adsOf(key) {
+			if w.protocolAt(n, w.Backlog.To) != absent {
+				return key
+			}
+		}
+	}
+}
+
+// Multihash returns the sha2-256 multihash that a key stands for.
+func (w *Workload) Multihash(key Key) multihash.Multihash {
+	var mh [multihashBytes]byte
+	w.putMultihash(&mh, key)
+	return mh[:]
+}
+
+func (w *Workload) putMultihash(mh *[multihashBytes]byte, key Key) {
+	mh[0] = multihash.SHA2_256
+	mh[1] = multihashBytes - 2
+	base := splitMix(w.seed) + 4*uint64(key)
+	for word := range uint64(4) {
+		binary.LittleEndian.PutUint64(mh[2+8*word:], splitMix(base+word))
+	}
+}
+
+// splitMix returns the n-th output of SplitMix64 (Steele, Lea and Flood, 2014). It is a bijection.
+func splitMix(n uint64) uint64 {
+	z := (n + 1) * 0x9e3779b97f4a7c15
+	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+	z = (z ^ z>>27) * 0x94d049bb133111eb
+	return z ^ z>>31
+}

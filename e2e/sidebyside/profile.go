@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+)
+
+// startProfiles writes consecutive CPU profiles of each indexer to files whose names begin with prefix, until stop is called.
+// The admin API needs the duration of a profile in advance, so each covers two seconds. `go tool pprof` merges them.
+func startProfiles(ctx context.Context, admins []string, prefix string) (stop func()) {
+	var stopped atomic.Bool
+	var profilers sync.WaitGroup
+	for indexer, admin := range admins {
+		profilers.Go(func() {
+			for n := 0; !stopped.Load(); n++ {
+				if err := saveProfile(ctx, admin, fmt.Sprintf("%s-%d-%d.pprof", prefix, indexer+1, n)); err != nil {
+					log.Printf("profile of indexer %d: %v", indexer+1, err)
+					return
+				}
+			}
+		})
+	}
+	return func() {
+		stopped.Store(true)
+		profilers.Wait()
+	}
+}
+
+func saveProfile(ctx context.Context, admin, file string) error {
+	status, body, err := get(ctx, admin+"/debug/pprof/profile?seconds=2", "")
+	if err != nil {
+		return err
+	}
+	if status != http.StatusOK {
+		return fmt.Errorf("status %d: %.200s", status, body)
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(file, body, 0o644)
+}

@@ -1,0 +1,341 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/signpost-index/signpost/e2e/internal/mix"
+)
+
+const (
+	// The live phases run at the estimated rates of a public index, per second.
+	liveMultihashRate = 60_000
+	liveLookupRate    = 1300
+	// distance is the round-trip time to publishers in the phase that measures time.
+	distance = 50 * time.Millisecond
+	// frontendCacheTime is how long a Signpost frontend may repeat an answer.
+	frontendCacheTime = 5 * time.Second
+)
+
+// run measures one system with one workload.
+type run struct {
+	*options
+	setup    setup
+	name     string
+	workload *mix.Workload
+	column   *column
+
+	system     *system
+	publishers *publishers
+	checker    *checker
+	rnd        *rand.Rand
+}
+
+func (r *run) hasLivePhases() bool { return r.workload.Backlog.To < len(r.workload.Ads) }
+
+// measure starts the system in a subdirectory of dir and runs all phases. If it succeeds, the caller must call finish.
+func (r *run) measure(ctx context.Context, dir string) (err error) {
+	r.system = &system{dir: filepath.Join(dir, r.name)}
+	defer func() {
+		if err != nil {
+			r.stop()
+		}
+	}()
+	if err := r.startSystem(ctx); err != nil {
+		return err
+	}
+	r.publishers, err = startPublishers(r.workload)
+	if err != nil {
+		return err
+	}
+	r.checker = newChecker(r.workload, r.system.find)
+	r.rnd = rand.New(rand.NewPCG(r.seed, 1))
+
+	backlogCPU, err := r.measureBacklog(ctx)
+	if err != nil {
+		return err
+	}
+	if r.hasLivePhases() {
+		if err := r.measureLive(ctx, backlogCPU); err != nil {
+			return err
+		}
+	}
+	return r.verify(ctx)
+}
+
+// startSystem starts the daemons. A workload that only measures ingest gets no frontend.
+func (r *run) startSystem(ctx context.Context) error {
+	if err := os.MkdirAll(r.system.data(""), 0o700); err != nil {
+		return err
+	}
+	var err error
+	switch r.setup.kind {
+	case "indexer":
+		err = r.system.startStandalone(ctx, r.setup.binary)
+	case "pool":
+		err = r.system.startPool(ctx, r.setup.binary, r.indexers)
+	case "reference":
+		err = r.system.startReference(ctx, r.setup.binary)
+	}
+	switch {
+	case err != nil || !r.hasLivePhases():
+		return err
+	case r.setup.kind == "reference":
+		return r.system.startIndexstar(ctx, filepath.Join(r.bin, "indexstar"))
+	default:
+		return r.system.startFrontend(ctx, r.setup.binary, strings.Fields(r.frontendFlags))
+	}
+}
+
+func (r *run) stop() {
+	r.system.stop()
+	if r.publishers != nil {
+		r.publishers.stop()
+	}
+}
+
+// phase runs work and returns the CPU time of all daemons, including the background work that follows.
+func (r *run) phase(ctx context.Context, name string, work func() error) (time.Duration, error) {
+	start := time.Now()
+	before, err := r.system.cpuSince(nil)
+	if err != nil {
+		return 0, err
+	}
+	if r.profiles != "" {
+		defer startProfiles(ctx, r.system.admins, filepath.Join(r.profiles, r.name+"-"+name))()
+	}
+	if err := work(); err != nil {
+		return 0, fmt.Errorf("%s: %w", name, err)
+	}
+	if err := r.system.awaitIdle(ctx); err != nil {
+		return 0, err
+	}
+	used, err := r.system.cpuSince(before)
+	if err != nil {
+		return 0, err
+	}
+	var each []string
+	for n, d := range r.system.daemons {
+		each = append(each, fmt.Sprintf("%s %.2f s", d.name, used[n].Seconds()))
+	}
+	log.Printf("%s: %s took %.1f s; CPU: %s", r.name, name, time.Since(start).Seconds(), strings.Join(each, ", "))
+	return used.total(), nil
+}
+
+// measureBacklog makes all publishers announce their backlog to the empty index.
+func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
+	backlog := r.workload.Backlog
+	for n := range backlog.To {
+		r.publishers.publish(n)
+	}
+	var elapsed time.Duration
+	cpu, err := r.phase(ctx, "backlog", func() error {
+		start := time.Now()
+		var announces errgroup.Group
+		announces.SetLimit(maxClients)
+		for _, p := range r.publishers.all {
+			announces.Go(func() error { return r.publishers.announce(ctx, r.system.announce, p) })
+		}
+		if err := announces.Wait(); err != nil {
+			return err
+		}
+		err := r.awaitHeads(ctx)
+		elapsed = time.Since(start)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	r.column.set(backlogCPU, cpu.Seconds())
+	r.column.set(backlogCPUPerEntry, micros(cpu)/float64(r.workload.Entries(backlog)))
+	r.column.set(backlogCPUPerAd, micros(cpu)/float64(backlog.To))
+	r.column.set(backlogTime, elapsed.Seconds())
+	return cpu, nil
+}
+
+// awaitHeads waits until the system reports the head of every chain. It asks only while no blocks are being fetched, so that
+// asking adds little to the measured CPU time.
+func (r *run) awaitHeads(ctx context.Context) error {
+	return poll(ctx, patience, "all chains to be ingested", func() (bool, error) {
+		if !r.publishers.quiet() {
+			return false, nil
+		}
+		status, body, err := get(ctx, r.system.providers+"/providers", "application/json")
+		if err != nil || status != http.StatusOK {
+			return false, err
+		}
+		var providers []struct{ LastAdvertisement cid.Cid }
+		if err := json.Unmarshal(body, &providers); err != nil {
+			return false, fmt.Errorf("decode /providers: %w", err)
+		}
+		reported := make(map[cid.Cid]bool)
+		for _, p := range providers {
+			reported[p.LastAdvertisement] = true
+		}
+		for _, p := range r.publishers.all {
+			if p.Health != mix.Dead && !reported[r.publishers.headOf(p)] {
+				return false, nil
+			}
+		}
+		return true, nil
+	})
+}
+
+// measureLive runs the two live phases, and then lookups alone. The first phase measures CPU time. The second measures
+// latencies, for which it adds a distance to the publishers and polls for new content.
+func (r *run) measureLive(ctx context.Context, backlogCPU time.Duration) error {
+	cpu, err := r.phase(ctx, "live", func() error {
+		_, _, err := r.runLive(ctx, r.workload.Live[0], false)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	r.column.set(liveCPU, cpu.Seconds())
+	r.column.set(totalCPU, (backlogCPU + cpu).Seconds())
+
+	r.publishers.distance.Store(int64(distance))
+	_, err = r.phase(ctx, "distant", func() error {
+		lookups, findable, err := r.runLive(ctx, r.workload.Live[1], true)
+		r.column.setPercentiles(lookupP50, lookupP99, lookups)
+		r.column.setPercentiles(findableP50, findableP99, findable)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	count := min(20_000, 5*r.size)
+	cpu, err = r.phase(ctx, "lookups", func() error {
+		r.checker.sendLookups(ctx, r.rnd, count, 0, mix.Phase{From: r.workload.Backlog.To, To: len(r.workload.Ads)})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	r.column.set(lookupCPU, micros(cpu)/float64(count))
+	return sleep(ctx, frontendCacheTime) // verify must not get cached answers
+}
+
+// runLive publishes and announces the advertisements of a phase one by one, while clients send lookups. It returns the
+// latencies of the lookups and, if probe is set, the times until new content of healthy publishers was found.
+func (r *run) runLive(ctx context.Context, p mix.Phase, probe bool) (lookups, findable []time.Duration, err error) {
+	duration := time.Duration(r.workload.Entries(p)) * time.Second / liveMultihashRate
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.Go(func() error {
+		// A cached answer can be older than this phase, so only the backlog counts as applied.
+		during := mix.Phase{From: r.workload.Backlog.To, To: p.To}
+		lookups = r.checker.sendLookups(groupCtx, r.rnd, int(duration.Seconds()*liveLookupRate), time.Second/liveLookupRate, during)
+		return nil
+	})
+	times := make(chan time.Duration, p.To-p.From)
+	start := time.Now()
+	for n := p.From; n < p.To && groupCtx.Err() == nil; n++ {
+		time.Sleep(time.Until(start.Add(duration * time.Duration(n-p.From) / time.Duration(p.To-p.From))))
+		publisher := r.publishers.publish(n)
+		ad := &r.workload.Ads[n]
+		group.Go(func() error {
+			announced := time.Now()
+			err := r.publishers.announce(groupCtx, r.system.announce, publisher)
+			if err != nil || !probe || ad.Kind != mix.Content || ad.ChangedBy != 0 || publisher.Health != mix.Healthy {
+				return err
+			}
+			err = poll(groupCtx, patience, "new content to be found", func() (bool, error) {
+				body, err := r.checker.lookup(groupCtx, mix.OwnKey(n), mix.AnyProtocol)
+				return err == nil && body != nil, nil
+			})
+			times <- time.Since(announced)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, nil, err
+	}
+	close(times)
+	for t := range times {
+		findable = append(findable, t)
+	}
+	return lookups, findable, r.awaitHeads(ctx)
+}
+
+// verify compares a sample of the final index with the model. Wrong answers in any phase are an error for Signpost, and are
+// only counted for the reference.
+func (r *run) verify(ctx context.Context) error {
+	const samples = 1000
+	w := r.workload
+	keys := w.PopularKeys()
+	if len(keys) > 0 {
+		r.checker.checkProviders(ctx, keys[0], mix.HTTP, mix.Phase{From: len(w.Ads), To: len(w.Ads)})
+	}
+	for range samples {
+		keys = append(keys, w.RandomKey(r.rnd))
+	}
+	for n, ad := range w.Ads {
+		if ad.Kind == mix.Content && (ad.ChangedBy != 0 || r.rnd.IntN(len(w.Ads)) < samples) {
+			keys = append(keys, mix.OwnKey(n))
+		}
+	}
+	for _, key := range keys {
+		r.checker.checkRecords(ctx, key)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	r.column.set(checkedAnswers, float64(r.checker.checked))
+	r.column.set(wrongAnswers, float64(r.checker.wrong))
+	if r.checker.wrong == 0 {
+		return nil
+	}
+	err := fmt.Errorf("%d of %d answers were wrong; the first was for %w", r.checker.wrong, r.checker.checked, r.checker.firstWrong)
+	if r.setup.kind != "reference" {
+		return err
+	}
+	log.Printf("%s: %v", r.name, err)
+	return nil
+}
+
+// finish lets the system rest, measures its memory and disk use, and stops it.
+func (r *run) finish(ctx context.Context) error {
+	defer r.stop()
+	before, err := r.system.cpuSince(nil)
+	if err != nil {
+		return err
+	}
+	if err := sleep(ctx, r.rest); err != nil {
+		return err
+	}
+	used, err := r.system.cpuSince(before)
+	if err != nil {
+		return err
+	}
+	var memory int64
+	for _, d := range r.system.daemons {
+		peak, err := d.peakMemory()
+		if err != nil {
+			return err
+		}
+		memory += peak
+	}
+	disk, logs, err := diskUse(r.system.data(""))
+	if err != nil {
+		return err
+	}
+	r.column.set(restCPU, used.total().Seconds())
+	r.column.set(peakMemory, float64(memory)/(1<<20))
+	r.column.set(diskPerEntry, float64(disk)/float64(r.workload.LiveEntries()))
+	r.column.set(indexPerEntry, float64(disk-logs)/float64(r.workload.LiveEntries()))
+	return nil
+}
+
+func micros(d time.Duration) float64 { return d.Seconds() * 1e6 }

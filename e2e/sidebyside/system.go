@@ -1,0 +1,254 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const (
+	anyPort    = "127.0.0.1:0"
+	poolFile   = "pool.txt"
+	secretFile = "index-secret"
+)
+
+// system is a running index. Apart from addresses, all daemons have their default settings, but never freeze.
+type system struct {
+	dir     string // holds the logs, and the daemons' files in its subdirectory data
+	daemons []*daemon
+
+	// The base URLs for announces, for lookups and for /providers.
+	announce, find, providers string
+
+	// The remaining fields are set only for Signpost.
+	assigner string   // the assigner's base URL, if there is one
+	admins   []string // the base URLs of the indexers' admin APIs
+	members  []byte   // the contents of the pool file
+}
+
+func (s *system) data(name string) string { return filepath.Join(s.dir, "data", name) }
+
+func (s *system) start(name, binary string, args ...string) (*daemon, error) {
+	d, err := startDaemon(name, command(s.data(name), binary, args...), filepath.Join(s.dir, name+".log"))
+	if err != nil {
+		return nil, err
+	}
+	s.daemons = append(s.daemons, d)
+	return d, nil
+}
+
+func (s *system) stop() {
+	for _, d := range s.daemons {
+		d.kill()
+	}
+}
+
+// readyLine is what a Signpost daemon prints when it has started.
+type readyLine struct {
+	Ready                     bool
+	Find, Ingest, Admin, HTTP string
+}
+
+func (s *system) startSignpost(ctx context.Context, name, binary string, args ...string) (readyLine, error) {
+	var ready readyLine
+	d, err := s.start(name, binary, args...)
+	if err != nil {
+		return ready, err
+	}
+	err = poll(ctx, time.Minute, name+" to start", func() (bool, error) {
+		output, err := os.ReadFile(filepath.Join(s.dir, name+".log"))
+		if err != nil {
+			return false, err
+		}
+		for line := range strings.Lines(string(output)) {
+			if json.Unmarshal([]byte(line), &ready) == nil && ready.Ready {
+				return true, nil
+			}
+		}
+		return false, d.alive()
+	})
+	return ready, err
+}
+
+// startIndexer starts a Signpost indexer and adds it to the pool file.
+func (s *system) startIndexer(ctx context.Context, name, binary string, flags ...string) (readyLine, error) {
+	args := []string{
+		"indexer", "--data", s.data(name), "--index-secret", s.data(secretFile), "--allow-private", "--freeze-at", "-1",
+		"--listen-find", anyPort, "--listen-ingest", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none",
+	}
+	ready, err := s.startSignpost(ctx, name, binary, append(args, flags...)...)
+	if err != nil {
+		return ready, err
+	}
+	s.admins = append(s.admins, ready.Admin)
+	s.members = fmt.Appendf(s.members, "find=%s ingest=%s admin=%s\n", ready.Find, ready.Ingest, ready.Admin)
+	return ready, os.WriteFile(s.data(poolFile), s.members, 0o600)
+}
+
+// startStandalone starts one Signpost indexer, which receives announces directly.
+func (s *system) startStandalone(ctx context.Context, binary string) error {
+	ready, err := s.startIndexer(ctx, "indexer", binary)
+	s.announce = ready.Ingest
+	s.find = ready.Find
+	s.providers = ready.Find
+	return err
+}
+
+// startPool starts Signpost indexers, and an assigner with a journal.
+func (s *system) startPool(ctx context.Context, binary string, indexers int) error {
+	for n := range indexers {
+		if _, err := s.startIndexer(ctx, fmt.Sprint("indexer", n+1), binary, "--assigned-only"); err != nil {
+			return err
+		}
+	}
+	ready, err := s.startSignpost(ctx, "assigner", binary, "assigner", "--pool", s.data(poolFile), "--journal", s.data("journal"),
+		"--listen", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none")
+	s.announce = ready.HTTP
+	s.assigner = ready.HTTP
+	return err
+}
+
+// startFrontend starts a Signpost frontend that has the index secret.
+func (s *system) startFrontend(ctx context.Context, binary string, flags []string) error {
+	args := []string{"frontend", "--listen", anyPort, "--index-secret", s.data(secretFile)}
+	if s.assigner == "" {
+		args = append(args, "--pool", s.data(poolFile))
+	} else {
+		args = append(args, "--assigner", s.assigner)
+	}
+	ready, err := s.startSignpost(ctx, "frontend", binary, append(args, flags...)...)
+	s.find = ready.HTTP
+	s.providers = ready.HTTP
+	return err
+}
+
+// startReference starts storetheindex.
+func (s *system) startReference(ctx context.Context, binary string) error {
+	ports, err := freePorts(4)
+	if err != nil {
+		return err
+	}
+	multiaddr := func(n int) string { return fmt.Sprint("/ip4/127.0.0.1/tcp/", ports[n]) }
+	hostPort := func(n int) string { return fmt.Sprint("127.0.0.1:", ports[n]) }
+	s.find = "http://" + hostPort(0)
+	s.announce = "http://" + hostPort(1)
+	s.providers = s.find
+
+	home := s.data("storetheindex")
+	output, err := command(home, binary, "init", "--no-bootstrap", "--store", "pebble", "--listen-finder", multiaddr(0),
+		"--listen-ingest", multiaddr(1), "--listen-admin", multiaddr(2), "--listen-p2p", multiaddr(3)).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("storetheindex init: %w\n%s", err, output)
+	}
+	if err := disableFreezing(filepath.Join(home, "config")); err != nil {
+		return err
+	}
+	return s.startServer(ctx, s.announce, "storetheindex", binary, "daemon")
+}
+
+// startIndexstar starts the reference frontend. It does not change s.providers, because indexstar caches that list for 30 s.
+func (s *system) startIndexstar(ctx context.Context, binary string) error {
+	ports, err := freePorts(1)
+	if err != nil {
+		return err
+	}
+	backend := s.find
+	listen := fmt.Sprint("127.0.0.1:", ports[0])
+	s.find = "http://" + listen
+	return s.startServer(ctx, s.find, "indexstar", binary,
+		"--listen", listen, "--metrics", anyPort, "--backends", backend, "--providersBackends", backend)
+}
+
+// startServer starts a daemon and waits until it responds at url.
+func (s *system) startServer(ctx context.Context, url, name, binary string, args ...string) error {
+	d, err := s.start(name, binary, args...)
+	if err != nil {
+		return err
+	}
+	return poll(ctx, time.Minute, name+" to start", func() (bool, error) {
+		_, _, err := get(ctx, url+"/health", "")
+		return err == nil, d.alive()
+	})
+}
+
+func disableFreezing(configFile string) error {
+	text, err := os.ReadFile(configFile)
+	if err != nil {
+		return err
+	}
+	var config map[string]any
+	if err := json.Unmarshal(text, &config); err != nil {
+		return err
+	}
+	indexer, ok := config["Indexer"].(map[string]any)
+	if !ok {
+		return fmt.Errorf("%s has no Indexer section", configFile)
+	}
+	indexer["FreezeAtPercent"] = -1
+	text, err = json.Marshal(config)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(configFile, text, 0o600)
+}
+
+// freePorts returns n distinct ports that were free a moment ago. The reference does not report ports that it chose itself.
+func freePorts(n int) ([]int, error) {
+	var ports []int
+	for range n {
+		ln, err := net.Listen("tcp", anyPort)
+		if err != nil {
+			return nil, err
+		}
+		defer ln.Close()
+		ports = append(ports, ln.Addr().(*net.TCPAddr).Port)
+	}
+	return ports, nil
+}
+
+// cpuTimes holds the CPU time of each daemon of a system.
+type cpuTimes []time.Duration
+
+func (c cpuTimes) total() (sum time.Duration) {
+	for _, used := range c {
+		sum += used
+	}
+	return sum
+}
+
+// cpuSince returns the CPU time that each daemon has used since an earlier reading, or since its start if that is nil.
+func (s *system) cpuSince(before cpuTimes) (cpuTimes, error) {
+	times := make(cpuTimes, len(s.daemons))
+	for n, d := range s.daemons {
+		used, err := d.cpu()
+		if err != nil {
+			return nil, err
+		}
+		if before != nil {
+			used -= before[n]
+		}
+		times[n] = used
+	}
+	return times, nil
+}
+
+// awaitIdle waits until the daemons have finished their background work, such as compactions.
+func (s *system) awaitIdle(ctx context.Context) error {
+	const window = time.Second
+	return poll(ctx, patience, "the daemons to become idle", func() (bool, error) {
+		before, err := s.cpuSince(nil)
+		if err != nil {
+			return false, err
+		}
+		if err := sleep(ctx, window); err != nil {
+			return false, err
+		}
+		used, err := s.cpuSince(before)
+		return used.total() < window/10, err
+	})
+}
