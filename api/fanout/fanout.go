@@ -46,6 +46,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -127,6 +128,8 @@ type Finder struct {
 	log      *slog.Logger
 	setting  sync.Mutex // of links, coverage and answers
 	told     []Holdings // guarded by setting
+
+	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed
 }
 
 var _ find.Finder = (*Finder)(nil)
@@ -139,6 +142,8 @@ func New(cfg Config) *Finder {
 		doubts:  newDoubts(),
 		metrics: metrics.New[counts](cfg.Registerer),
 		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+
+		recovered: make(chan struct{}, 1),
 	}
 	f.links.Store(new(links))
 	f.answers.Store(newAnswers(cfg.CacheFor))
@@ -250,6 +255,7 @@ func (f *Finder) tripped(backend string, from, to gobreaker.State, failure error
 		f.log.Warn("backend does not answer", "backend", backend, "err", failure)
 	case to:
 		f.log.Info("backend answers again", "backend", backend)
+		wait.Wake(f.recovered)
 	}
 }
 

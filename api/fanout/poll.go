@@ -52,10 +52,29 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 				l.noteAnswer()
 			}
 		}
+		if !f.awaitRound(ctx, tick, previous) {
+			return nil
+		}
+	}
+}
+
+// awaitRound waits until the next polling round is due, and returns false if ctx ends first.
+//
+// A round starts early when a backend recovers that did not answer in the last round. Its old report is no longer valid
+// once it answers lookups, so without a new one a second failure would turn misses into errors.
+func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map[string]Holdings) bool {
+	for {
 		select {
 		case <-ctx.Done():
-			return nil
+			return false
 		case <-tick:
+			return true
+		case <-f.recovered:
+			for _, h := range last {
+				if h.silent {
+					return true
+				}
+			}
 		}
 	}
 }

@@ -286,3 +286,26 @@ func (witness) Done(_ context.Context, ads []string) ([]bool, error) {
 	}
 	return done, nil
 }
+
+func TestAReplicaThatFailsAgainRightAfterItsReturnIsDispensable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, a, b, _ := followTwo(t)
+		setLookups := func(step string) {
+			f.SetBackends([]Backend{{"a", &actor{steps: []string{step}}, a}, {"b", &actor{}, b}})
+			for range 5 {
+				for range f.Find(t.Context(), mh) {
+				}
+				synctest.Wait()
+			}
+		}
+		a.down.Store(true)
+		setLookups("fail")
+		time.Sleep(10 * holdingsEvery)
+
+		a.down.Store(false)
+		setLookups("wait 1ms")
+		a.down.Store(true)
+		time.Sleep(2 * holdingsEvery)
+		wantDispensable(t, f, true, "after the second failure")
+	})
+}
