@@ -82,6 +82,7 @@ func (w *world) wake(ix *worldIndexer) {
 		ix.signal(syscall.SIGCONT)
 		ix.hung = false
 		w.calm = time.Now()
+		ix.returnedAt = w.calm
 	}
 }
 

@@ -73,6 +73,7 @@ func (ix *worldIndexer) comeBack() {
 		ix.args = ix.flags(hostport(ix.Find), hostport(ix.Ingest), hostport(ix.Admin))
 		ix.launch()
 		ix.readyLine = ix.ready()
+		ix.returnedAt = time.Now()
 		return
 	}
 	ix.launch()

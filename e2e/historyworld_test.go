@@ -81,6 +81,7 @@ type worldIndexer struct {
 	reference        bool      // it is of the reference implementation
 	hung             bool      // by SIGSTOP
 	failedAt         time.Time // when it was last killed or suspended
+	returnedAt       time.Time // when it was last restarted or resumed
 	listedLater      bool      // it was added by command, and is in the pool file too
 	draining, frozen bool
 	backup           string // directory of its last snapshot
@@ -509,7 +510,8 @@ func (w *world) keepsOld() bool {
 }
 
 // unreportedAtFailure reports whether the record may be only on an indexer of a replicated pool that failed before the pool
-// had reported it. Lookups may have found such a record, but frontends cannot know that the other replicas lack it.
+// had reported it. Lookups may have found such a record, but frontends cannot know that the other replicas lack it. The
+// same applies to an indexer that has just returned, until the circuit breakers of the frontends have closed.
 func (w *world) unreportedAtFailure(r *record) bool {
 	if w.shape.replicas < 2 || r.reportedBy != "" {
 		return false
@@ -519,9 +521,15 @@ func (w *world) unreportedAtFailure(r *record) bool {
 		if age := ix.failedAt.Sub(r.found); failing && age >= 0 && age < unreportedFor {
 			return true
 		}
+		if r.found.After(ix.failedAt) && time.Since(ix.returnedAt) < askedAgainWithin {
+			return true
+		}
 	}
 	return false
 }
+
+// askedAgainWithin is how soon frontends send all lookups to an indexer that has returned. They retry it every second.
+const askedAgainWithin = 3 * time.Second
 
 // unreportedFor is how long a replicated pool withholds its report of an advertisement that only one indexer has.
 const unreportedFor = 15 * time.Second
