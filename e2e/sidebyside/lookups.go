@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/e2e/internal/mix"
 )
 
@@ -28,26 +30,30 @@ const (
 
 var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4 * maxClients}, Timeout: time.Minute}
 
+// errInconclusive means that an answer declares itself incomplete, which an overloaded system is allowed to do.
+var errInconclusive = errors.New("inconclusive answer")
+
 var filterQueries = map[mix.Filter]string{
 	mix.IPFS: "?filter-protocols=unknown,transport-bitswap,transport-ipfs-gateway-http",
 	mix.HTTP: "?filter-protocols=transport-ipfs-gateway-http",
 }
 
-func get(ctx context.Context, url, accept string) (status int, body []byte, err error) {
+// get returns a response, whose body is already closed, and the contents of that body.
+func get(ctx context.Context, url, accept string) (*http.Response, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return 0, nil, err
+		return nil, nil, err
 	}
 	if accept != "" {
 		req.Header.Set("Accept", accept)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return 0, nil, err
+		return nil, nil, err
 	}
 	defer resp.Body.Close()
-	body, err = io.ReadAll(resp.Body)
-	return resp.StatusCode, body, err
+	body, err := io.ReadAll(resp.Body)
+	return resp, body, err
 }
 
 // checker sends lookups and compares the answers with the model. It is safe for concurrent use.
@@ -56,9 +62,9 @@ type checker struct {
 	url        string
 	publishers map[string]int // indexes by peer ID
 
-	mu             sync.Mutex
-	checked, wrong int
-	firstWrong     error
+	mu                           sync.Mutex
+	checked, inconclusive, wrong int
+	firstWrong                   error
 }
 
 func newChecker(w *mix.Workload, url string) *checker {
@@ -77,6 +83,10 @@ func (c *checker) count(key mix.Key, err error) {
 	if err == nil {
 		return
 	}
+	if errors.Is(err, errInconclusive) {
+		c.inconclusive++
+		return
+	}
 	c.wrong++
 	if c.firstWrong == nil {
 		c.firstWrong = fmt.Errorf("%s: %w", c.cidOf(key), err)
@@ -93,16 +103,19 @@ func (c *checker) lookup(ctx context.Context, key mix.Key, filter mix.Filter) ([
 	if filter != mix.AnyProtocol {
 		path, accept = "/routing/v1/providers/", "application/x-ndjson"
 	}
-	status, body, err := get(ctx, c.url+path+c.cidOf(key)+filterQueries[filter], accept)
+	resp, body, err := get(ctx, c.url+path+c.cidOf(key)+filterQueries[filter], accept)
 	switch {
 	case err != nil:
 		return nil, err
-	case status == http.StatusOK:
+	case resp.StatusCode == http.StatusServiceUnavailable,
+		resp.Header.Get(find.HeaderPartial) != "", resp.Trailer.Get(find.HeaderPartial) != "":
+		return nil, errInconclusive
+	case resp.StatusCode == http.StatusOK:
 		return body, nil
-	case status == http.StatusNotFound:
+	case resp.StatusCode == http.StatusNotFound:
 		return nil, nil
 	default:
-		return nil, fmt.Errorf("status %d: %.200s", status, body)
+		return nil, fmt.Errorf("status %d: %.200s", resp.StatusCode, body)
 	}
 }
 

@@ -33,12 +33,12 @@ func startProfiles(ctx context.Context, admins []string, prefix string) (stop fu
 }
 
 func saveProfile(ctx context.Context, admin, file string) error {
-	status, body, err := get(ctx, admin+"/debug/pprof/profile?seconds=2", "")
+	resp, body, err := get(ctx, admin+"/debug/pprof/profile?seconds=2", "")
 	if err != nil {
 		return err
 	}
-	if status != http.StatusOK {
-		return fmt.Errorf("status %d: %.200s", status, body)
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("status %d: %.200s", resp.StatusCode, body)
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err

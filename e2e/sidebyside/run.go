@@ -171,8 +171,8 @@ func (r *run) awaitHeads(ctx context.Context) error {
 		if !r.publishers.quiet() {
 			return false, nil
 		}
-		status, body, err := get(ctx, r.system.providers+"/providers", "application/json")
-		if err != nil || status != http.StatusOK {
+		resp, body, err := get(ctx, r.system.providers+"/providers", "application/json")
+		if err != nil || resp.StatusCode != http.StatusOK {
 			return false, err
 		}
 		var providers []struct{ LastAdvertisement cid.Cid }
@@ -293,6 +293,7 @@ func (r *run) verify(ctx context.Context) error {
 		return err
 	}
 	r.column.set(checkedAnswers, float64(r.checker.checked))
+	r.column.set(inconclusiveAnswers, float64(r.checker.inconclusive))
 	r.column.set(wrongAnswers, float64(r.checker.wrong))
 	if r.checker.wrong == 0 {
 		return nil

@@ -13,28 +13,30 @@ import (
 type row string
 
 const (
-	totalCPU           row = "CPU of backlog and live phase, s"
-	backlogCPU         row = "backlog: CPU, s"
-	backlogCPUPerEntry row = "backlog: CPU per multihash, µs"
-	backlogCPUPerAd    row = "backlog: CPU per advertisement, µs"
-	backlogTime        row = "backlog: time, s"
-	liveCPU            row = "live phase: CPU, s"
-	findableP50        row = "announce to findable, p50, ms"
-	findableP99        row = "announce to findable, p99, ms"
-	lookupP50          row = "lookup latency, p50, ms"
-	lookupP99          row = "lookup latency, p99, ms"
-	lookupCPU          row = "lookups alone, at full speed: CPU per lookup, µs"
-	restCPU            row = "rest: CPU, s"
-	peakMemory         row = "peak memory, MiB"
-	diskPerEntry       row = "disk per live multihash, bytes"
-	indexPerEntry      row = "the same without write-ahead logs"
-	checkedAnswers     row = "answers checked"
-	wrongAnswers       row = "wrong or failed answers"
+	totalCPU            row = "CPU of backlog and live phase, s"
+	backlogCPU          row = "backlog: CPU, s"
+	backlogCPUPerEntry  row = "backlog: CPU per multihash, µs"
+	backlogCPUPerAd     row = "backlog: CPU per advertisement, µs"
+	backlogTime         row = "backlog: time, s"
+	liveCPU             row = "live phase: CPU, s"
+	findableP50         row = "announce to findable, p50, ms"
+	findableP99         row = "announce to findable, p99, ms"
+	lookupP50           row = "lookup latency, p50, ms"
+	lookupP99           row = "lookup latency, p99, ms"
+	lookupCPU           row = "lookups alone, at full speed: CPU per lookup, µs"
+	restCPU             row = "rest: CPU, s"
+	peakMemory          row = "peak memory, MiB"
+	diskPerEntry        row = "disk per live multihash, bytes"
+	indexPerEntry       row = "the same without write-ahead logs"
+	checkedAnswers      row = "answers checked"
+	inconclusiveAnswers row = "answers marked as partial, or 503"
+	wrongAnswers        row = "wrong or failed answers"
 )
 
+// rows lists the rows in the order of the report. Those from checkedAnswers on are counts, which get no ratio.
 var rows = []row{
 	totalCPU, backlogCPU, backlogCPUPerEntry, backlogCPUPerAd, backlogTime, liveCPU, findableP50, findableP99,
-	lookupP50, lookupP99, lookupCPU, restCPU, peakMemory, diskPerEntry, indexPerEntry, checkedAnswers, wrongAnswers,
+	lookupP50, lookupP99, lookupCPU, restCPU, peakMemory, diskPerEntry, indexPerEntry, checkedAnswers, inconclusiveAnswers, wrongAnswers,
 }
 
 // table holds the figures of one workload.
@@ -103,10 +105,11 @@ func (t *table) String() string {
 
 func (c *column) cell(r row, reference float64) string {
 	figure, ok := c.figures[r]
+	isCount := slices.Index(rows, r) >= slices.Index(rows, checkedAnswers)
 	switch {
 	case !ok:
 		return ""
-	case c.name == "reference" || r == checkedAnswers || r == wrongAnswers || figure == 0 || reference == 0:
+	case c.name == "reference" || isCount || figure == 0 || reference == 0:
 		return format(figure)
 	default:
 		return fmt.Sprintf("%s (%.1f×)", format(figure), reference/figure)
