@@ -151,16 +151,24 @@ func (t *tally) without(p peer.ID, c placement, want int) int {
 }
 
 // lacksBeginning reports whether c is a plain owner, which cannot fetch older ads, and its older ads are on an
-// indexer that is lost or draining.
+// indexer that is lost or draining. The search continues through holders, because they do not fetch older ads either.
 func (t *tally) lacksBeginning(c placement) bool {
+	if !c.on.Plain {
+		return false
+	}
 	cs := t.copies[c.Publisher]
 	for range cs { // bounded, because handoffs can form a cycle
 		from := slices.IndexFunc(cs, func(d placement) bool { return d.on.ID == c.Continued })
-		if !c.on.Plain || from < 0 {
+		if from < 0 {
 			return false
 		}
-		if c = cs[from]; !c.counts() {
+		c = cs[from]
+		if !c.counts() {
 			return true
+		}
+		hasBeginning := slices.ContainsFunc(c.Ranges, func(r admin.Range) bool { return r.From == "" })
+		if !c.on.Plain && (hasBeginning || t.owns(c)) {
+			return false
 		}
 	}
 	return false

@@ -147,6 +147,15 @@ func TestPlan(t *testing.T) {
 		{"a raised replication covers publishers known only by assignment",
 			View{Indexers: []Indexer{active("A", "p"), active("B", "")}, Replication: 2}, "p>B"},
 
+		{"a storetheindex cannot replace the lost predecessor of its predecessor",
+			View{Indexers: []Indexer{
+				down(but(ours("L", "p:-2"), func(ix *Indexer) { ix.Lost = true })),
+				but(ours("H", "p:2-4"), func(ix *Indexer) { ix.Frozen, ix.Held[0].Continued = true, "L" }),
+				active("S", "p<H"),
+				ours("N", ""),
+			}},
+			"p>N"},
+
 		{"an unread member holds up a new publisher",
 			View{Indexers: []Indexer{active("A", "")}, Wanted: ids("p"), Unread: 1}, ""},
 		{"an unread member holds up a handoff, which may be done",
