@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rowcache"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -30,8 +31,9 @@ type State struct {
 	Peers     *PeerTable
 	Records   *RecordCache
 
-	admin   sync.Mutex
-	spinner sync.Mutex // held by the single goroutine that is allowed to spin on Mu
+	admin    sync.Mutex
+	spinner  sync.Mutex   // held by the single goroutine that is allowed to spin on Mu
+	lockedAt atomic.Int64 // when the latest transaction acquired Mu, in nanoseconds since clockStart
 
 	Latch  sync.RWMutex
 	Frozen atomic.Bool // the store is frozen, and the freeze is durable
@@ -46,6 +48,7 @@ type State struct {
 	Moving    map[peer.ID]bool // publishers whose progress mark the Moves task must advance
 	Announced map[peer.ID]bool // unknown publishers with a row under PrefixAnnounced
 	Cursors   int              // number of rows under PrefixCursor
+	rowCache  *rowcache.Cache
 
 	Reclaiming sync.Mutex // serializes reclaim passes
 	Reclaims   *engine.Task
@@ -66,6 +69,13 @@ type Publisher struct {
 	LeftOut uint64
 }
 
+// The row cache gets a share of Config.MemoryBytes. At its maximum size, it still has the rows that a walk wrote for an
+// ad after about 20,000 other ads have been applied.
+const (
+	rowCacheDivisor  = 64
+	maxRowCacheBytes = 16 << 20
+)
+
 // New returns the state for an engine that is not open yet.
 func New(e *engine.DB) *State {
 	s := &State{DB: e, KeySecret: rows.NewKeySecret(e.Config.Secret)}
@@ -85,6 +95,7 @@ func (s *State) Load() error {
 	s.View.Lock() // some methods read the state without calling Enter
 	defer s.View.Unlock()
 	s.Peers, s.Records = newPeerTable(), newRecordCache(s.Config.MemoryBytes)
+	s.rowCache = rowcache.New(min(s.Config.MemoryBytes/rowCacheDivisor, maxRowCacheBytes))
 	next := &State{Publishers: make(map[peer.ID]*Publisher), Announced: make(map[peer.ID]bool)}
 	latch, frozen, err := engine.GetRow(s.Rows, []byte(rows.KeyFrozen), rows.Decode[rows.Latch])
 	why, _, whyErr := engine.GetRow(s.Rows, []byte(rows.KeyWhy), rows.Decode[rows.Why])

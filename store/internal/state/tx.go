@@ -9,18 +9,24 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rowcache"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // Tx is a transaction that updates both the rows and the in-memory state.
 type Tx struct {
 	engine.Tx
+	Batch   *rowcache.Batch // the batch of engine.Tx, with cached point reads
 	State   *State
 	changed map[peer.ID]*Publisher
 }
 
-// lockSpin is how long lock spins before it blocks. It is about the time needed to commit one ad.
+// lockSpin is how long a transaction may have run before lock stops spinning for it. It exceeds the time needed to
+// commit one ad.
 const lockSpin = 60 * time.Microsecond
+
+// clockStart is the origin of State.lockedAt.
+var clockStart = time.Now()
 
 // Update runs fn as a transaction and returns the commit's sequence number. If fn returns an error, nothing is
 // changed. The result is visible immediately, and becomes durable with the next sync.
@@ -31,30 +37,43 @@ func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
 	if err := s.Begin(&t.Tx); err != nil {
 		return 0, err
 	}
+	t.Batch = s.rowCache.Wrap(t.Tx.Batch)
 	err := fn(t)
 	if err == nil {
 		err = t.finish()
 	}
-	return s.Commit(&t.Tx, err)
+	if err == nil {
+		t.Batch.CatchUp()
+	}
+	seq, err := s.Commit(&t.Tx, err)
+	if err != nil {
+		t.Batch.Rollback()
+	}
+	return seq, err
 }
 
-// lock acquires s.Mu. Waking a sleeping CPU takes longer than a typical transaction, so one waiter spins
-// briefly before it blocks. The spinning goroutine does not yield, because on a busy machine it might not be
-// scheduled again for many milliseconds.
+// lock acquires s.Mu for a transaction.
 func (s *State) lock() {
-	if s.Mu.TryLock() {
-		return
+	if !s.Mu.TryLock() && !s.spin() {
+		s.Mu.Lock()
 	}
-	if s.spinner.TryLock() {
-		locked := false
-		for began := time.Now(); !locked && time.Since(began) < lockSpin; {
-			locked = s.Mu.TryLock()
-		}
-		if s.spinner.Unlock(); locked {
-			return
-		}
+	s.lockedAt.Store(int64(time.Since(clockStart)))
+}
+
+// spin tries to acquire s.Mu without blocking, because waking a sleeping CPU takes longer than a typical transaction.
+// Only one goroutine spins, and only while the current transaction is young: an older one is long or has lost its CPU,
+// so spinning would waste time. The goroutine does not yield, because on a busy machine it might not be scheduled again
+// for many milliseconds.
+func (s *State) spin() (locked bool) {
+	if !s.spinner.TryLock() {
+		return false
 	}
-	s.Mu.Lock()
+	defer s.spinner.Unlock()
+	deadline := time.Duration(s.lockedAt.Load()) + lockSpin
+	for !locked && time.Since(clockStart) < deadline {
+		locked = s.Mu.TryLock()
+	}
+	return locked
 }
 
 // Read runs fn as a read-only transaction on the committed rows. It discards any writes, and does not run
@@ -63,8 +82,13 @@ func (s *State) Read(fn func(*Tx) error) error {
 	s.lock()
 	defer s.Mu.Unlock()
 	t := &Tx{State: s, Tx: engine.Tx{Batch: s.NewBatch()}}
+	t.Batch = s.rowCache.Wrap(t.Tx.Batch)
+	defer t.Batch.Rollback()
 	return errors.Join(fn(t), t.Batch.Close())
 }
+
+// Has reports whether a row exists.
+func (t *Tx) Has(key []byte) (bool, error) { return engine.Has(t.Batch, key) }
 
 // finish writes the Progress and Runs rows of each changed publisher, which are buffered because a transaction
 // may update them many times. It also schedules the in-memory updates.
