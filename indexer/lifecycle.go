@@ -59,10 +59,10 @@ func (b *publisherBook) review(ctx context.Context, now time.Time) time.Time {
 			b.reindex(id, now)
 		}
 	}
+	b.remove(ctx, l.remove, now)
 	b.mu.Lock()
 	b.showPhases()
 	b.mu.Unlock()
-	b.remove(ctx, l.remove, now)
 	if len(l.remove) > 0 {
 		return now // more removals may be due
 	}
@@ -104,6 +104,7 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 		e.asked = l.now
 	case pollDeactivate:
 		e.st.Phase, b.changed[id] = store.PhaseInactive, true
+		b.publish(id, e)
 		b.log.Warn("publisher is inactive: its providers are hidden", "publisher", id, "silent", e.st.Silent, "lastContact", e.st.Contact)
 	case pollRemove:
 		l.remove = append(l.remove, id)
@@ -228,8 +229,7 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 	if returned { // it responded during the removal
 		e.st.Phase, e.st.Contact, e.st.Silent, b.changed[id] = store.PhaseReturning, contact, 0, true
 	}
-	b.showFailing(id, e)
-	b.showPhases()
+	b.publish(id, e)
 	b.mu.Unlock()
 	if !returned {
 		b.syncs.Forget(id)

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -31,6 +30,8 @@ const (
 	retryAnnounceFor = time.Hour
 	// lookMin and lookMax are the minimum and maximum interval between passes over all publishers.
 	lookMin, lookMax = time.Second, time.Minute
+	// pausePerPublisher extends lookMin on an indexer with more than 20,000 publishers.
+	pausePerPublisher = 50 * time.Microsecond
 	// removalsAtOnce limits the removals in one pass.
 	removalsAtOnce = 256
 )
@@ -63,9 +64,9 @@ type publisherBook struct {
 	now     func() time.Time
 	wake    chan struct{} // capacity 1; triggers another pass
 
-	inactive atomic.Pointer[map[peer.ID]bool] // never nil once opened
-	// failing is the set of publishers that did not respond to the last attempt. Lookups read it without mu.
-	failing sync.Map
+	// inactive is the set of hidden publishers, and failing the set of those that did not respond to the last attempt.
+	// Lookups read both without mu.
+	inactive, failing sync.Map
 
 	mu      sync.Mutex
 	entries map[peer.ID]*publisherEntry
@@ -111,11 +112,15 @@ func (b *publisherBook) load() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := b.now()
+	for id := range b.entries {
+		if _, stored := states[id]; !stored {
+			b.publish(id, &publisherEntry{})
+		}
+	}
 	b.entries = make(map[peer.ID]*publisherEntry, len(states))
-	b.failing.Clear()
 	for id, st := range states {
 		b.entries[id] = &publisherEntry{st: resumed(st, now)}
-		b.showFailing(id, b.entries[id])
+		b.publish(id, b.entries[id])
 	}
 	for _, a := range announces {
 		if e := b.entries[a.Publisher]; e != nil {
@@ -153,7 +158,7 @@ func (b *publisherBook) reached(id peer.ID, err error) {
 		e.failures++
 		e.st = unreached(e.st, b.cfg.of(e.st), b.well, now)
 		b.changed[id] = true
-		b.showFailing(id, e)
+		b.publish(id, e)
 	}
 	b.mu.Unlock()
 	wait.Wake(b.wake)
@@ -166,16 +171,15 @@ func (b *publisherBook) heard(id peer.ID, e *publisherEntry, now time.Time) {
 	e.announcedAt = time.Time{}
 	e.st.Contact, e.st.Silent = now, 0
 	b.changed[id] = true
-	b.showFailing(id, e)
 	switch e.st.Phase {
 	case store.PhaseInactive:
 		e.st.Phase = store.PhaseActive
-		b.showPhases()
 		b.log.Info("inactive publisher is heard from again", "publisher", id)
 	case store.PhaseRemoved:
 		e.st.Phase = store.PhaseReturning
 		b.log.Info("removed publisher has returned, its chain is indexed again", "publisher", id)
 	}
+	b.publish(id, e)
 }
 
 // lately counts the publishers that were tried recently, and those among them whose last attempt succeeded. A new
@@ -205,25 +209,27 @@ func (b *publisherBook) judge(now time.Time) {
 	}
 }
 
-// showPhases updates the set of inactive publishers that lookups read, and the phase metric. The caller holds mu.
+// showPhases updates the metric that counts the publishers in each phase. The caller holds mu.
 func (b *publisherBook) showPhases() {
-	inactive, phases := make(map[peer.ID]bool), make(map[store.Phase]int)
-	for id, e := range b.entries {
-		if phases[e.st.Phase]++; e.st.Phase == store.PhaseInactive {
-			inactive[id] = true
-		}
+	phases := make(map[store.Phase]int)
+	for _, e := range b.entries {
+		phases[e.st.Phase]++
 	}
-	b.inactive.Store(&inactive)
 	b.metrics.show(phases)
 }
 
-// showFailing updates b.failing after the time of a publisher's last contact or failure has changed. The caller holds
-// mu.
-func (b *publisherBook) showFailing(id peer.ID, e *publisherEntry) {
-	if unanswered(e.st) {
-		b.failing.Store(id, true)
+// publish updates the sets that lookups read, after a publisher's phase or the time of its last contact or failure has
+// changed. The caller holds mu.
+func (b *publisherBook) publish(id peer.ID, e *publisherEntry) {
+	setMember(&b.inactive, id, e.st.Phase == store.PhaseInactive)
+	setMember(&b.failing, id, unanswered(e.st))
+}
+
+func setMember(set *sync.Map, id peer.ID, member bool) {
+	if member {
+		set.Store(id, true)
 	} else {
-		b.failing.Delete(id)
+		set.Delete(id)
 	}
 }
 
@@ -234,7 +240,10 @@ func (b *publisherBook) isFailing(publisher peer.ID) bool {
 }
 
 // isInactive reports whether a publisher is inactive, which hides its content from lookups.
-func (b *publisherBook) isInactive(publisher peer.ID) bool { return (*b.inactive.Load())[publisher] }
+func (b *publisherBook) isInactive(publisher peer.ID) bool {
+	_, inactive := b.inactive.Load(publisher)
+	return inactive
+}
 
 // state returns a publisher's state. For an unknown publisher it returns the zero value: active, with no failures.
 func (b *publisherBook) state(publisher peer.ID) (st store.PublisherState) {
@@ -282,7 +291,7 @@ func (b *publisherBook) assigned(id peer.ID) {
 	defer b.mu.Unlock()
 	e := b.entry(id, b.now())
 	e.st.Contact, e.st.Silent, b.changed[id] = b.now(), 0, true
-	b.showFailing(id, e)
+	b.publish(id, e)
 	wait.Wake(b.wake)
 }
 
@@ -347,6 +356,21 @@ func (b *publisherBook) snapshot() map[peer.ID]store.PublisherState {
 	return all
 }
 
+// knownState returns snapshot()[id], without visiting the other publishers if this one already has an entry.
+func (b *publisherBook) knownState(id peer.ID) (st store.PublisherState, ok bool) {
+	b.mu.Lock()
+	e := b.entries[id]
+	if e != nil {
+		st = e.st
+	}
+	b.mu.Unlock()
+	if e != nil {
+		return st, true
+	}
+	st, ok = b.snapshot()[id]
+	return st, ok
+}
+
 // meet creates entries for the publishers that are new in the store.
 func (b *publisherBook) meet(now time.Time) {
 	publishers := b.store.Publishers()
@@ -363,9 +387,9 @@ func (b *publisherBook) run(ctx context.Context) error {
 	for {
 		next := b.review(ctx, b.now())
 		b.save()
-		rest := min(max(next.Sub(b.now()), lookMin), lookMax)
-		// Passes are at least lookMin apart, however often wake is signalled.
-		if !wait.For(ctx, lookMin) || !wait.Or(ctx, rest-lookMin, b.wake) {
+		least := b.leastPause()
+		rest := min(max(next.Sub(b.now()), least), lookMax)
+		if !wait.For(ctx, least) || !wait.Or(ctx, rest-least, b.wake) {
 			b.save()
 			return nil
 		}
@@ -382,6 +406,14 @@ func (b *publisherBook) run(ctx context.Context) error {
 		default:
 		}
 	}
+}
+
+// leastPause returns the minimum time between two passes, however often wake is signalled. A pass visits every
+// publisher, and after a restart every publisher signals wake, so a constant pause would make the total cost quadratic.
+func (b *publisherBook) leastPause() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return min(max(time.Duration(len(b.entries))*pausePerPublisher, lookMin), lookMax)
 }
 
 // every calls f until ctx ends, pausing for at least the given time between calls. The pause grows to twenty times the

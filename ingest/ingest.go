@@ -390,13 +390,14 @@ func (i *Ingester) Syncing() []peer.ID {
 		i.log.Error("what is to be looked at again is not known", "err", err)
 	}
 	i.mu.Lock()
-	defer i.mu.Unlock()
 	for id, w := range i.workers {
-		if w.explicit && !slices.Contains(ids, id) {
+		if w.explicit {
 			ids = append(ids, id)
 		}
 	}
-	return ids
+	i.mu.Unlock()
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // Forget stops the publisher's sync and drops its queued announces, for example because the publisher was unassigned.

@@ -424,7 +424,7 @@ func TestNewAdsAreRecordedWhileOthersHaveTheProcessor(t *testing.T) {
 	n := openNode(t, vfs.NewMem(), c)
 	var taken []*slot
 	for range n.i.turns.free {
-		turn, err := n.i.turns.take(t.Context(), new(time.Duration))
+		turn, err := n.i.turns.take(t.Context(), new(account))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -63,7 +63,7 @@ type session struct {
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
 	stop      context.CancelCauseFunc
-	used      time.Duration // CPU time used; see slots
+	used      account // CPU time used; see slots
 
 	known map[cid.Cid]bool // see recall; scanner only
 	// hurried is the position below which gaps are retried without waiting for their backoff, until a retry fails.

@@ -32,10 +32,10 @@ package ingest
 //   - A session that blocks on a slow publisher loses its slot if others are waiting; see slot.supervise.
 
 import (
-	"cmp"
+	"container/heap"
+	"container/list"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,25 +48,68 @@ import (
 // slots is a fair semaphore with time slices. The ingester uses it to limit both concurrent sessions and the lanes
 // that use a CPU (Ingester.turns). The next slot goes to the waiter that has held slots for the least total time, and
 // ties go to the one that asked first. If others are waiting, a holder must release its slot when its time slice
-// ends.
+// ends. All operations take logarithmic time, because every publisher waits for a slot after a restart.
 type slots struct {
 	slice    time.Duration
-	waiting  atomic.Int64        // len(queue)
+	waiting  atomic.Int64        // number of waiters
 	overtime *semaphore.Weighted // bounds the sessions that continue without a slot; see slot.supervise
 
-	mu    sync.Mutex // guards the fields below, and the durations that slot.used points to
-	free  int
-	queue []*slot       // waiters, in order of arrival
-	least time.Duration // virtual clock: the greatest usage that any waiter had when it got a slot
+	mu       sync.Mutex // guards the fields below, and all accounts
+	free     int
+	queue    accountHeap   // the accounts that have waiters
+	arrivals uint64        // number of calls to take
+	least    time.Duration // virtual clock: the greatest usage that any waiter had when it got a slot
+}
+
+// account is the usage that several claims share, such as those of a session's lanes. The zero value is ready for use.
+type account struct {
+	used    time.Duration // total time for which its slots were held
+	waiters list.List     // of *slot, in order of arrival
+	index   int           // position in slots.queue, if there are waiters
+}
+
+func (a *account) first() *slot { return a.waiters.Front().Value.(*slot) }
+
+// accountHeap implements heap.Interface. Its first account gets the next slot.
+type accountHeap []*account
+
+func (h accountHeap) Len() int { return len(h) }
+
+func (h accountHeap) Less(i, j int) bool {
+	if h[i].used != h[j].used {
+		return h[i].used < h[j].used
+	}
+	return h[i].first().arrival < h[j].first().arrival
+}
+
+func (h accountHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+func (h *accountHeap) Push(x any) {
+	a := x.(*account)
+	a.index = len(*h)
+	*h = append(*h, a)
+}
+
+func (h *accountHeap) Pop() any {
+	last := len(*h) - 1
+	a := (*h)[last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
+	return a
 }
 
 // slot is one session's or lane's claim on slots, either held or waiting.
 type slot struct {
-	s     *slots
-	used  *time.Duration // the publisher's accumulated usage
-	since time.Time
-	ready chan struct{} // closed when the slot is granted
-	left  atomic.Bool   // the slot has been released
+	s       *slots
+	account *account
+	arrival uint64
+	queued  *list.Element // its element in account.waiters; nil unless it is waiting
+	since   time.Time
+	ready   chan struct{} // closed when the slot is granted
+	left    atomic.Bool   // the slot has been released
 }
 
 // credit limits the advantage of a new or idle publisher: its usage starts at most this far behind slots.least.
@@ -82,13 +125,16 @@ func newSlots(n int, slice time.Duration) *slots {
 	return &slots{slice: slice, free: n, overtime: semaphore.NewWeighted(int64(n) * overtimePerSlot)}
 }
 
-// take waits for a slot. used is the publisher's accumulated usage, which take and leave update.
-func (s *slots) take(ctx context.Context, used *time.Duration) (*slot, error) {
-	t := &slot{s: s, used: used, ready: make(chan struct{})}
+// take waits for a slot. The time for which the slot is held is charged to a.
+func (s *slots) take(ctx context.Context, a *account) (*slot, error) {
+	t := &slot{s: s, account: a, ready: make(chan struct{})}
 	s.mu.Lock()
-	*used = max(*used, s.least-credit)
-	s.queue = append(s.queue, t)
-	s.serve()
+	s.setUsed(a, max(a.used, s.least-credit))
+	if s.free > 0 { // nobody is waiting, because leave passes a slot on immediately
+		s.grant(t)
+	} else {
+		s.enqueue(t)
+	}
 	s.mu.Unlock()
 	select {
 	case <-t.ready:
@@ -96,27 +142,65 @@ func (s *slots) take(ctx context.Context, used *time.Duration) (*slot, error) {
 	case <-ctx.Done():
 	}
 	s.mu.Lock()
-	n := slices.Index(s.queue, t)
-	if n >= 0 {
-		s.queue = slices.Delete(s.queue, n, n+1)
-		s.waiting.Add(-1)
+	granted := t.queued == nil
+	if !granted {
+		s.dequeue(t)
 	}
 	s.mu.Unlock()
-	if n < 0 { // the slot was granted concurrently
+	if granted {
 		t.leave()
 	}
 	return nil, ctx.Err()
 }
 
+// setUsed changes the usage of an account, and with it the account's place in the queue. The caller must hold mu.
+func (s *slots) setUsed(a *account, used time.Duration) {
+	a.used = used
+	if a.waiters.Len() > 0 {
+		heap.Fix(&s.queue, a.index)
+	}
+}
+
+// enqueue adds a waiter. The caller must hold mu.
+func (s *slots) enqueue(t *slot) {
+	s.arrivals++
+	t.arrival = s.arrivals
+	t.queued = t.account.waiters.PushBack(t)
+	if t.account.waiters.Len() == 1 {
+		heap.Push(&s.queue, t.account)
+	}
+	s.waiting.Add(1)
+}
+
+// dequeue removes a waiter. The caller must hold mu.
+func (s *slots) dequeue(t *slot) {
+	a := t.account
+	if a.waiters.Len() == 1 {
+		heap.Remove(&s.queue, a.index)
+	}
+	a.waiters.Remove(t.queued)
+	t.queued = nil
+	if a.waiters.Len() > 0 {
+		heap.Fix(&s.queue, a.index)
+	}
+	s.waiting.Add(-1)
+}
+
 // serve grants the free slots to waiters. The caller must hold mu.
 func (s *slots) serve() {
 	for s.free > 0 && len(s.queue) > 0 {
-		t := slices.MinFunc(s.queue, func(a, b *slot) int { return cmp.Compare(*a.used, *b.used) })
-		s.queue = slices.DeleteFunc(s.queue, func(q *slot) bool { return q == t })
-		s.free, s.least, t.since = s.free-1, max(s.least, *t.used), time.Now()
-		close(t.ready)
+		t := s.queue[0].first()
+		s.dequeue(t)
+		s.grant(t)
 	}
-	s.waiting.Store(int64(len(s.queue)))
+}
+
+// grant gives a free slot to t. The caller must hold mu.
+func (s *slots) grant(t *slot) {
+	s.free--
+	s.least = max(s.least, t.account.used)
+	t.since = time.Now()
+	close(t.ready)
 }
 
 // over reports whether the holder must not start more work: the slot is gone, or its time slice has ended
@@ -132,7 +216,7 @@ func (s *slot) leave() {
 	}
 	s.s.mu.Lock()
 	defer s.s.mu.Unlock()
-	*s.used += time.Since(s.since)
+	s.s.setUsed(s.account, s.account.used+time.Since(s.since))
 	s.s.free++
 	s.s.serve()
 }

@@ -15,7 +15,7 @@ import (
 func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Second)
-		first, err := s.take(t.Context(), new(time.Duration))
+		first, err := s.take(t.Context(), new(account))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +25,7 @@ func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 		}
 		got := make(chan error)
 		go func() {
-			second, err := s.take(t.Context(), new(time.Duration))
+			second, err := s.take(t.Context(), new(account))
 			if err == nil {
 				second.leave()
 			}
@@ -41,11 +41,11 @@ func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
-		held, err := s.take(t.Context(), new(time.Duration))
+		held, err := s.take(t.Context(), new(account))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.take(ctx, new(time.Duration)); !errors.Is(err, context.Canceled) {
+		if _, err := s.take(ctx, new(account)); !errors.Is(err, context.Canceled) {
 			t.Errorf("take with an ended context: %v", err)
 		}
 		held.leave()
@@ -58,7 +58,7 @@ func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(2, time.Millisecond)
 		ctx, cancel := context.WithCancel(t.Context())
-		use := func(used *time.Duration, d time.Duration) (waited time.Duration) {
+		use := func(used *account, d time.Duration) (waited time.Duration) {
 			start := time.Now()
 			turn, err := s.take(ctx, used)
 			if err != nil {
@@ -71,14 +71,14 @@ func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 		var busy sync.WaitGroup
 		for range 100 {
 			busy.Go(func() {
-				var used time.Duration
+				var used account
 				for ctx.Err() == nil {
 					use(&used, 10*time.Millisecond)
 				}
 			})
 		}
 		time.Sleep(time.Second)
-		var used time.Duration
+		var used account
 		for range 20 {
 			time.Sleep(300 * time.Millisecond)
 			if waited := use(&used, time.Millisecond); waited > 30*time.Millisecond {
@@ -100,7 +100,7 @@ func TestNewPublishersDoNotOvertakeEachOther(t *testing.T) {
 		var all sync.WaitGroup
 		for n := range 20 {
 			all.Go(func() {
-				turn, err := s.take(t.Context(), new(time.Duration))
+				turn, err := s.take(t.Context(), new(account))
 				if err != nil {
 					t.Error(err)
 					return
@@ -114,6 +114,45 @@ func TestNewPublishersDoNotOvertakeEachOther(t *testing.T) {
 		all.Wait()
 		if !slices.IsSorted(order) {
 			t.Errorf("turns in the order %v", order)
+		}
+	})
+}
+
+// TestSlotsGoToTheLeastUsedAccount changes the usage of accounts while they wait, and cancels some of the waiters.
+func TestSlotsGoToTheLeastUsedAccount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlots(1, time.Second)
+		accounts := make([]account, 3)
+		held, err := s.take(t.Context(), &accounts[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		doomed, cancel := context.WithCancel(t.Context())
+		var order []int
+		var all sync.WaitGroup
+		for n := range 9 { // waiter n belongs to account n/3
+			ctx := t.Context()
+			if n == 3 || n == 7 {
+				ctx = doomed
+			}
+			all.Go(func() {
+				if turn, err := s.take(ctx, &accounts[n/3]); err == nil {
+					order = append(order, n)
+					time.Sleep(time.Millisecond)
+					turn.leave()
+				}
+			})
+			synctest.Wait()
+		}
+		cancel()
+		time.Sleep(time.Millisecond)
+		held.leave()
+		all.Wait()
+		if want := []int{4, 6, 0, 5, 8, 1, 2}; !slices.Equal(order, want) {
+			t.Errorf("got slots in the order %v, want %v", order, want)
+		}
+		if waiting := s.waiting.Load(); waiting != 0 || s.free != 1 {
+			t.Errorf("got %d waiters and %d free slots, want 0 and 1", waiting, s.free)
 		}
 	})
 }

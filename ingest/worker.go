@@ -289,7 +289,7 @@ func (w *worker) work() {
 		}
 		slots = w.i.unverifiedSlots
 	}
-	slot, err := slots.take(w.ctx, new(time.Duration))
+	slot, err := slots.take(w.ctx, new(account))
 	if err != nil {
 		return
 	}
