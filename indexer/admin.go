@@ -81,7 +81,7 @@ func (a local) Preferred(context.Context) ([]peer.ID, error) {
 	}
 	var out []peer.ID
 	for _, p := range a.ix.store.Publishers() {
-		if _, given := a.ix.unassigned.Load(p); !given && !a.ix.isAssigned(p) && a.ix.store.Progress(p).Mark.Ad.Defined() {
+		if _, given := a.ix.unassigned.Load(p); !given && !a.ix.isAssigned(p) && a.ix.store.ProgressSummary(p).Mark.Ad.Defined() {
 			out = append(out, p)
 		}
 	}

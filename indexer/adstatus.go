@@ -61,7 +61,7 @@ func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
 	if a, _ := s.ix.store.Assignment(publisher); s.ix.replicas() > 1 && justTakenOver(a) {
 		return 0
 	}
-	mark := s.ix.store.DurableProgress(publisher).Mark.Pos
+	mark := s.ix.store.DurableProgressSummary(publisher).Mark.Pos
 	revisit, _, err := s.ix.store.Revisit(publisher)
 	switch {
 	case err != nil:

@@ -57,7 +57,7 @@ func (r *restored) catchUp(ctx context.Context) {
 	var wanted []copies.Part
 	for _, id := range *waiting {
 		if _, done := r.replicated.Load(id); !done && ix.copier.away(id) {
-			wanted = append(wanted, copies.Part{Publisher: id, Since: ix.store.Progress(id).Mark})
+			wanted = append(wanted, copies.Part{Publisher: id, Since: ix.store.ProgressSummary(id).Mark})
 		}
 	}
 	if len(wanted) == 0 {

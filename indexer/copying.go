@@ -208,7 +208,8 @@ func (c *copier) wanted() (all []copies.Part) {
 	for _, id := range ids {
 		w, _, err := st.Revisit(id)
 		if a, ok := st.Assignment(id); err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.away(id)) {
-			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: st.Progress(id).Mark, Opened: a.Time, OnlyLeft: isWhole(a.Ranges)})
+			mark := st.ProgressSummary(id).Mark
+			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: isWhole(a.Ranges)})
 		}
 	}
 	return all

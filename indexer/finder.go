@@ -217,7 +217,7 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 		info.Publisher = &peer.AddrInfo{ID: p.ID}
 	} else {
 		info.Inactive = ix.book.isInactive(p.Publisher)
-		progress := ix.store.DurableProgress(p.Publisher)
+		progress := ix.store.DurableProgressSummary(p.Publisher)
 		info.LastAdvertisement = progress.Mark.Ad
 		info.LastAdvertisementTime = progress.MarkTime
 		info.Lag = progress.Pending + int(p.LeftOut)

@@ -300,7 +300,10 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.book.syncs, ix.closers = ix.ingester, append(ix.closers, ix.ingester.Close)
-	ix.lag = &lagWatch{list: st.Publishers, progress: st.Progress, awaited: ix.ingester.Awaited, metrics: metrics.New[lagMetrics](ix.registry), now: time.Now}
+	ix.lag = &lagWatch{
+		list: st.Publishers, progress: st.ProgressSummary, awaited: ix.ingester.Awaited,
+		metrics: metrics.New[lagMetrics](ix.registry), now: time.Now,
+	}
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry

@@ -22,7 +22,7 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	publishers := st.Publishers()
 	s.Publishers = len(publishers)
 	for _, id := range publishers {
-		s.PendingAds += st.Progress(id).Pending
+		s.PendingAds += st.ProgressSummary(id).Pending
 	}
 	s.LostShare = st.Condition().LostShare
 	s.Conditions = n.ix.board.Report().Conditions

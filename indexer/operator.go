@@ -58,7 +58,7 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	for _, p := range o.ix.store.Publishers() {
 		if why := o.ix.cannotReindex(p); why != nil {
 			// If nothing of the chain was ingested, or all of it was released, then nothing can be lost.
-			if at := o.ix.store.Progress(p); at.Mark.Ad.Defined() || at.AppliedCount > 0 || at.Pending > 0 {
+			if at := o.ix.store.ProgressSummary(p); at.Mark.Ad.Defined() || at.AppliedCount > 0 || at.Pending > 0 {
 				o.ix.log.Warn("publisher is not indexed again", "publisher", p, "err", why)
 				done.PassedOver++
 			}

@@ -18,10 +18,10 @@ const progressScan = 10_000
 
 func (o local) Progress(_ context.Context, publisher peer.ID) (admin.Progress, error) {
 	st := o.ix.store
-	p := st.Progress(publisher)
+	p := st.ProgressSummary(publisher)
 	out := admin.Progress{
 		Publisher: publisher, Addrs: st.PublisherAddrs(publisher),
-		Mark: cidText(p.Mark.Ad), MarkTime: p.MarkTime, Durable: cidText(st.DurableProgress(publisher).Mark.Ad),
+		Mark: cidText(p.Mark.Ad), MarkTime: p.MarkTime, Durable: cidText(st.DurableProgressSummary(publisher).Mark.Ad),
 		Above: p.AppliedCount, Pending: p.Pending,
 	}
 	out.LastError, out.LastErrorTime = st.PublisherError(publisher)

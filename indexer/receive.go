@@ -83,7 +83,7 @@ func (ix *Indexer) settled(publisher peer.ID, head cid.Cid) bool {
 	if err != nil || !ok || st.Publisher != publisher || st.Verdict == store.Pending {
 		return false
 	}
-	if p := ix.store.Progress(publisher); p.Pending > 0 || len(p.Scans) > 0 {
+	if p := ix.store.ProgressSummary(publisher); p.Pending > 0 || len(p.Scans) > 0 {
 		return false
 	}
 	again, err := ix.store.AgainBacklog(publisher, 0, 1)
@@ -149,7 +149,7 @@ func (ix *Indexer) probeRemarks(a message.Announce, verdict ipnisync.Verdict) (r
 				" the content is indexed when the cache expires", verdict.Head, a.Head))
 		}
 	}
-	progress := ix.store.Progress(a.Publisher.ID)
+	progress := ix.store.ProgressSummary(a.Publisher.ID)
 	failure, _ := ix.store.PublisherError(a.Publisher.ID)
 	if failure != "" && (progress.Pending > 0 || len(progress.Scans) > 0) {
 		remarks = append(remarks, "the newest advertisement can be fetched, but part of the chain is not indexed yet; the last error: "+

@@ -116,7 +116,7 @@ func (r local) Publishers(context.Context) ([]admin.Publisher, error) {
 }
 
 func (r local) Publisher(_ context.Context, id peer.ID) (admin.Publisher, error) {
-	st, ok := r.ix.book.snapshot()[id]
+	st, ok := r.ix.book.knownState(id)
 	if !ok {
 		return admin.Publisher{}, fmt.Errorf("publisher %w", admin.ErrNotFound)
 	}
@@ -125,7 +125,7 @@ func (r local) Publisher(_ context.Context, id peer.ID) (admin.Publisher, error)
 
 // publisherInfo returns the admin API's description of a publisher.
 func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.Time) admin.Publisher {
-	progress := ix.store.DurableProgress(id)
+	progress := ix.store.DurableProgressSummary(id)
 	text, at := ix.store.PublisherError(id)
 	p := admin.Publisher{
 		ID: id, State: st.Phase.String(), Allowed: ix.allow(id) == nil,
@@ -181,7 +181,7 @@ func (r local) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) 
 	if !ok || publisher == "" {
 		return fmt.Errorf("provider %w", admin.ErrNotFound)
 	}
-	progress := st.Progress(publisher)
+	progress := st.ProgressSummary(publisher)
 	state, known, err := st.AdState(ad)
 	if err != nil {
 		return err

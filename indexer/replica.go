@@ -73,7 +73,7 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 		return info
 	}
 	// The time is read after the role, so that it is never that of an older checkpoint.
-	progress := ix.store.DurableProgress(st.Publisher)
+	progress := ix.store.DurableProgressSummary(st.Publisher)
 	reached := progress.MarkTime
 	age := ageOf(reached)
 	current := find.Checkpoint{Ad: st.Ad, Height: st.Height, Time: reached.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()}

@@ -91,7 +91,7 @@ func (r *restored) settled(id peer.ID, phase store.Phase) bool {
 		return true
 	}
 	status, _ := r.ix.ingester.Status(id)
-	mark := st.DurableProgress(id).Mark
+	mark := st.DurableProgressSummary(id).Mark
 	head, none := headOf(status)
 	if !head.Defined() {
 		return none && !mark.Ad.Defined()

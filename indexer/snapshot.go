@@ -85,7 +85,7 @@ func (c *checkpoints) make(id string) (admin.Checkpoint, error) {
 		}
 	}
 	for _, p := range st.Publishers() {
-		if mark := st.Progress(p).Mark; mark.Ad.Defined() {
+		if mark := st.ProgressSummary(p).Mark; mark.Ad.Defined() {
 			point.Marks = append(point.Marks, admin.CheckpointMark{Publisher: p, Ad: mark.Ad.String()})
 		}
 	}

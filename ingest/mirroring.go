@@ -153,7 +153,7 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 
 // mirrorHead writes the publisher's durable checkpoint to the mirror as the head of its chain.
 func (s *session) mirrorHead(ctx context.Context) {
-	mark := s.i.cfg.Store.DurableProgress(s.publisher).Mark.Ad
+	mark := s.i.cfg.Store.DurableProgressSummary(s.publisher).Mark.Ad
 	if s.i.cfg.Mirror == nil || !mark.Defined() || mark == s.w.mirrored {
 		return
 	}

@@ -83,7 +83,7 @@ func (s *session) waitForWork(ctx context.Context) bool {
 func (s *session) recall() ([]store.Scan, error) {
 	st := s.i.cfg.Store
 	clear(s.known)
-	if mark := st.Progress(s.publisher).Mark.Ad; mark.Defined() {
+	if mark := st.ProgressSummary(s.publisher).Mark.Ad; mark.Defined() {
 		s.known[mark] = true
 	}
 	newest, ok, err := st.Newest(s.publisher)
@@ -241,12 +241,11 @@ func (s *session) isKnown(ad cid.Cid) (bool, error) {
 	if s.known[ad] {
 		return true, nil
 	}
-	st, ok, err := s.i.cfg.Store.AdState(ad)
-	return err == nil && ok && st.Publisher == s.publisher, err
+	return s.i.cfg.Store.InChain(s.publisher, ad)
 }
 
 // isNews reports whether an announce names an ad that the indexer has not seen.
 func (s *session) isNews(n notice) bool {
 	known, err := s.isKnown(n.head)
-	return err == nil && !known && n.head != s.i.cfg.Store.Progress(s.publisher).Mark.Ad
+	return err == nil && !known && n.head != s.i.cfg.Store.ProgressSummary(s.publisher).Mark.Ad
 }

@@ -174,7 +174,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	s.stop = stop
-	s.st.begin(s.i.cfg.Store.Progress(s.publisher).Pending)
+	s.st.begin(s.i.cfg.Store.ProgressSummary(s.publisher).Pending)
 	s.pub.Store(s.w.pub)
 	if stored := s.dialStored(); stored != nil {
 		s.pub.Store(stored)

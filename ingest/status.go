@@ -176,6 +176,8 @@ type statusEntry struct {
 
 	mu sync.Mutex
 	s  SyncStatus
+	// The current ads change with every ad, so they are formatted only when they are needed; see nameCurrent.
+	scanning, processing cid.Cid
 }
 
 func (e *statusEntry) refuse(ad cid.Cid, reason string) {
@@ -186,6 +188,7 @@ func (e *statusEntry) refuse(ad cid.Cid, reason string) {
 func (e *statusEntry) begin(ads int) {
 	run := startRun()
 	e.with(func(s *SyncStatus) {
+		e.scanning, e.processing = cid.Undef, cid.Undef
 		s.Scan = &ScanRun{Run: run}
 		s.Processing = &ProcessingRun{Run: run, AdsTotal: ads, AdsLeft: ads}
 		s.Download = &DownloadRun{Run: run}
@@ -197,6 +200,7 @@ func (e *statusEntry) end(err error) {
 		if err != nil {
 			s.Processing.ErrorCount++
 		}
+		e.nameCurrent()
 		now := time.Now()
 		for _, run := range []*Run{&s.Scan.Run, &s.Processing.Run, &s.Download.Run} {
 			run.finish(now, err)
@@ -228,11 +232,24 @@ func (e *statusEntry) failedUntil(next time.Time, err error) {
 }
 
 func (e *statusEntry) scanned(c cid.Cid) {
-	e.with(func(s *SyncStatus) { s.Scan.AdsScanned++; s.Scan.CurrentAd = c.String() })
+	e.with(func(s *SyncStatus) {
+		s.Scan.AdsScanned++
+		e.scanning = c
+	})
 }
 
 func (e *statusEntry) current(c cid.Cid) {
-	e.with(func(s *SyncStatus) { s.Processing.CurrentAd = c.String() })
+	e.with(func(*SyncStatus) { e.processing = c })
+}
+
+// nameCurrent sets the CurrentAd fields of the running session. The caller must hold mu.
+func (e *statusEntry) nameCurrent() {
+	if e.scanning.Defined() {
+		e.s.Scan.CurrentAd = e.scanning.String()
+	}
+	if e.processing.Defined() {
+		e.s.Processing.CurrentAd = e.processing.String()
+	}
 }
 
 func (e *statusEntry) applied() {
@@ -275,6 +292,7 @@ func (e *statusEntry) snapshot(now time.Time) SyncStatus {
 	defer e.mu.Unlock()
 	s := e.s // a shallow copy suffices, because the slices are copy-on-write
 	if s.Scan != nil {
+		e.nameCurrent()
 		scan, proc, down := *s.Scan, *s.Processing, *s.Download
 		elapsed := now.Sub(scan.start).Round(durationDigits).String()
 		scan.Elapsed, proc.Elapsed, down.Elapsed = elapsed, elapsed, elapsed

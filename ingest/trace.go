@@ -11,7 +11,11 @@ import (
 
 // span starts a tracing span for an operation on a publisher or an ad. The caller must call endSpan.
 func (i *Ingester) span(ctx context.Context, name, key string, of fmt.Stringer) (context.Context, trace.Span) {
-	return i.tracer.Start(ctx, name, trace.WithAttributes(attribute.Stringer("signpost."+key, of)))
+	ctx, span := i.tracer.Start(ctx, name)
+	if span.IsRecording() {
+		span.SetAttributes(attribute.Stringer("signpost."+key, of))
+	}
+	return ctx, span
 }
 
 // endSpan ends a span, and marks it as failed if err is not nil.

@@ -163,9 +163,11 @@ func (i *Ingester) Unfetched() (u Unfetched) {
 // isUnverified reports whether the publisher has never served a valid head. In that case, the store has no progress
 // and no address for it.
 func (i *Ingester) isUnverified(publisher peer.ID) bool {
-	p := i.cfg.Store.Progress(publisher)
-	return !p.Mark.Ad.Defined() && p.Pending == 0 && p.AppliedCount == 0 &&
-		len(i.cfg.Store.PublisherAddrs(publisher)) == 0
+	if len(i.cfg.Store.PublisherAddrs(publisher)) > 0 {
+		return false
+	}
+	p := i.cfg.Store.ProgressSummary(publisher)
+	return !p.Mark.Ad.Defined() && p.Pending == 0 && p.AppliedCount == 0
 }
 
 // roomFor reports whether an unverified publisher may have a worker. It evicts another one if necessary.

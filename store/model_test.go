@@ -437,6 +437,12 @@ func (m *model) verifyPublisher(s *Store, pub int) error {
 		if want := m.ledger[a]; ok != (want != 0) || st.Verdict != want || (ok && (st.Pos != a.Pos || st.Publisher != a.Publisher)) {
 			return fmt.Errorf("ad %d.%d: state %v %+v, want %s", pub, i, ok, st, want)
 		}
+		if found, err := s.InChain(a.Publisher, a.Ad.Ad); err != nil || found != ok {
+			return fmt.Errorf("ad %d.%d: InChain returned %v, %v; want %v", pub, i, found, err, ok)
+		}
+	}
+	if got := s.ProgressSummary(publisherID(pub)); got.Mark != p.Mark || got.Pending != p.Pending || got.AppliedCount != p.AppliedCount {
+		return fmt.Errorf("progress summary of %d: %+v, want the values of %+v", pub, got, p)
 	}
 	if p.Mark != wantMark {
 		return fmt.Errorf("mark of %d: %v, want %v", pub, p.Mark, wantMark)

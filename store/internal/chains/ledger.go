@@ -97,6 +97,23 @@ func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	return st, ok && err == nil, err
 }
 
+// InChain reports whether AdState would attribute an ad to the chain of publisher. A walk calls it for each ad. It reads
+// within a transaction, so that the row is still cached when the walk records the ad.
+func (c *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
+	if err := c.s.Enter(); err != nil {
+		return false, err
+	}
+	defer c.s.Exit()
+	if rows.CheckCID("ad", ad) != nil {
+		return false, nil
+	}
+	err = c.s.Read(func(t *state.Tx) (err error) {
+		_, found, err = LedgerEntry(t, publisher, ad)
+		return err
+	})
+	return found, engine.Named("read state of ad", ad, err)
+}
+
 // readAdState reads an ad's status from r. The ledger entry is not updated when SetMark skips a pending ad or
 // DropAgain dequeues it, so readAdState detects these cases and reports MarkedDone.
 func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, error) {

@@ -3,6 +3,7 @@ package chains
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -38,15 +39,26 @@ func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 		if err == nil && known.AdRef == ad {
 			continue // already pending; keep its retry state
 		}
-		// An ad is never in both queues, so remove it from the reprocessing queue.
-		if err = errors.Join(err, DropAgainAt(t, pub, ad.Pos), set(t, rows.PrefixPending, pub, ad.Pos, known.Ad.Defined(), &rows.PendingAd{AdRef: ad})); err != nil {
+		if err != nil {
 			return err
 		}
-		if err := ledgerIfUnknown(t, pub, ad, rows.Pending); err != nil {
+		if err := putPending(t, pub, ad, known.Ad.Defined()); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// putPending writes the rows of a pending ad. replaces indicates that its position already has a pending row.
+func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, replaces bool) error {
+	// An ad is never in both queues, so remove it from the reprocessing queue.
+	if err := DropAgainAt(t, pub, ad.Pos); err != nil {
+		return err
+	}
+	if err := set(t, rows.PrefixPending, pub, ad.Pos, replaces, &rows.PendingAd{AdRef: ad}); err != nil {
+		return err
+	}
+	return ledgerIfUnknown(t, pub, ad, rows.Pending)
 }
 
 // AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads
@@ -106,13 +118,17 @@ func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, lim
 		if prefix == rows.PrefixPending {
 			after = max(after, w.Mark.Pos)
 		}
-		if err == nil && *w.Count(prefix) > 0 {
-			ads, err = list(r, prefix, publisher, after, limit)
+		if err == nil {
+			ads, err = list(r, prefix, publisher, after, upTo(limit, *w.Count(prefix)))
 		}
 		return err
 	})
 	return ads, err
 }
+
+// upTo lowers a limit to the number of rows that exist. A scan then stops at the last row, instead of iterating over
+// the Pebble tombstones behind it.
+func upTo(limit int, count uint64) int { return min(limit, int(min(count, math.MaxInt32))) }
 
 // list returns up to limit of a publisher's ads under a prefix that are above the position after, in ascending
 // order.

@@ -38,26 +38,49 @@ type Progress struct {
 
 // Progress returns a publisher's committed progress, which matches what Find sees. It returns the zero Progress
 // for an unknown publisher. If the rows cannot be read, it logs the error and also returns the zero Progress.
+//
+// Listing Applied and Holes is expensive while the publisher has a backlog. Use ProgressSummary if they are not needed.
 func (c *Store) Progress(publisher peer.ID) Progress {
-	return c.progress(publisher, func(fn func(engine.Reader) error) error {
-		snap := c.s.Rows.NewSnapshot()
-		return errors.Join(fn(snap), snap.Close())
-	})
+	return c.progress(publisher, c.committed, readProgress)
 }
 
 // DurableProgress is like Progress, but returns the state that would survive a power loss. Use it to report
 // progress to other components of the pool.
 func (c *Store) DurableProgress(publisher peer.ID) Progress {
-	return c.progress(publisher, func(fn func(engine.Reader) error) error { return c.s.Syncer.Read(fn) })
+	return c.progress(publisher, c.durable, readProgress)
 }
 
-func (c *Store) progress(publisher peer.ID, read func(func(engine.Reader) error) error) (p Progress) {
+// ProgressSummary is like Progress, but leaves Applied and Holes empty. Its cost does not depend on the backlog.
+func (c *Store) ProgressSummary(publisher peer.ID) Progress {
+	return c.progress(publisher, c.committed, readSummary)
+}
+
+// DurableProgressSummary is like DurableProgress, but leaves Applied and Holes empty. Its cost does not depend on the
+// backlog.
+func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
+	return c.progress(publisher, c.durable, readSummary)
+}
+
+// rowView calls fn with a consistent view of the rows.
+type rowView func(fn func(engine.Reader) error) error
+
+// durable calls fn with a snapshot of the durable rows.
+func (c *Store) durable(fn func(engine.Reader) error) error { return c.s.Syncer.Read(fn) }
+
+// committed calls fn with a snapshot of the committed rows.
+func (c *Store) committed(fn func(engine.Reader) error) error {
+	snap := c.s.Rows.NewSnapshot()
+	return errors.Join(fn(snap), snap.Close())
+}
+
+// progress calls read on the rows that view provides. After an error, it logs the error and returns the zero Progress.
+func (c *Store) progress(publisher peer.ID, view rowView, read func(engine.Reader, peer.ID) (Progress, error)) (p Progress) {
 	if c.s.Enter() != nil {
 		return p
 	}
 	defer c.s.Exit()
-	err := read(func(r engine.Reader) (err error) {
-		p, err = readProgress(r, publisher)
+	err := view(func(r engine.Reader) (err error) {
+		p, err = read(r, publisher)
 		return err
 	})
 	if err != nil {
@@ -68,25 +91,26 @@ func (c *Store) progress(publisher peer.ID, read func(func(engine.Reader) error)
 	return p
 }
 
-func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
-	w, ok, err := engine.Get[rows.Progress](r, pub)
-	if err != nil || !ok {
+func readSummary(r engine.Reader, pub peer.ID) (Progress, error) {
+	w, _, err := engine.Get[rows.Progress](r, pub)
+	if err != nil {
 		return Progress{}, err
 	}
 	p := Progress{Mark: w.Mark, MarkTime: w.MarkTime, AppliedCount: int(w.Above), Pending: int(w.Pending)}
-	if w.Above > 0 {
-		if p.Applied, err = ListRefs(r, rows.PrefixAbove, pub, w.Mark.Pos, records.MaxListed); err != nil {
-			return Progress{}, err
-		}
+	p.Scans, err = ListScans(r, pub, w)
+	return p, err
+}
+
+func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
+	p, err := readSummary(r, pub)
+	if err != nil {
+		return p, err
 	}
-	if w.Pending > 0 {
-		if p.Holes, err = ListRefs(r, rows.PrefixPending, pub, w.Mark.Pos, records.MaxListed); err != nil {
-			return Progress{}, err
-		}
+	p.Applied, err = ListRefs(r, rows.PrefixAbove, pub, p.Mark.Pos, min(p.AppliedCount, records.MaxListed))
+	if err != nil {
+		return p, err
 	}
-	if w.Scans > 0 {
-		p.Scans, err = ListScans(r, pub)
-	}
+	p.Holes, err = ListRefs(r, rows.PrefixPending, pub, p.Mark.Pos, min(p.Pending, records.MaxListed))
 	return p, err
 }
 
@@ -113,7 +137,7 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		newest = w.Mark
 		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
-			ad, lastErr := last(r, prefix, publisher, w.Mark.Pos)
+			ad, lastErr := last(r, prefix, publisher, newest.Pos)
 			if err = errors.Join(err, lastErr); ad.Pos > newest.Pos {
 				newest = ad
 			}

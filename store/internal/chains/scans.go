@@ -2,6 +2,7 @@ package chains
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -21,11 +22,44 @@ func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Positi
 		return err
 	}
 	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error {
-		if err := addPending(t, publisher, ads); err != nil {
+		if err := addVisited(t, publisher, ads); err != nil {
 			return err
 		}
 		return moveScan(t, publisher, from, next)
 	})
+}
+
+// addVisited is like addPending for ads that are ordered newest first. Their positions are usually unused, which one
+// range scan establishes at less cost than a point read for each ad.
+func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
+	if len(ads) == 0 {
+		return nil
+	}
+	w := t.Progress(pub)
+	lowest, highest := ads[len(ads)-1].Pos, ads[0].Pos
+	if w.Passed(lowest) {
+		return addPending(t, pub, ads)
+	}
+	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
+		if *w.Count(prefix) == 0 {
+			continue
+		}
+		start, end := rows.PeerPosKey(prefix, pub, lowest), rows.KeyEnd(rows.PeerPosKey(prefix, pub, highest))
+		used, err := collect(engine.Scan, t.Batch, start, end, 1, rows.DecodeAd)
+		if err != nil {
+			return err
+		}
+		if len(used) > 0 {
+			return addPending(t, pub, ads)
+		}
+	}
+	for _, ad := range ads {
+		t.Batch.NoteMissing(rows.PeerPosKey(rows.PrefixAbove, pub, ad.Pos)) // Done will look for this row
+		if err := putPending(t, pub, ad, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
@@ -80,17 +114,29 @@ func noLongerWaits(t *state.Tx, pub peer.ID) {
 
 // Scans returns up to MaxListed unfinished chain walks of a publisher, newest first.
 func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
-	err = c.s.Look("list scans of", publisher, func(r engine.Reader) (err error) {
-		scans, err = ListScans(r, publisher)
+	err = c.s.Look("list scans of", publisher, func(r engine.Reader) error {
+		w, _, err := engine.Get[rows.Progress](r, publisher)
+		if err == nil {
+			scans, err = ListScans(r, publisher, w)
+		}
 		return err
 	})
 	return scans, err
 }
 
-// ListScans is like Scans, but reads from r.
-func ListScans(r engine.Reader, pub peer.ID) ([]rows.Scan, error) {
-	prefix := rows.PeerKey(rows.PrefixScan, pub)
-	return collect(engine.ScanBack, r, prefix, rows.KeyEnd(prefix), records.MaxListed, decodeScan)
+// ListScans is like Scans, but reads from r. w must be the publisher's progress in r.
+func ListScans(r engine.Reader, pub peer.ID, w rows.Progress) ([]rows.Scan, error) {
+	if w.Scans == 0 {
+		return nil, nil
+	}
+	start, end := rows.PeerPosKey(rows.PrefixScan, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixScan, pub))
+	if w.Scans > records.MaxListed {
+		return collect(engine.ScanBack, r, start, end, records.MaxListed, decodeScan)
+	}
+	// A walk leaves a Pebble tombstone above its resume point each time that it advances, so read from below.
+	scans, err := collect(engine.Scan, r, start, end, int(w.Scans), decodeScan)
+	slices.Reverse(scans)
+	return scans, err
 }
 
 func decodeScan(k, v []byte) (rows.Scan, error) {

@@ -161,3 +161,27 @@ func TestWalkOutOfOrderIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// TestAWalkOverUsedPositionsKeepsTheirState repeats a walk, as a resumed session may. Each case occupies a position at
+// one end of the walk's range.
+func TestAWalkOverUsedPositionsKeepsTheirState(t *testing.T) {
+	ads := []rows.AdRef{storetest.Link(7, 6), storetest.Link(6, 5), storetest.Link(5, 4)}
+	for _, used := range []rows.AdRef{ads[0], ads[2]} {
+		for _, applied := range []bool{false, true} {
+			s := storetest.Open(t, vfs.NewMem())
+			c := chains.On(s)
+			storetest.Must(t, c.AddPending("pub", []rows.AdRef{used}), c.SetTrouble("pub", used, testTrouble))
+			wantPending, wantAttempts := len(ads), testTrouble.Attempts
+			if applied {
+				storetest.Write(t, s, records.Ad{AdRef: used, Publisher: "pub"}, storetest.Address)
+				wantPending, wantAttempts = len(ads)-1, 0
+			}
+			storetest.Must(t, c.AddScanned("pub", ads, 0, nil), storetest.Sound(s))
+			pending, attempts := c.Progress("pub").Pending, stateOf(t, s, used).Trouble.Attempts
+			if pending != wantPending || attempts != wantAttempts {
+				t.Errorf("ad %d, applied %v: got %d pending ads and %d attempts, want %d and %d",
+					used.Pos, applied, pending, attempts, wantPending, wantAttempts)
+			}
+		}
+	}
+}

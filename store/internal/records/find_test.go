@@ -78,7 +78,8 @@ func TestCorruptRowsAreErrors(t *testing.T) {
 			ad.Ad = storetest.CID(1)
 			storetest.Write(t, s, ad, storetest.Updating(storetest.Content, records.ProviderUpdate{Extended: storetest.Extended("x")}), storetest.MH(1))
 			bad := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
-			storetest.Must(t, s.Rows.Set(key(s), bad, pebble.NoSync))
+			_, err := s.Update(func(tx *state.Tx) error { return tx.Set(key(s), bad) })
+			storetest.Must(t, err)
 			_, find := records.On(s).Find(storetest.MH(1))
 			_, _, prov := records.On(s).Provider("prov")
 			_, _, state := chains.On(s).AdState(storetest.CID(1))

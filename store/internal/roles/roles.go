@@ -217,10 +217,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	if a.Role == rows.RoleOwner && (!s.Frozen.Load() || len(a.Above) > 0) {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
-	if w.Scans == 0 {
-		return st, nil
-	}
-	scans, err := chains.ListScans(r, a.Publisher)
+	scans, err := chains.ListScans(r, a.Publisher, w)
 	for _, sc := range scans {
 		if sc.Trouble.Attempts > 0 {
 			st.Gaps++
