@@ -267,28 +267,14 @@ func (w *world) crashReplica(victim *worldIndexer, how string, atLeast time.Dura
 	return "last failed miss after: " + strings.Join(times, ", ")
 }
 
-// publishEverywhere makes each of the initial publishers publish a small record, or only the first in a pool with a storetheindex.
+// publishEverywhere makes each of the initial publishers publish a small record.
 func (w *world) publishEverywhere() {
 	for _, name := range historyPublishers {
 		if p := w.publishers[name]; p.at.Load() && p.head.Defined() {
 			w.put(p, 2)
 			w.tell(p)
-			if w.referenceJoined() {
-				// storetheindex drops an announce while it ingests another publisher's advertisement for the same provider.
-				return
-			}
 		}
 	}
-}
-
-// referenceJoined reports whether a storetheindex has ever joined the pool.
-func (w *world) referenceJoined() bool {
-	for _, ix := range w.members {
-		if ix.reference {
-			return true
-		}
-	}
-	return false
 }
 
 // awaitReplicas waits for replicatedWithout, and returns its last error.

@@ -81,6 +81,7 @@ func (h history) run(t *testing.T, tell, keep bool) (out outcome) {
 	r := &trial{TB: t, ctx: t.Context()}
 	r.in(func() {
 		w := newWorld(r, dir, pool)
+		w.separateProviders = slices.ContainsFunc(h, func(s step) bool { return strings.HasPrefix(string(s), "add-reference") })
 		defer r.Cleanup(w.stopIndexers) // registered last, so that it runs first
 		for n, s := range h {
 			out.steps++

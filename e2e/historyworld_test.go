@@ -47,11 +47,16 @@ type world struct {
 	sharer            *sharer
 	calm              time.Time // since when all that runs has been left alone
 	joinedWithContent time.Time // when an indexer with content was last added
-	emptied           time.Time // when an indexer last came back with an empty disk
-	diskLost          bool      // with what no publisher has any more
-	rolledBack        bool      // an indexer was restored from a snapshot, and lacks what came later
-	plain             bool      // there is or was a member that cannot tell as much as ours
-	added             int       // indexers that the operator added because none could take content
+
+	// separateProviders keeps publishers from sharing a provider. storetheindex silently drops a chain while it ingests
+	// another publisher's advertisement for the same provider (doc/reference/storetheindex.md).
+	separateProviders bool
+
+	emptied    time.Time // when an indexer last came back with an empty disk
+	diskLost   bool      // with what no publisher has any more
+	rolledBack bool      // an indexer was restored from a snapshot, and lacks what came later
+	plain      bool      // there is or was a member that cannot tell as much as ours
+	added      int       // indexers that the operator added because none could take content
 
 	intents map[intent]string // what accepted commands have asked for
 	// unreplicatedIntents is true if a command was accepted while no indexer ran, so that only an assigner may know of it.
@@ -265,7 +270,11 @@ func (w *world) put(p *worldPublisher, n int) {
 	r.mhs = slices.Concat(multihashes("history "+r.name, n), multihashes("history shared", 3))
 	ad := p.ad(r.name, p.entries(r.mhs, 100)[0])
 	if p.n%4 == 0 {
-		ad.Provider = idOf(w.trial, "history provider")
+		provider := "history provider"
+		if w.separateProviders {
+			provider += " of " + p.name
+		}
+		ad.Provider = idOf(w.trial, provider)
 	}
 	r.key = recordKey(ad.Provider, ad.ContextID)
 	r.ad = p.link(ad)
