@@ -49,8 +49,8 @@ type poolVariant struct {
 // poolVariants are measured beside each other, over the same indexers. What a
 // pool costs is held against one node with the first.
 var poolVariants = []poolVariant{
-	{"asks everybody, HTTP", func(string, int) []string { return []string{"--index-secret", ""} }},
-	{"filters and lines", func(string, int) []string { return []string{"--filter-memory", "4GiB"} }},
+	{"asks all indexers", func(string, int) []string { return []string{"--index-secret", ""} }},
+	{"filters in memory", func(string, int) []string { return []string{"--filter-memory", "4GiB"} }},
 	{"filters on disk", func(dir string, mhs int) []string { // 1.2 bytes a multihash are all of them
 		return []string{"--filter-dir", filepath.Join(dir, "filters"), "--filter-memory", strconv.Itoa(max(mhs*12/100, 1<<20))}
 	}},
@@ -128,11 +128,9 @@ type poolTarget struct {
 	miss     string
 }
 
-// startBenchPool starts indexers, has each ingest what others do not have, and
-// write it to disk, and starts a frontend of each variant.
-func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
-	b := &benchPool{t: t, row: row}
-	dir := workDir(t)
+// startPoolNodes starts n indexers with mhs different multihashes each, and compacts their stores. It returns the
+// indexers and their pool file.
+func startPoolNodes(t *testing.T, dir string, n, mhs int) (nodes []*poolNode, poolFile string) {
 	var all []*indexer
 	for i := range n {
 		name := fmt.Sprintf("pool-%d", i+1)
@@ -152,10 +150,20 @@ func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
 		c.announce(nd.Ingest)
 		untilDurable(t, nd.indexer, c, oldest)
 		commandOK(t, "store", "compact", "--admin", nd.Admin)
-		b.nodes, all = append(b.nodes, nd), append(all, nd.indexer)
+		nodes = append(nodes, nd)
+		all = append(all, nd.indexer)
+	}
+	return nodes, writePool(t, dir, all...)
+}
+
+// startBenchPool starts n indexers and a frontend of each variant.
+func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
+	dir := workDir(t)
+	nodes, file := startPoolNodes(t, dir, n, mhs)
+	b := &benchPool{t: t, row: row, nodes: nodes}
+	for _, nd := range nodes {
 		b.reads += diskReads(t, nd.process)
 	}
-	file := writePool(t, dir, all...)
 	for i, v := range poolVariants {
 		args := append([]string{"frontend", "--listen", anyPort, "--listen-metrics", anyPort, "--pool", file, "--index-secret", filepath.Join(dir, "secret")},
 			v.args(dir, n*mhs)...)

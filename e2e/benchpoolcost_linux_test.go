@@ -1,0 +1,347 @@
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// costMultihashes is the size of the whole pool. It is the same for every number of indexers, so that the frontend's
+	// cache answers the same share of hits.
+	costMultihashes = 200_000
+	// costTurn is how long a row is measured before the next row takes its turn.
+	costTurn = 100 * time.Millisecond
+)
+
+// costRoute is a way to look up a multihash.
+type costRoute struct {
+	name       string
+	path       string
+	query      string
+	accept     string
+	missStatus int
+}
+
+var (
+	cidRoute = costRoute{name: "/cid", path: "/cid/", accept: asJSON, missStatus: http.StatusNotFound}
+	// multihashRoute is the only route whose key is in base58.
+	multihashRoute = costRoute{name: "/multihash", path: "/multihash/", accept: asJSON, missStatus: http.StatusNotFound}
+	// kuboRoute has the filter and the Accept header of boxo's client with HTTP retrieval enabled.
+	kuboRoute = costRoute{
+		name:       "/routing/v1",
+		path:       "/routing/v1/providers/",
+		query:      "?filter-protocols=transport-bitswap%2Ctransport-ipfs-gateway-http%2Cunknown",
+		accept:     "application/x-ndjson,application/json",
+		missStatus: http.StatusOK,
+	}
+)
+
+// costRow is one kind of lookup at one frontend, and its measurements.
+type costRow struct {
+	name     string
+	nodes    []*poolNode
+	frontend func() *process // starts the frontend on the first call
+	route    costRoute
+	hit      bool
+	tls      *tls.Config // nil for plain HTTP
+	http2    bool
+
+	clients                 []costClient
+	lookups                 atomic.Int64
+	frontendCPU, indexerCPU time.Duration
+}
+
+// costClient sends one request. The body is valid until the next call.
+type costClient func(target []byte) (status int, body []byte, err error)
+
+// TestBenchPoolCost measures the CPU time of all daemons per lookup, for each kind of frontend, each route, and TLS. The
+// rows take short turns, so that their ratios hold on a busy machine. It runs only with SIGNPOST_BENCH=1, and reads:
+//
+//   - SIGNPOST_BENCH_POOL: the numbers of indexers (default 4);
+//   - SIGNPOST_BENCH_POOL_ROW: the total duration of each row (default 3s);
+//   - SIGNPOST_BENCH_POOL_ROWS: a regular expression that selects rows by name;
+//   - SIGNPOST_BENCH_POOL_RATE: lookups per second (default: as many as 8 connections achieve);
+//   - SIGNPOST_BENCH_POOL_OTHER: the absolute path of a second binary, whose pool is measured in the same run.
+func TestBenchPoolCost(t *testing.T) {
+	if os.Getenv("SIGNPOST_BENCH") != "1" {
+		t.Log("skipped: SIGNPOST_BENCH=1 is not set")
+		return
+	}
+	duration, err := time.ParseDuration(envOr("SIGNPOST_BENCH_POOL_ROW", poolRow.String()))
+	if err != nil || duration < costTurn {
+		t.Fatalf("SIGNPOST_BENCH_POOL_ROW: want a duration of at least %s", costTurn)
+	}
+	rate, err := strconv.ParseUint(envOr("SIGNPOST_BENCH_POOL_RATE", "0"), 10, 31)
+	if err != nil {
+		t.Fatalf("SIGNPOST_BENCH_POOL_RATE: %v", err)
+	}
+	selected, err := regexp.Compile(os.Getenv("SIGNPOST_BENCH_POOL_ROWS"))
+	if err != nil {
+		t.Fatalf("SIGNPOST_BENCH_POOL_ROWS: %v", err)
+	}
+	for text := range strings.SplitSeq(envOr("SIGNPOST_BENCH_POOL", "4"), ",") {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 {
+			t.Fatalf("SIGNPOST_BENCH_POOL: %q is not a number of indexers", text)
+		}
+		t.Run(text, func(t *testing.T) {
+			rows := startCostRows(t, "", n, selected)
+			if other := os.Getenv("SIGNPOST_BENCH_POOL_OTHER"); other != "" {
+				own := signpost
+				defer func() { signpost = own }()
+				signpost = other
+				rows = append(rows, startCostRows(t, "other binary, ", n, selected)...)
+			}
+			measureCosts(t, rows, duration, int(rate))
+		})
+	}
+}
+
+// startCostRows starts a pool of n indexers, and returns the selected rows with their clients connected.
+func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) (rows []*costRow) {
+	dir := workDir(t)
+	nodes, poolFile := startPoolNodes(t, dir, n, costMultihashes/n)
+	ca := newAuthority(t, dir, "authority")
+	secure := ca.client("").Transport.(*http.Transport).TLSClientConfig
+	frontend := func(name string, args ...string) func() *process {
+		var p *process
+		return func() *process {
+			if p != nil {
+				return p
+			}
+			p = spawn(t, dir, name, append([]string{"frontend", "--listen", anyPort, "--listen-metrics", anyPort, "--pool", poolFile}, args...)...)
+			if slices.Contains(args, "--index-secret") {
+				untilFilters(t, ca.client(""), p.ready().Metrics, n)
+			}
+			return p
+		}
+	}
+	secret := filepath.Join(dir, "secret")
+	inMemory := frontend("memory", "--index-secret", secret)
+	onDisk := frontend("disk", "--index-secret", secret, "--filter-dir", filepath.Join(dir, "filters"), "--filter-memory", "1MiB")
+	askAll := frontend("all")
+	withTLS := frontend("tls", append(ca.issue("frontend"), "--index-secret", secret)...)
+	add := func(name string, frontend func() *process, route costRoute, config *tls.Config, http2 bool) {
+		for _, outcome := range []string{"hit", "miss"} {
+			row := &costRow{nodes: nodes, frontend: frontend, route: route, hit: outcome == "hit", tls: config, http2: http2}
+			row.name = fmt.Sprintf("%s%s, %s, %s", prefix, name, route.name, outcome)
+			if selected.MatchString(row.name) {
+				row.connect(t)
+				rows = append(rows, row)
+			}
+		}
+	}
+	add("filters in memory", inMemory, multihashRoute, nil, false)
+	add("filters in memory", inMemory, cidRoute, nil, false)
+	add("filters in memory", inMemory, kuboRoute, nil, false)
+	add("filters on disk", onDisk, multihashRoute, nil, false)
+	add("asks all", askAll, multihashRoute, nil, false)
+	add("asks all", askAll, kuboRoute, nil, false)
+	add("TLS with HTTP/1.1", withTLS, kuboRoute, secure, false)
+	add("TLS with HTTP/2", withTLS, kuboRoute, secure, true)
+	return rows
+}
+
+// untilFilters waits until the frontend with the given metrics URL has the filters of n indexers.
+func untilFilters(t *testing.T, hc *http.Client, metricsURL string, n int) {
+	defer hc.CloseIdleConnections()
+	eventually(t, "the frontend has all filters", func() error {
+		resp, err := hc.Get(metricsURL + "/metrics")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		page, err := io.ReadAll(resp.Body)
+		if got := metric(t, page, "signpost_filter_backends"); got != float64(n) {
+			return fmt.Errorf("it has %v of %d", got, n)
+		}
+		return err
+	})
+}
+
+// connect creates the row's clients.
+func (r *costRow) connect(t *testing.T) {
+	addr := strings.TrimPrefix(strings.TrimPrefix(r.frontend().ready().HTTP, "https://"), "http://")
+	for range poolConns {
+		if r.http2 {
+			r.clients = append(r.clients, r.http2Client(t, addr))
+		} else {
+			r.clients = append(r.clients, r.http1Client(t, addr))
+		}
+	}
+}
+
+// http1Client returns a client with its own HTTP/1.1 connection. It avoids http.Transport, which would use more CPU than
+// the daemons.
+func (r *costRow) http1Client(t *testing.T, addr string) costClient {
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.tls != nil {
+		config := r.tls.Clone()
+		config.ServerName, _, _ = net.SplitHostPort(addr)
+		config.NextProtos = []string{"http/1.1"}
+		conn = tls.Client(conn, config)
+	}
+	t.Cleanup(func() { conn.Close() })
+	in := bufio.NewReader(conn)
+	var body bytes.Buffer
+	return func(target []byte) (int, []byte, error) {
+		_ = conn.SetDeadline(time.Now().Add(patience))
+		if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nAccept: %s\r\n\r\n", target, addr, r.route.accept); err != nil {
+			return 0, nil, err
+		}
+		resp, err := http.ReadResponse(in, nil)
+		if err != nil {
+			return 0, nil, err
+		}
+		defer resp.Body.Close()
+		body.Reset()
+		_, err = body.ReadFrom(resp.Body)
+		return resp.StatusCode, body.Bytes(), err
+	}
+}
+
+// http2Client returns a client with its own HTTP/2 connection.
+func (r *costRow) http2Client(t *testing.T, addr string) costClient {
+	transport := &http.Transport{TLSClientConfig: r.tls.Clone(), Protocols: new(http.Protocols), ResponseHeaderTimeout: patience}
+	transport.Protocols.SetHTTP2(true)
+	t.Cleanup(transport.CloseIdleConnections)
+	return func(target []byte) (int, []byte, error) {
+		req, err := http.NewRequest(http.MethodGet, "https://"+addr+string(target), nil)
+		if err != nil {
+			return 0, nil, err
+		}
+		req.Header.Set("Accept", r.route.accept)
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			return 0, nil, err
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		return resp.StatusCode, body, err
+	}
+}
+
+// turn sends lookups for costTurn, checks the responses, and adds to the row's measurements. A rate of 0 is unlimited.
+func (r *costRow) turn(t *testing.T, rate int) {
+	frontendBefore, indexersBefore := r.cpu(t)
+	providers := make([][]byte, len(r.nodes))
+	for i, nd := range r.nodes {
+		providers[i] = []byte(`"ID":"` + nd.stock.provider.String() + `"`)
+	}
+	start := time.Now()
+	var g errgroup.Group
+	for n, ask := range r.clients {
+		g.Go(func() error {
+			var target []byte
+			for sent := n; time.Since(start) < costTurn; sent += len(r.clients) {
+				if rate > 0 {
+					<-time.After(time.Until(start.Add(time.Duration(sent) * time.Second / time.Duration(rate))))
+				}
+				node := rand.N(len(r.nodes))
+				target = r.appendTarget(target[:0], r.nodes[node].stock.mhs)
+				status, body, err := ask(target)
+				switch {
+				case err != nil:
+					return err
+				case status == http.StatusServiceUnavailable: // an indexer was too slow on a busy machine
+				case r.hit && status == http.StatusOK && bytes.Contains(body, providers[node]),
+					!r.hit && status == r.route.missStatus && !bytes.Contains(body, []byte(`"ID"`)):
+					r.lookups.Add(1)
+				default:
+					return fmt.Errorf("GET %s: got %d %s", target, status, body)
+				}
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		t.Fatalf("%s: %v", r.name, err)
+	}
+	frontend, indexers := r.cpu(t)
+	r.frontendCPU += frontend - frontendBefore
+	r.indexerCPU += indexers - indexersBefore
+}
+
+// appendTarget appends the request target for one of the stored multihashes, or for a random one if the row has misses.
+func (r *costRow) appendTarget(b []byte, stored []multihash.Multihash) []byte {
+	mh := stored[rand.N(len(stored))]
+	if !r.hit {
+		mh = slices.Clone(mh)
+		binary.BigEndian.PutUint64(mh[2:], rand.Uint64())
+	}
+	b = append(b, r.route.path...)
+	if r.route == multihashRoute {
+		return append(b, mh.B58String()...)
+	}
+	return append(appendCID(b, mh), r.route.query...)
+}
+
+// cpu returns the CPU time that the row's daemons have used so far.
+func (r *costRow) cpu(t *testing.T) (frontend, indexers time.Duration) {
+	for _, nd := range r.nodes {
+		indexers += preciseCPU(t, nd.process)
+	}
+	return preciseCPU(t, r.frontend()), indexers
+}
+
+// preciseCPU reads the CPU clock of a process. The times in /proc are too coarse for one turn.
+func preciseCPU(t *testing.T, p *process) time.Duration {
+	clock := int32(^p.cmd.Process.Pid<<3 | 2) // as clock_getcpuclockid(3) computes it
+	var now unix.Timespec
+	if err := unix.ClockGettime(clock, &now); err != nil {
+		t.Fatalf("CPU time of %s: %v", p.name, err)
+	}
+	return time.Duration(now.Nano())
+}
+
+// measureCosts measures each row for the given duration, and logs the table.
+func measureCosts(t *testing.T, rows []*costRow, duration time.Duration, rate int) {
+	if len(rows) == 0 {
+		t.Fatal("SIGNPOST_BENCH_POOL_ROWS matches no row")
+	}
+	for _, r := range rows {
+		for range poolWarm / costTurn {
+			r.turn(t, rate)
+		}
+		r.lookups.Store(0)
+		r.frontendCPU, r.indexerCPU = 0, 0
+	}
+	for range duration / costTurn {
+		for _, i := range rand.Perm(len(rows)) {
+			rows[i].turn(t, rate)
+		}
+	}
+	var table strings.Builder
+	table.WriteString("| lookup | lookups/s | us of CPU: frontend | indexers | total | ratio to the first row |\n|---|---|---|---|---|---|\n")
+	cost := func(r *costRow, cpu time.Duration) float64 { return perUnit(cpu, int(r.lookups.Load())) }
+	first := cost(rows[0], rows[0].frontendCPU+rows[0].indexerCPU)
+	for _, r := range rows {
+		total := cost(r, r.frontendCPU+r.indexerCPU)
+		fmt.Fprintf(&table, "| %s | %.0f | %.1f | %.1f | %.1f | %.2f |\n", r.name, float64(r.lookups.Load())/duration.Seconds(),
+			cost(r, r.frontendCPU), cost(r, r.indexerCPU), total, total/first)
+	}
+	t.Logf("%d indexers\n%s", len(rows[0].nodes), table.String())
+}
