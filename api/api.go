@@ -124,6 +124,8 @@ func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 			return true, false, nil
 		case MediaNDJSON:
 			return false, true, nil
+		case MediaNDJSON + "," + MediaJSON, MediaNDJSON + ", " + MediaJSON: // boxo and Signpost
+			return true, true, nil
 		}
 	}
 	named := false

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
+
+	"github.com/signpost-index/signpost/api/internal/httpdate"
 )
 
 // maxQuickBody is the largest body that is buffered until the handler returns, so that the response can be sent in a
@@ -49,7 +50,7 @@ func (w *quickResponse) WriteHeader(status int) {
 	b := append(w.out, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(append(append(b, ' '), http.StatusText(status)...), "\r\nDate: "...)
-	b = append(b, httpDate()...)
+	b = append(b, httpdate.Now()...)
 	b = append(b, "\r\n"...)
 	for key, values := range w.header {
 		switch key {
@@ -212,22 +213,4 @@ func (w *quickResponse) end() bool {
 		w.out = append(w.out, "\r\n"...)
 	}
 	return w.send() == nil && !w.last && (w.length < 0 || w.written == w.length || !w.hasBody())
-}
-
-// dated caches the value of the Date header for one second.
-type dated struct {
-	second int64
-	text   string
-}
-
-var lastDate atomic.Pointer[dated]
-
-func httpDate() string {
-	now := time.Now()
-	d := lastDate.Load()
-	if d == nil || d.second != now.Unix() {
-		d = &dated{now.Unix(), now.UTC().Format(http.TimeFormat)}
-		lastDate.Store(d)
-	}
-	return d.text
 }

@@ -41,9 +41,14 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 	if ndjson {
 		encoding = answer.NDJSON
 	}
+	key := ""
+	if r.URL.RawQuery != "" && q.Seed == 0 {
+		key = q.Encode()
+	}
 	a := h.answers.Lookup(w, r, answer.Request[ProviderResult]{
 		Multihash: mh,
 		Query:     q,
+		QueryKey:  key,
 		Format:    format{h, ndjson, wantsPosition(r)},
 		// HTTP/1.0 lacks the trailers that a stream may need, and a frontend gains nothing from a stream.
 		Stream: ndjson && r.ProtoAtLeast(1, 1) && q.Seed == 0,

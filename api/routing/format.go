@@ -18,13 +18,6 @@ const (
 	maxBodyBytes = 1<<20 - 64
 )
 
-// queryFor returns the query for a providers request. It asks for more providers than a JSON response holds, so that a
-// cached answer can rotate among them, and for two results of each, because a JSON record combines the protocols of
-// several.
-func queryFor(filter selection.Filter) selection.Query {
-	return selection.Query{Limit: 2 * maxLines, MaxProviders: maxLines, Distinct: true, Filter: filter}
-}
-
 // format implements answer.Format for providers requests.
 type format struct{ ndjson bool }
 
@@ -45,13 +38,13 @@ func (format) NewEncoder(filter selection.Filter) func([]byte, *find.ProviderRes
 			if seen[key] {
 				continue
 			}
-			line := rec.encode()
-			if len(seen) == maxLines || size+len(line)+1 > maxBodyBytes {
+			longer := append(rec.appendJSON(b), '\n')
+			if len(seen) == maxLines || size+len(longer)-len(b) > maxBodyBytes {
 				return b, false
 			}
 			seen[key] = true
-			size += len(line) + 1
-			b = append(append(b, line...), '\n')
+			size += len(longer) - len(b)
+			b = longer
 		}
 		return b, true
 	}
@@ -61,14 +54,15 @@ func (format) NewEncoder(filter selection.Filter) func([]byte, *find.ProviderRes
 func encodeList(name string, records []record) (body []byte, sent, leftOut int) {
 	body = append(make([]byte, 0, 512), `{"`+name+`":[`...)
 	for _, rec := range records[:min(len(records), maxRecords)] {
-		text := rec.encode()
-		if len(body)+len(text)+1 > maxBodyBytes {
+		longer := body
+		if sent > 0 {
+			longer = append(longer, ',')
+		}
+		longer = rec.appendJSON(longer)
+		if len(longer) >= maxBodyBytes {
 			break
 		}
-		if sent > 0 {
-			body = append(body, ',')
-		}
-		body = append(body, text...)
+		body = longer
 		sent++
 	}
 	return append(body, "]}"...), sent, len(records) - sent

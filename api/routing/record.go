@@ -2,9 +2,7 @@ package routing
 
 import (
 	"cmp"
-	"encoding/base64"
 	"encoding/binary"
-	"encoding/json"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -13,7 +11,6 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // record is a "peer" record: a peer with its addresses and transfer protocols.
@@ -24,41 +21,10 @@ type record struct {
 	protocols []metadata.Record
 }
 
-// MarshalJSON encodes the record as indexstar does, with sorted keys: Addrs, ID, Protocols, Schema, and one field
-// per protocol. That field has the protocol's name and holds its complete metadata record in base64. Protocols is
-// omitted if it is empty.
-func (r record) MarshalJSON() ([]byte, error) {
-	fields := map[string]any{"Schema": "peer", "ID": r.id.String(), "Addrs": text.All(r.addrs)}
-	if len(r.protocols) > 0 {
-		names := make([]string, len(r.protocols))
-		for i, p := range r.protocols {
-			names[i] = p.Code.String()
-			fields[names[i]] = base64.StdEncoding.EncodeToString(p.Bytes)
-		}
-		fields["Protocols"] = names
-	}
-	return json.Marshal(fields)
-}
-
-// maxRecordBytes limits the size of an encoded record, so that a provider with very many addresses cannot fill a
-// response.
-const maxRecordBytes = 64 << 10
-
-// encode returns r as JSON. It drops addresses from the end as necessary to stay within maxRecordBytes.
-func (r record) encode() []byte {
-	for {
-		b, _ := r.MarshalJSON() // cannot fail: a record contains only strings
-		if len(b) <= maxRecordBytes || len(r.addrs) == 0 {
-			return b
-		}
-		r.addrs = r.addrs[:len(r.addrs)/2]
-	}
-}
-
 // key returns the identity of r for deduplication. It covers the peer ID and the protocol metadata, but not the
 // addresses.
 func (r *record) key() string {
-	b := append([]byte(nil), r.id...)
+	b := append(make([]byte, 0, 128), r.id...)
 	for _, p := range r.protocols {
 		b = binary.AppendUvarint(b, uint64(len(p.Bytes)))
 		b = append(b, p.Bytes...)
@@ -78,6 +44,12 @@ func (r *record) add(p metadata.Record) {
 // values for one protocol. Each further value then goes into a further record, and those follow the first records of
 // all peers. Every record of a peer has all of the peer's addresses.
 func group(results []find.ProviderResult) []record {
+	if len(results) == 1 { // the usual case, and the only one for NDJSON
+		protocols, _ := metadata.Parse(results[0].Metadata)
+		if ascending(protocols) {
+			return []record{{id: results[0].Provider.ID, addrs: results[0].Provider.Addrs, protocols: protocols}}
+		}
+	}
 	// Each metadata value goes into the peer's first record that has none for its protocol. A peer may have thousands
 	// of records, so avoid searching them.
 	type peerRecords struct {
@@ -120,6 +92,16 @@ func group(results []find.ProviderResult) []record {
 		peers = slices.DeleteFunc(peers, func(p *peerRecords) bool { return len(p.records) == round+1 })
 	}
 	return records
+}
+
+// ascending reports whether protocols is sorted by code and has no duplicate codes.
+func ascending(protocols []metadata.Record) bool {
+	for i := 1; i < len(protocols); i++ {
+		if protocols[i-1].Code >= protocols[i].Code {
+			return false
+		}
+	}
+	return true
 }
 
 // filtered returns the records that match f, each with only its matching addresses. It overwrites records.

@@ -29,6 +29,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -38,8 +39,9 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/api/internal/httpdate"
+	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metrics"
-	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -64,6 +66,8 @@ type Config struct {
 
 // handler serves the API from one Finder. It keeps no per-request state.
 type handler struct {
+	mux     http.Handler
+	queries *memo.Memo[string, *query] // by query string
 	finder  find.Finder
 	lookups answer.Server[find.ProviderResult, *find.ProviderResult]
 	cache   *api.CachePolicy
@@ -76,6 +80,7 @@ type handler struct {
 // /routing/v1/.
 func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h := &handler{finder: f, cache: cfg.CachePolicy, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	h.queries = memo.New(cachedQueries, parseQuery)
 	h.lookups.Finder = f
 	h.lookups.Merge = find.Merge
 	h.lookups.Inconclusive = find.ErrUnavailable
@@ -84,8 +89,9 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc(providersPath, h.serveNoCID)
 	mux.HandleFunc(providersPath+"/{$}", h.serveNoCID)
-	mux.HandleFunc(providersPath+"/{cid}", h.serveProviders)
-	mux.HandleFunc(providersPath+"/{cid...}", h.serveProviders) // accepts a pasted path or URL
+	providers := func(w http.ResponseWriter, r *http.Request) { h.serveProviders(w, r, r.PathValue("cid")) }
+	mux.HandleFunc(providersPath+"/{cid}", providers)
+	mux.HandleFunc(providersPath+"/{cid...}", providers) // accepts a pasted path or URL
 	mux.HandleFunc(peersPath+"/{peer}", h.servePeer)
 	refuse := func(pattern string, status int) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
@@ -98,13 +104,32 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	refuse("/routing/v1/encrypted/", http.StatusNotFound) // clients treat 404 as "no results"
 	refuse("/routing/v1/", http.StatusBadRequest)
 	refuse("/", http.StatusNotFound)
-	return http.MaxBytesHandler(mux, maxRequestBody)
+	h.mux = http.MaxBytesHandler(mux, maxRequestBody)
+	return h
 }
+
+// ServeHTTP dispatches plain lookups directly, because they are nearly all requests, and passes the others to the mux.
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	key, ok := strings.CutPrefix(r.URL.Path, providersPath+"/")
+	if ok && key != "" && r.Method == http.MethodGet && r.URL.RawPath == "" && !strings.Contains(key, "/") && key[0] != '.' {
+		h.serveProviders(w, r, key)
+		return
+	}
+	h.mux.ServeHTTP(w, r)
+}
+
+// These header values are shared by all responses, so handlers must not modify them.
+var (
+	anyOrigin      = []string{"*"}
+	allowedMethods = []string{"GET, OPTIONS"}
+	varyAccept     = []string{"Accept"}
+	noSniff        = []string{"nosniff"}
+)
 
 // cors sets the headers that allow cross-origin requests from browsers.
 func cors(w http.ResponseWriter) {
-	w.Header().Set("Access-Control-Allow-Origin", "*")
-	w.Header().Set("Access-Control-Allow-Methods", "GET, OPTIONS")
+	w.Header()["Access-Control-Allow-Origin"] = anyOrigin
+	w.Header()["Access-Control-Allow-Methods"] = allowedMethods
 }
 
 // method sets the common response headers and reports whether the caller should handle the request. It responds to
@@ -112,8 +137,8 @@ func cors(w http.ResponseWriter) {
 // specification does not support.
 func method(w http.ResponseWriter, r *http.Request) bool {
 	cors(w)
-	w.Header().Set("Vary", "Accept")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header()["Vary"] = varyAccept
+	w.Header()["X-Content-Type-Options"] = noSniff
 	switch r.Method {
 	case http.MethodOptions:
 		w.WriteHeader(http.StatusOK)
@@ -133,23 +158,25 @@ func (h *handler) serveNoCID(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveProviders handles GET /routing/v1/providers/{cid}.
-func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
-	defer prometheus.NewTimer(h.took).ObserveDuration()
+func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key string) {
+	start := time.Now()
+	defer func() { h.took.Observe(time.Since(start).Seconds()) }()
 	if !method(w, r) {
 		return
 	}
-	mh, err := parseCID(r.PathValue("cid"))
+	mh, err := parseCID(key)
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, "invalid CID: "+err.Error())
 		return
 	}
-	filter, ndjson, ok := wanted(w, r)
+	q, ndjson, ok := h.wanted(w, r)
 	if !ok {
 		return
 	}
 	a := h.lookups.Lookup(w, r, answer.Request[find.ProviderResult]{
 		Multihash: mh,
-		Query:     queryFor(filter),
+		Query:     q.Query,
+		QueryKey:  q.key,
 		Format:    format{ndjson},
 		Stream:    ndjson && r.ProtoAtLeast(1, 1), // HTTP/1.0 lacks the trailers that a stream may need
 	})
@@ -165,17 +192,22 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 }
 
 // wanted parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is false.
-func wanted(w http.ResponseWriter, r *http.Request) (f selection.Filter, ndjson, ok bool) {
+func (h *handler) wanted(w http.ResponseWriter, r *http.Request) (q *query, ndjson, ok bool) {
 	_, ndjson, err := api.ParseAccept(r)
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, "invalid Accept header")
-		return f, false, false
+		return nil, false, false
 	}
-	if f, err = selection.ParseFilter(r.URL.Query()); err != nil {
-		api.Error(w, http.StatusBadRequest, err.Error())
-		return f, false, false
+	if len(r.RequestURI) <= maxCachedTarget && len(r.URL.RawQuery) <= maxCachedTarget {
+		q = h.queries.Of(r.URL.RawQuery)
+	} else {
+		q = parseQuery(r.URL.RawQuery)
 	}
-	return f, ndjson, true
+	if q.err != nil {
+		api.Error(w, http.StatusBadRequest, q.err.Error())
+		return nil, false, false
+	}
+	return q, ndjson, true
 }
 
 // parseCID returns the multihash of a CID. It also accepts the pasted forms that find.ParseCID accepts.
@@ -206,10 +238,10 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer,
 		answer.MarkPartial(header, partial.Header())
 	case a.Count == 0:
 		outcome = "empty"
-		header.Set("Cache-Control", h.cache.Miss())
+		header["Cache-Control"] = []string{h.cache.Miss()}
 	default:
-		header.Set("Cache-Control", h.cache.HitOrStale())
-		header.Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		header["Cache-Control"] = []string{h.cache.HitOrStale()}
+		header["Last-Modified"] = []string{httpdate.Now()}
 	}
 	h.note(r, outcome, nil)
 	if ndjson {
@@ -243,7 +275,7 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusUnprocessableEntity, "invalid peer ID: want base58 (12D3Koo..., Qm...) or a CID of a libp2p key")
 		return
 	}
-	filter, ndjson, ok := wanted(w, r)
+	q, ndjson, ok := h.wanted(w, r)
 	if !ok {
 		return
 	}
@@ -257,13 +289,13 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	}
 	var records []record
 	if info != nil {
-		records = filtered([]record{{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}}, filter)
+		records = filtered([]record{{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}}, q.Filter)
 	}
 	a.Count = len(records)
 	if !ndjson {
 		a.Body, _, _ = encodeList("Peers", records)
 	} else if len(records) > 0 {
-		a.Body = append(records[0].encode(), '\n')
+		a.Body = append(records[0].appendJSON(nil), '\n')
 	}
 	h.send(w, r, a, ndjson)
 }

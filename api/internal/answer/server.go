@@ -44,7 +44,9 @@ type Format[R any] interface {
 type Request[R any] struct {
 	Multihash multihash.Multihash
 	Query     selection.Query
-	Format    Format[R]
+	// QueryKey is Query.Encode(). It may be empty if Query is zero or has a Seed.
+	QueryKey string
+	Format   Format[R]
 	// Stream allows the response to be streamed if an indexer is slow.
 	Stream bool
 }
@@ -77,10 +79,7 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 		// The frontend that sent the seed caches the answer. A second cache would double the delay of a removal.
 		c.query.Fresh = req.Query.Narrows()
 	} else {
-		k := key{mh: string(req.Multihash), format: req.Format}
-		if r.URL.RawQuery != "" {
-			k.query = req.Query.Encode()
-		}
+		k := key{mh: string(req.Multihash), query: req.QueryKey, format: req.Format}
 		var shared *entry[R]
 		if shared, c.flight = s.cache.join(ctx, k, state); shared != nil {
 			return shared.next(func(found Found[R]) *Answer {
