@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,8 +54,18 @@ var chartFuncs = template.FuncMap{
 		n, _ := strconv.Atoi(fmt.Sprint(v)) // 0 if it is none, as in Helm
 		return n
 	},
-	"list":   func(all ...any) []any { return all },
-	"append": func(list []any, v any) []any { return append(list, v) },
+	"get": func(from map[string]any, key string) any {
+		if value, ok := from[key]; ok {
+			return value
+		}
+		return ""
+	},
+	"toString":   func(v any) string { return fmt.Sprint(v) },
+	"hasPrefix":  func(prefix, s string) bool { return strings.HasPrefix(s, prefix) },
+	"trimPrefix": func(prefix, s string) string { return strings.TrimPrefix(s, prefix) },
+	"regexMatch": regexp.MatchString,
+	"list":       func(all ...any) []any { return all },
+	"append":     func(list []any, v any) []any { return append(list, v) },
 	"untilStep": func(from, to, _ int) (all []int) {
 		for n := from; n < to; n++ {
 			all = append(all, n)
@@ -148,7 +159,8 @@ func renderChartIn(t *testing.T, v values, funcs template.FuncMap, option string
 	for _, file := range templates.Templates() {
 		var text strings.Builder
 		if err := file.Execute(&text, map[string]any{
-			"Values": v.tree(), "Files": chartFiles{t}, "Release": map[string]any{"Namespace": "signpost"}, "Chart": map[string]any{"AppVersion": ""},
+			"Values": v.tree(), "Files": chartFiles{t}, "Release": map[string]any{"Namespace": "signpost", "IsInstall": true},
+			"Chart": map[string]any{"AppVersion": ""},
 		}); err != nil {
 			return nil, err
 		}
@@ -318,7 +330,7 @@ func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 	missing, funcs := "", maps.Clone(chartFuncs)
 	funcs["lookup"] = func(_, kind, _, name string) map[string]any {
 		switch {
-		case name == missing:
+		case name == missing, kind == "Deployment":
 			return nil
 		case kind == "Pod":
 			return map[string]any{"metadata": map[string]any{"name": name}, "status": map[string]any{"podIP": "10.0.0." + name[len(name)-1:]}}
@@ -361,7 +373,7 @@ func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
 	v := chartValues(t)
 	maps.DeleteFunc(v, func(name string, _ any) bool {
-		return strings.HasPrefix(name, "frontend.autoscaling.") || strings.HasPrefix(name, "monitoring.")
+		return strings.HasPrefix(name, "frontend.autoscaling.") || strings.HasPrefix(name, "monitoring.") || name == "frontend.filterMemory"
 	})
 	files, err := renderChartIn(t, v, chartFuncs, "missingkey=zero")
 	if diff := cmp.Diff(renderChart(t, chartValues(t)), files); err != nil || diff != "" {
@@ -370,6 +382,46 @@ func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
 	for _, name := range []string{"signpost-assigner", "signpost-assigner-standby"} {
 		if !readManifests(t).serves("http://" + name + ":3001") {
 			t.Errorf("there is no service %s", name)
+		}
+	}
+}
+
+// TestOnlyNewSmallPoolsStartWithoutFilters also checks that an upgrade never changes --filter-memory unasked.
+func TestOnlyNewSmallPoolsStartWithoutFilters(t *testing.T) {
+	for name, c := range map[string]struct {
+		noCluster bool
+		running   []any // arguments of the running frontends
+		values    values
+		want      string
+	}{
+		"new pool":                  {want: "0"},
+		"new pool of five":          {values: values{"indexer.replicas": 5}, want: "1GiB"},
+		"new pool with shards":      {values: values{"frontend.extraArgs": []any{"--frontends=http://frontends:3000"}}, want: "1GiB"},
+		"new pool with filters":     {values: values{"frontend.filterMemory": "4GiB"}, want: "4GiB"},
+		"helm template":             {noCluster: true, want: "1GiB"},
+		"upgrade with filters":      {running: []any{"frontend", "--filter-memory=1GiB"}, want: "1GiB"},
+		"upgrade without filters":   {running: []any{"frontend", "--filter-memory=0"}, values: values{"indexer.replicas": 5}, want: "0"},
+		"upgrade drops extraArgs":   {running: []any{"frontend", "--filter-memory=1GiB", "--filter-memory=0"}, want: "1GiB"},
+		"upgrade turns filters off": {running: []any{"frontend", "--filter-memory=1GiB"}, values: values{"frontend.filterMemory": 0}, want: "0"},
+	} {
+		funcs := maps.Clone(chartFuncs)
+		funcs["lookup"] = func(_, kind, _, _ string) map[string]any {
+			switch {
+			case kind == "Secret" && !c.noCluster:
+				return map[string]any{"kind": kind}
+			case kind == "Deployment" && c.running != nil:
+				containers := []any{map[string]any{"name": "signpost", "args": c.running}}
+				return map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{"containers": containers}}}}
+			}
+			return nil
+		}
+		files, err := renderChartIn(t, chartValues(t).with(c.values), funcs, "missingkey=zero")
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		args := parseManifests(t, files).deploys[0].Spec.Template.Spec.Containers[0].Args
+		if got := parsedFlags(t, args)[flagFilterMemory]; got != c.want {
+			t.Errorf("%s: got --filter-memory=%s, want %s", name, got, c.want)
 		}
 	}
 }

@@ -47,9 +47,13 @@ frontend:
     minReplicas: 2
     maxReplicas: 10
     targetCPUUtilizationPercentage: 70
+  # Memory for filters, such as 1GiB, or 0 to query all indexers in every lookup: doc/manual/sizing.md.
+  # If it is empty, helm install chooses 0 for up to four indexers and 1GiB for more, and helm upgrade keeps the
+  # current value. Tools that render the chart without access to the cluster get 1GiB.
+  filterMemory: ""
   resources:
     requests: {cpu: 500m, memory: 1Gi}
-    limits: {memory: 2Gi} # --filter-memory and 512 MiB, and some air
+    limits: {memory: 2Gi} # filterMemory plus 512 MiB, and some headroom
   extraArgs: []
   extraEnv: []
   extraPodSpec: {}

@@ -60,7 +60,27 @@ spec:
             - --pool=/etc/signpost/pool/pool.txt
             - --assigner=http://signpost-assigner-0.signpost-assigners:3001,http://signpost-assigner-1.signpost-assigners:3001
             - --index-secret=/etc/signpost/secret/index-secret
-            - --filter-memory=1GiB
+            {{- /* Only what is certainly a new, small pool starts without filters. Without a cluster, lookup finds nothing. */}}
+            {{- $filterMemory := "1GiB" }}
+            {{- $running := lookup "apps/v1" "Deployment" .Release.Namespace "signpost-frontend" }}
+            {{- $chosen := get .Values.frontend "filterMemory" | toString }}
+            {{- if ne $chosen "" }}
+              {{- $filterMemory = $chosen }}
+            {{- else if $running }}
+              {{- $found := false }}
+              {{- range $running.spec.template.spec.containers }}{{ if eq .name "signpost" }}{{ range .args }}
+                {{- if and (not $found) (hasPrefix "--filter-memory=" .) }}
+                  {{- $filterMemory = trimPrefix "--filter-memory=" . }}
+                  {{- $found = true }}
+                {{- end }}
+              {{- end }}{{ end }}{{ end }}
+            {{- else if and .Release.IsInstall (lookup "v1" "Secret" .Release.Namespace .Values.secret) }}
+              {{- $settings := toYaml (list .Values.frontend.extraArgs .Values.frontend.extraEnv) }}
+              {{- if and (le (int .Values.indexer.replicas) 4) (not (regexMatch "--frontends|SIGNPOST_FRONTENDS" $settings)) }}
+                {{- $filterMemory = "0" }}
+              {{- end }}
+            {{- end }}
+            - --filter-memory={{ $filterMemory }}
             - --filter-dir=/var/cache/signpost
             - --drain-for=15s
             - --listen-metrics=:9090
