@@ -79,6 +79,9 @@ func (l *Limit) Set(cfg LimitConfig) {
 	l.now.Store(&clientLimit{cfg: cfg, buckets: buckets, refused: l.refused, burst: burst})
 }
 
+// Unlimited reports whether no limit is currently set.
+func (l *Limit) Unlimited() bool { return l.now.Load() == nil }
+
 // Handler wraps h and responds with 429 to clients that exceed the limit. Each request counts as one lookup, and h can
 // charge more with [Charge]. Requests for /health and CORS preflights are exempt. So are paths under /signpost/v1/,
 // which either require a token or are meant for members of the pool.

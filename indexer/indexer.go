@@ -391,7 +391,8 @@ func (ix *Indexer) Run(ctx context.Context) error {
 func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	token, status := ix.keysToken(), ix.adStatus()
 	var h http.Handler = find.NewHandler(ix.cfg.Denylist.Finder(ix.Finder(), false), find.Config{
-		LineToken: token, Logger: ix.log, Registerer: ix.registry, Version: ix.cfg.Version, Health: ix.ready,
+		LineToken: token, AllowAnonymousLines: ix.clients.Unlimited,
+		Logger: ix.log, Registerer: ix.registry, Version: ix.cfg.Version, Health: ix.ready,
 	})
 	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
 	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))

@@ -6,10 +6,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// deniedBy is the denial that err is; nil if it is none.
+// deniedBy returns the denial that err wraps, or nil.
 func deniedBy(err error) *find.DeniedError {
-	var denied *find.DeniedError
-	errors.As(err, &denied)
+	denied, _ := errors.AsType[*find.DeniedError](err)
 	return denied
 }
 

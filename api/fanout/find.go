@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/multiformats/go-multihash"
+	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/pending"
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
@@ -145,10 +147,11 @@ type gathering struct {
 	ctx      context.Context // of the backends; no one reads events any more once it has ended
 	backends []*link         // that may have the key
 	coverage *coverage
-	wait     time.Duration // for each
-	events   chan event    // of backends that goroutines ask; nil: there are none
-	arrived  atomic.Int32  // results and ends that came
-	errs     []error       // by backend; a denial is none
+	wait     time.Duration      // for each
+	events   chan event         // of backends that goroutines ask; nil: there are none
+	cancel   context.CancelFunc // ends ctx; set together with events
+	arrived  atomic.Int32       // results and ends that came
+	errs     []error            // by backend; a denial is none
 	denial   denial
 
 	query   selection.Query
@@ -159,32 +162,47 @@ type gathering struct {
 // errAsked stands for a backend that has not ended its part of a find.
 var errAsked = errors.New("asked")
 
-// each calls give with each result; it is false as soon as give is. A backend that is
-// asked alone is asked here: what goes through goroutines and channels costs a few
-// microseconds, as much as an answer on a line.
+// lookup is a lookup that was started on a multiplexed connection.
+type lookup = pending.Lookup[find.ProviderResult]
+
+// each queries the backends and calls give with each result. It returns false as soon as give does.
+//
+// A goroutine and its events cost more than an answer on a multiplexed connection. So each reads such answers itself if
+// they arrive promptly, and starts goroutines only for the remaining backends.
 func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
-	if len(g.backends) == 1 && g.backends[0].prompt {
-		left := false
-		omitted, err := g.ask(0, mh, func(r find.ProviderResult) bool {
-			left = !give(r)
-			return !left
-		})
-		g.ended(0, omitted, err)
-		return !left
+	if len(g.backends) == 1 && g.backends[0].client != nil {
+		return g.askInline(0, mh, nil, give)
 	}
-	var cancel context.CancelFunc
-	g.ctx, cancel = context.WithCancel(g.ctx)
-	defer cancel()
-	g.events = make(chan event, queueLen)
-	for i := range g.backends {
-		go func() {
-			omitted, err := g.ask(i, mh, func(r find.ProviderResult) bool { return g.tell(event{backend: i, result: r}) })
-			g.tell(event{backend: i, ended: true, omitted: omitted, err: err})
-		}()
+	defer func() {
+		if g.cancel != nil {
+			g.cancel()
+		}
+	}()
+	started := make([]lookup, len(g.backends))
+	open := 0
+	for i, l := range g.backends {
+		if l.client != nil && l.breaker.State() == gobreaker.StateClosed {
+			started[i] = l.client.Start(g.ctx, mh)
+		}
+		if started[i] == nil {
+			g.askInBackground(i, mh, nil)
+			open++
+		}
+	}
+	pending.Send(started...)
+	for i, s := range started {
+		switch {
+		case s == nil:
+		case !s.Wait():
+			g.askInBackground(i, mh, s)
+			open++
+		case !g.askInline(i, mh, s, give):
+			return false
+		}
 	}
 	// A find waits for a backend also if others have its holdings: the backend may have indexed
 	// more since it reported them.
-	for open := len(g.backends); open > 0; {
+	for open > 0 {
 		var e event
 		select {
 		case e = <-g.events:
@@ -198,11 +216,42 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 			open--
 		case !give(e.result):
 			return false
-		case g.got != nil && len(g.got[e.backend]) < checkedResults:
-			g.got[e.backend] = append(g.got[e.backend], e.result)
+		default:
+			g.remember(e.backend, e.result)
 		}
 	}
 	return true
+}
+
+// askInline queries backend i in the calling goroutine. It returns false if give does. started may be nil.
+func (g *gathering) askInline(i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool) bool {
+	more := true
+	omitted, err := g.ask(i, mh, started, func(r find.ProviderResult) bool {
+		g.remember(i, r)
+		more = give(r)
+		return more
+	})
+	g.ended(i, omitted, err)
+	return more
+}
+
+// askInBackground queries backend i in a new goroutine, which reports to g.events. started may be nil.
+func (g *gathering) askInBackground(i int, mh multihash.Multihash, started lookup) {
+	if g.events == nil {
+		g.ctx, g.cancel = context.WithCancel(g.ctx)
+		g.events = make(chan event, queueLen)
+	}
+	go func() {
+		omitted, err := g.ask(i, mh, started, func(r find.ProviderResult) bool { return g.tell(event{backend: i, result: r}) })
+		g.tell(event{backend: i, ended: true, omitted: omitted, err: err})
+	}()
+}
+
+// remember records a result of backend i for newerVersions.
+func (g *gathering) remember(i int, r find.ProviderResult) {
+	if g.got != nil && len(g.got[i]) < checkedResults {
+		g.got[i] = append(g.got[i], r)
+	}
 }
 
 // tell passes an event on. It is false if no one reads them any more.
@@ -254,12 +303,14 @@ func (f *Finder) look(links *links, key uint64) (asked []*link, ok bool) {
 	return asked, true
 }
 
-// ask queries one backend through its circuit breaker.
-func (g *gathering) ask(i int, mh multihash.Multihash, give func(find.ProviderResult) bool) (omitted selection.Omitted, err error) {
+// ask queries one backend through its circuit breaker. If started is not nil, it completes that lookup instead.
+func (g *gathering) ask(
+	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
+) (omitted selection.Omitted, err error) {
 	l := g.backends[i]
 	var took time.Duration
 	err = l.ask(func() (err error) {
-		took, omitted, err = g.pass(i, mh, give)
+		took, omitted, err = g.pass(i, mh, started, give)
 		return err
 	})
 	g.f.observe(l.Name, took, err)
@@ -271,13 +322,16 @@ func (g *gathering) ask(i int, mh multihash.Multihash, give func(find.ProviderRe
 // within a second, and the whole answer within the timeout. The time that the consumer takes does
 // not count.
 func (g *gathering) pass(
-	i int, mh multihash.Multihash, give func(find.ProviderResult) bool,
+	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
 ) (took time.Duration, omitted selection.Omitted, err error) {
 	defer recovered(&err)
 	l, began, first := g.backends[i], time.Now(), true
+	if started != nil {
+		began = began.Add(-started.Elapsed())
+	}
 	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
 	defer w.end()
-	if !l.prompt {
+	if l.client == nil {
 		w.look() // the backend may never do so
 	}
 	// came is called when it is the consumer's turn; false: that is too late.
@@ -294,7 +348,7 @@ func (g *gathering) pass(
 		return inTime
 	}
 	late, left := false, false
-	omitted, err = selection.From(w, l.Finder, mh, g.query, func(r find.ProviderResult) bool {
+	yield := func(r find.ProviderResult) bool {
 		if late = !came(nil); late {
 			return false
 		}
@@ -304,7 +358,12 @@ func (g *gathering) pass(
 		began = time.Now()
 		w.until(began.Add(min(max(g.wait, firstPatience), g.f.timeout-took)))
 		return true
-	})
+	}
+	if started != nil {
+		omitted, err = started.Select(w, mh, g.query, yield)
+	} else {
+		omitted, err = selection.From(w, l.Finder, mh, g.query, yield)
+	}
 	switch {
 	case left:
 		return took, omitted, nil

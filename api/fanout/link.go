@@ -16,7 +16,8 @@ import (
 type link struct {
 	Backend
 	filter Filter // nil: there is none
-	prompt bool   // it returns as soon as its context ends, whatever others do
+	// client is Finder if that is a *find.Client, which is known to return as soon as its context ends. Otherwise it is nil.
+	client *find.Client
 	*state
 }
 
@@ -104,8 +105,8 @@ func newLink(b Backend, trips func(name string, from, to gobreaker.State, failur
 		IsSuccessful:  func(err error) bool { return !failed(err) },
 		IsExcluded:    func(err error) bool { return errors.Is(err, context.Canceled) },
 	})
-	_, prompt := b.Finder.(*find.Client)
-	return &link{Backend: b, prompt: prompt, state: s}
+	client, _ := b.Finder.(*find.Client)
+	return &link{Backend: b, client: client, state: s}
 }
 
 // failed tells whether an error is the backend's fault. A backend has answered if it denies or

@@ -86,7 +86,7 @@ func (c *Client) String() string { return c.base.Redacted() }
 func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
 	return func(yield func(ProviderResult, error) bool) {
 		sent := 0
-		_, err := c.find(ctx, mh, selection.Query{}, func(r ProviderResult) bool {
+		_, err := c.find(ctx, c.sendOnLine(ctx, mh), mh, selection.Query{}, func(r ProviderResult) bool {
 			sent++
 			return sent <= maxResults && yield(r, nil)
 		})
@@ -102,7 +102,11 @@ func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 func (c *Client) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool,
 ) (selection.Omitted, error) {
-	omitted, err := c.find(ctx, mh, q, yield)
+	return selected(c.find(ctx, c.sendOnLine(ctx, mh), mh, q, yield))
+}
+
+// selected converts the outcome of Client.find to that of Select.
+func selected(omitted selection.Omitted, err error) (selection.Omitted, error) {
 	switch {
 	case errors.Is(err, errStopped):
 		return omitted, nil
@@ -121,16 +125,12 @@ var errTooLong = fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)
 // errStopped aborts the reading of a response when the consumer stops iterating.
 var errStopped = errors.New("consumer stopped")
 
-// find calls emit for each result, until emit returns false.
+// find calls emit for each result, until emit returns false. sent is the lookup on the multiplexed connection, or nil.
 func (c *Client) find(
-	ctx context.Context, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool,
+	ctx context.Context, sent *lineLookup, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool,
 ) (selection.Omitted, error) {
-	var l *line
-	if c.line != nil && (c.byHTTP == nil || !c.byHTTP(ctx)) {
-		l = c.line.get()
-	}
-	if l != nil {
-		results, err := l.find(ctx, mh)
+	if sent != nil {
+		results, err := sent.finish(ctx)
 		if err == nil {
 			for _, r := range results {
 				if !emit(r) {

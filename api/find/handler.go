@@ -47,8 +47,12 @@ type Config struct {
 	// CascadeLabels are listed in a frontend's responses to OPTIONS requests.
 	CascadeLabels []string
 	// LineToken is the bearer token that frontends must send to open a multiplexed connection. It is keyset.Token of
-	// the pool's index secret. If it is empty, multiplexed connections are disabled.
+	// the pool's index secret. If it is empty, no token is accepted.
 	LineToken string
+	// AllowAnonymousLines reports whether clients without LineToken may use multiplexed connections, which serve the
+	// same results as HTTP. Their lookups bypass HTTP middleware, so it must return false while a rate limit is in
+	// force; open connections are then closed at their next request. If it is nil, the token is required.
+	AllowAnonymousLines func() bool
 	// Version is shown by /health and on the search page.
 	Version string
 	// Logger may be nil.
@@ -66,13 +70,24 @@ type handler struct {
 	cfg     Config
 	log     *slog.Logger
 	metrics *figures
-	lines   chan struct{} // semaphore with one element per open multiplexed connection
+
+	// These semaphores have one element per open multiplexed connection. They are separate, so that anonymous clients
+	// cannot displace frontends that have the token.
+	lines, anonymousLines chan struct{}
 }
 
 // NewHandler returns a handler that serves the find API from f: /cid/, /multihash/, batch lookups, /providers, /stats,
 // /health, the OpenAPI document and the search page. It responds with 404 to other paths.
 func NewHandler(f Finder, cfg Config) http.Handler {
-	h := &handler{finder: f, cfg: cfg, size: memo.Last[struct{}, *pageSize]{Age: sizeFor}, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), metrics: newFigures(cfg.Registerer), lines: make(chan struct{}, maxLines)}
+	h := &handler{
+		finder:         f,
+		cfg:            cfg,
+		size:           memo.Last[struct{}, *pageSize]{Age: sizeFor},
+		log:            cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		metrics:        newFigures(cfg.Registerer),
+		lines:          make(chan struct{}, maxLines),
+		anonymousLines: make(chan struct{}, maxAnonymousLines),
+	}
 	h.answers.Finder = f
 	h.answers.Inconclusive = &PartialError{Missing: []string{tooMuch}}
 	h.answers.Note = h.note
@@ -86,7 +101,7 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 	batch := func(pattern, endpoint string, serve http.HandlerFunc) {
 		mux.Handle(pattern, h.metrics.measured(endpoint, serve))
 	}
-	if cfg.LineToken != "" {
+	if cfg.LineToken != "" || cfg.AllowAnonymousLines != nil {
 		mux.HandleFunc(linePath, h.serveLine)
 	}
 	batch("POST /multihash", "multihash-batch", h.serveMultihashBatch)

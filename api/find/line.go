@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"runtime"
 	"sync"
 	"time"
 
@@ -13,10 +12,10 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// A line is a multiplexed connection from a frontend to an indexer with the same index secret. It carries lookups
-// without the overhead of HTTP: a lookup costs each side a few microseconds instead of about 40. The client opens it
-// with a GET of linePath and the header "Upgrade: " + lineProtocol. The two sides then exchange these frames, in which
-// fixed-size integers are big-endian:
+// A line is a multiplexed connection from a frontend to an indexer. It carries lookups without the overhead of HTTP: a
+// lookup costs each side a few microseconds instead of about 40. The client opens it with a GET of linePath, the header
+// "Upgrade: " + lineProtocol, and the bearer token of the index secret if it has that. The two sides then exchange
+// these frames, in which fixed-size integers are big-endian:
 //
 //	find    ┌───────┬───────┬───────────┐    answer ┌───────┬───────┬───────┬─────────┐
 //	        │ id 4B │ len 2B│ multihash │           │ id 4B │ len 4B│ kind 1│ results │
@@ -157,11 +156,11 @@ const (
 	maxLineBacklog = 8 << 20 // maximum number of bytes queued for a slow reader
 )
 
-// outbox serializes and batches the writes of several goroutines. A sender that finds no write in progress becomes the
-// writer. Data that other senders queue in the meantime is sent in its next write.
+// outbox serializes and batches the writes of several goroutines. A goroutine that calls flush while no write is in
+// progress becomes the writer. Data that others queue in the meantime is sent in its next write.
 type outbox struct {
-	to      io.WriteCloser // closed after an error, which also stops the connection's reader
-	patient bool           // yield before the first write, so that concurrent senders can join the batch
+	to         io.WriteCloser // closed after an error, which also stops the connection's reader
+	maxBacklog int            // number of queued bytes above which the connection is closed
 
 	mu      sync.Mutex
 	out     []byte // queued data
@@ -172,27 +171,37 @@ type outbox struct {
 }
 
 func (o *outbox) send(b []byte) {
+	o.queue(b)
+	o.flush()
+}
+
+// queue adds b to the queued data. It reports whether the caller must call flush, because no other goroutine will.
+func (o *outbox) queue(b []byte) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.broken {
-		return
+		return false
 	}
+	first = len(o.out) == 0 && !o.writing
 	o.out = append(o.out, b...)
-	if o.writing {
-		if len(o.out) > maxLineBacklog { // the peer is not reading
-			o.end()
-		}
+	if len(o.out) > o.maxBacklog { // the peer is not reading
+		o.end()
+	}
+	return first
+}
+
+// flush writes the queued data, unless another goroutine is already doing so.
+func (o *outbox) flush() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.writing || len(o.out) == 0 {
 		return
 	}
-	if o.writing = true; o.stuck == nil {
+	o.writing = true
+	if o.stuck == nil {
 		o.stuck = time.AfterFunc(time.Hour, func() { _ = o.to.Close() })
 	}
 	defer o.stuck.Stop()
-	if o.patient {
-		o.mu.Unlock()
-		runtime.Gosched()
-		o.mu.Lock()
-	}
 	for len(o.out) > 0 && !o.broken {
 		now := o.out
 		o.out, o.spare = o.spare[:0], nil
@@ -200,7 +209,8 @@ func (o *outbox) send(b []byte) {
 		o.stuck.Reset(lineWriteLimit)
 		_, err := o.to.Write(now)
 		o.mu.Lock()
-		if o.spare = now; err != nil {
+		o.spare = now
+		if err != nil {
 			o.end()
 		}
 	}

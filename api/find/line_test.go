@@ -51,6 +51,16 @@ func untilLine(t *testing.T, c *Client) *line {
 	return nil
 }
 
+// find performs one lookup on l, without falling back to HTTP.
+func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResult, error) {
+	p := l.start(mh)
+	if p == nil {
+		return nil, errByHTTP
+	}
+	p.Flush()
+	return p.finish(ctx)
+}
+
 // counts counts finds that came by HTTP and on lines.
 func counts(t *testing.T, reg *prometheus.Registry) (byHTTP, onLine int) {
 	t.Helper()
@@ -297,7 +307,7 @@ func TestALineThatIsNotReadIsEnded(t *testing.T) {
 	}
 	peer, conn := net.Pipe() // nothing is buffered
 	defer peer.Close()
-	l := &servedLine{h: &handler{finder: &static{results: many}, log: slog.New(slog.DiscardHandler), metrics: newFigures(nil)}, conn: conn, work: make(chan []byte), outbox: outbox{to: conn}}
+	l := &servedLine{h: &handler{finder: &static{results: many}, log: slog.New(slog.DiscardHandler), metrics: newFigures(nil)}, conn: conn, work: make(chan []byte), outbox: outbox{to: conn, maxBacklog: maxLineBacklog}}
 	answer := l.h.appendAnswer(t.Context(), nil, 1, mhA)
 	first := make(chan struct{})
 	go func() { l.send(answer); close(first) }()

@@ -12,11 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/multiformats/go-multihash"
-
 	"github.com/signpost-index/signpost/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/rawio"
-	"github.com/signpost-index/signpost/internal/selection"
 )
 
 const (
@@ -36,9 +33,9 @@ var errByHTTP = errors.New("ask by HTTP")
 // errLineRefused reports that the server responded, but did not accept a multiplexed connection.
 var errLineRefused = errors.New("the server refused a multiplexed connection")
 
-// UseLine makes the client send lookups over one multiplexed connection, provided that the server accepts token.
-// Lookups that fail or have large results are retried over HTTP. A connection that is unresponsive for two seconds is
-// replaced. Call UseLine before the first lookup.
+// UseLine makes the client send lookups over one multiplexed connection, provided that the server accepts token, which
+// may be empty, or allows anonymous connections. Lookups that fail or have large results are retried over HTTP. A
+// connection that is unresponsive for two seconds is replaced. Call UseLine before the first lookup.
 func (c *Client) UseLine(token string) { c.line = &lineKeeper{c: c, token: token} }
 
 // lineKeeper maintains the multiplexed connection to one server, and redials it when necessary.
@@ -121,7 +118,9 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	req.Header.Set("Authorization", "Bearer "+k.token)
+	if k.token != "" {
+		req.Header.Set("Authorization", "Bearer "+k.token)
+	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", lineProtocol)
 	var socket net.Conn
@@ -178,7 +177,7 @@ type line struct {
 
 	mu      sync.Mutex
 	next    uint32
-	waiting map[uint32]chan []byte // pending lookups by ID; each channel has room for a nudge (nil) and the answer
+	waiting map[uint32]*lineLookup // pending lookups by ID
 	nudging bool                   // a call to nudge is scheduled
 	over    bool
 
@@ -190,9 +189,9 @@ type line struct {
 func newLine(conn io.ReadWriteCloser, cancel context.CancelFunc) *line {
 	return &line{
 		conn:    conn,
-		out:     outbox{to: conn, patient: true},
+		out:     outbox{to: conn, maxBacklog: maxLineBacklog},
 		cancel:  cancel,
-		waiting: make(map[uint32]chan []byte),
+		waiting: make(map[uint32]*lineLookup),
 		done:    make(chan struct{}),
 	}
 }
@@ -213,55 +212,24 @@ func (l *line) end() {
 	l.over = true
 	l.cancel()
 	_ = l.conn.Close()
-	for id, ch := range l.waiting {
-		close(ch)
+	for id, p := range l.waiting {
 		delete(l.waiting, id)
+		p.deliver(nil)
 	}
 }
 
-// find sends a lookup and waits for the answer. It returns errByHTTP if the caller must retry over HTTP.
-func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResult, error) {
-	if len(mh) > maxLineKey {
-		return nil, errByHTTP
-	}
-	came := make(chan []byte, 2)
-	id, ok := l.expect(came)
-	if !ok {
-		return nil, errByHTTP
-	}
-	head := binary.BigEndian.AppendUint32(make([]byte, 0, 64), id)
-	l.out.send(append(binary.BigEndian.AppendUint16(head, uint16(len(mh))), mh...))
-	b, ok := <-came
-	for ok && b == nil {
-		select {
-		case b, ok = <-came:
-		case <-ctx.Done():
-			l.giveUp(id)
-			return nil, context.Cause(ctx)
-		}
-	}
-	if !ok {
-		return nil, errByHTTP
-	}
-	if b[0] != kindResults {
-		if patient, ok := ctx.(selection.Patient); ok {
-			patient.ExpectLarge()
-		}
-		return nil, errByHTTP
-	}
-	return readBinary(b[1:])
-}
-
-// nudge wakes all pending lookups, so that they start to watch their contexts.
+// nudge wakes all pending lookups, so that they start to watch their contexts. It also writes any queued requests,
+// because the lookup that leads them may be blocked on another connection.
 func (l *line) nudge() {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.nudging = false
-	for _, came := range l.waiting {
-		if len(came) == 0 {
-			came <- nil
+	for _, p := range l.waiting {
+		if len(p.signals) == 0 {
+			p.signals <- false
 		}
 	}
+	l.mu.Unlock()
+	l.out.flush()
 }
 
 // giveUp stops waiting for the answer to a lookup.
@@ -271,21 +239,22 @@ func (l *line) giveUp(id uint32) {
 	delete(l.waiting, id)
 }
 
-// expect registers the channel for a lookup's answer and returns the request ID. It fails if the connection has ended.
-func (l *line) expect(came chan []byte) (id uint32, ok bool) {
+// expect assigns a request ID to p and registers it for the answer. It returns false if the connection has ended.
+func (l *line) expect(p *lineLookup) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.over {
-		return 0, false
+		return false
 	}
 	for l.next++; l.next == heartbeatID || l.waiting[l.next] != nil; l.next++ {
 	}
-	id = l.next
-	if l.waiting[id] = came; !l.nudging {
+	p.id = l.next
+	l.waiting[p.id] = p
+	if !l.nudging {
 		l.nudging = true
 		time.AfterFunc(lineNudge, l.nudge)
 	}
-	return id, true
+	return true
 }
 
 // read delivers each answer to the lookup that is waiting for it, until the connection fails.
@@ -306,12 +275,12 @@ func (l *line) read() {
 		}
 		id := binary.BigEndian.Uint32(head[:])
 		l.mu.Lock()
-		came := l.waiting[id]
+		p := l.waiting[id]
 		delete(l.waiting, id)
 		l.heard = true
 		l.mu.Unlock()
-		if came != nil {
-			came <- b
+		if p != nil {
+			p.deliver(b)
 		}
 	}
 }

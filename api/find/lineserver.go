@@ -31,6 +31,10 @@ const (
 	// just have been descheduled.
 	lineSlow  = time.Millisecond
 	lineAside = 256
+	// maxAnonymousLines is the maximum number of open connections without the token, and maxAnonymousBacklog replaces
+	// maxLineBacklog for them. Together they run fewer concurrent lookups than a listener allows over HTTP.
+	maxAnonymousLines   = 32
+	maxAnonymousBacklog = 1 << 20
 )
 
 // serveLine upgrades a frontend's request to a multiplexed connection and serves lookups on it.
@@ -38,17 +42,23 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodGet) {
 		return
 	}
-	if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+h.cfg.LineToken)) != 1 {
-		api.Error(w, http.StatusUnauthorized, "a line is for frontends with this pool's index secret: start them with --index-secret FILE")
+	anonymous := !h.hasLineToken(r)
+	if anonymous && (!h.allowsAnonymousLines() || isProxied(r)) {
+		api.Error(w, http.StatusUnauthorized,
+			"a multiplexed connection to this server requires the pool's index secret: start the frontend with --index-secret FILE")
 		return
 	}
 	if r.Header.Get("Upgrade") != lineProtocol {
 		api.Error(w, http.StatusUpgradeRequired, "want Upgrade: "+lineProtocol)
 		return
 	}
+	slots, backlog := h.lines, maxLineBacklog
+	if anonymous {
+		slots, backlog = h.anonymousLines, maxAnonymousBacklog
+	}
 	select {
-	case h.lines <- struct{}{}:
-		defer func() { <-h.lines }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	default:
 		w.Header().Set("Retry-After", "5")
 		api.Error(w, http.StatusServiceUnavailable, "too many lines")
@@ -60,11 +70,34 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	l := &servedLine{h: h, conn: conn, work: make(chan []byte), workers: make(chan struct{}, maxOnLine), outbox: outbox{to: conn}}
+	l := &servedLine{
+		h:         h,
+		conn:      conn,
+		anonymous: anonymous,
+		work:      make(chan []byte),
+		workers:   make(chan struct{}, maxOnLine),
+		outbox:    outbox{to: conn, maxBacklog: backlog},
+	}
 	l.send([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n\r\n"))
 	// At shutdown, stop reading. Lookups that were already read are still answered.
 	defer context.AfterFunc(r.Context(), func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
 	l.serve(r.Context(), buffered.Reader)
+}
+
+func (h *handler) hasLineToken(r *http.Request) bool {
+	return h.cfg.LineToken != "" && subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+h.cfg.LineToken)) == 1
+}
+
+func (h *handler) allowsAnonymousLines() bool {
+	return h.cfg.AllowAnonymousLines != nil && h.cfg.AllowAnonymousLines()
+}
+
+// isProxied reports whether r has passed through an HTTP proxy. The proxy may limit or filter lookups, which it cannot
+// do on a multiplexed connection.
+func isProxied(r *http.Request) bool {
+	return slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-For", "X-Real-Ip"}, func(name string) bool {
+		return len(r.Header[name]) > 0
+	})
 }
 
 // servedLine is the server's end of a multiplexed connection.
@@ -77,6 +110,8 @@ type servedLine struct {
 	work    chan []byte   // passes batches to idle workers
 	workers chan struct{} // semaphore with one element per worker
 	finds   sync.WaitGroup
+	// anonymous is set if the client has not presented the token.
+	anonymous bool
 	// heartbeats is set once the client has sent a heartbeat. Clients of earlier releases send none.
 	heartbeats atomic.Bool
 	outbox
@@ -104,7 +139,7 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 			most = 1
 		}
 		finds, err := readFinds(r, most)
-		if err != nil {
+		if err != nil || l.anonymous && !l.h.allowsAnonymousLines() {
 			return
 		}
 		if len(finds) == findHeader { // a heartbeat needs no worker

@@ -198,9 +198,11 @@ func (f *Frontend) newFindClient(u string) (*find.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	token := ""
 	if len(f.cfg.IndexSecret) > 0 {
-		client.UseLine(keyset.Token(f.cfg.IndexSecret))
+		token = keyset.Token(f.cfg.IndexSecret)
 	}
+	client.UseLine(token)
 	if f.cfg.Tracers != nil {
 		client.LeaveLine(tracing.Sampled) // a multiplexed connection carries no headers
 	}

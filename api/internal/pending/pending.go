@@ -1,0 +1,48 @@
+// Package pending describes a lookup that was started on a multiplexed connection. It lets one goroutine query several
+// indexers concurrently, which is much cheaper than a goroutine for each:
+//
+//  1. It starts a lookup at each indexer with find.Client.Start.
+//  2. It calls [Send].
+//  3. It calls Wait on each lookup, and then Select. Only a lookup that is not ready needs a goroutine for Select.
+package pending
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// Lookup is a started lookup. R is find.ProviderResult. It may be abandoned at any step, and is not safe for concurrent
+// use.
+type Lookup[R any] interface {
+	// Leads reports whether the lookup was the first in its connection's queue. Other lookups leave Flush to that one.
+	Leads() bool
+	// Flush writes the queued requests of the lookup's connection.
+	Flush()
+	// Wait waits for the answer, for at most about 20 ms. It reports whether Select will return without blocking.
+	Wait() bool
+	// Select is like selection.Source.Select. It may be called once, with the multihash of the lookup.
+	Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(R) bool) (selection.Omitted, error)
+	// Elapsed returns the time that the server took to answer, or has taken so far. It is valid after Wait.
+	Elapsed() time.Duration
+}
+
+// Send writes the requests of lookups, ignoring nil elements. It first yields the CPU once, so that concurrent lookups
+// can share its system calls.
+func Send[R any](lookups ...Lookup[R]) {
+	leads := func(l Lookup[R]) bool { return l != nil && l.Leads() }
+	if !slices.ContainsFunc(lookups, leads) {
+		return
+	}
+	runtime.Gosched()
+	for _, l := range lookups {
+		if leads(l) {
+			l.Flush()
+		}
+	}
+}
