@@ -53,7 +53,7 @@ func untilLine(t *testing.T, c *Client) *line {
 
 // find performs one lookup on l, without falling back to HTTP.
 func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResult, error) {
-	p := l.start(mh)
+	p := l.start(mh, time.Time{})
 	if p == nil {
 		return nil, errByHTTP
 	}

@@ -14,13 +14,13 @@ import (
 // Start queues a lookup on the multiplexed connection without blocking. It returns nil if the lookup must use HTTP.
 // Signpost's own components use it.
 func (c *Client) Start(ctx context.Context, mh multihash.Multihash) pending.Lookup[ProviderResult] {
-	if p := c.start(ctx, mh); p != nil {
+	if p := c.start(ctx, mh, time.Now()); p != nil {
 		return p
 	}
 	return nil
 }
 
-func (c *Client) start(ctx context.Context, mh multihash.Multihash) *lineLookup {
+func (c *Client) start(ctx context.Context, mh multihash.Multihash, now time.Time) *lineLookup {
 	if c.line == nil || c.byHTTP != nil && c.byHTTP(ctx) {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (c *Client) start(ctx context.Context, mh multihash.Multihash) *lineLookup 
 	if l == nil {
 		return nil
 	}
-	p := l.start(mh)
+	p := l.start(mh, now)
 	if p != nil {
 		p.client = c
 	}
@@ -37,7 +37,7 @@ func (c *Client) start(ctx context.Context, mh multihash.Multihash) *lineLookup 
 
 // sendOnLine starts a lookup and writes its request. It returns nil if the lookup must use HTTP.
 func (c *Client) sendOnLine(ctx context.Context, mh multihash.Multihash) *lineLookup {
-	p := c.start(ctx, mh)
+	p := c.start(ctx, mh, time.Time{})
 	if p != nil {
 		pending.Send[ProviderResult](p)
 	}
@@ -50,7 +50,7 @@ type lineLookup struct {
 	line    *line
 	id      uint32
 	leads   bool
-	started time.Time
+	started time.Time // zero if nobody will call Elapsed
 	// signals receives true once the outcome is known, and false for a nudge. It has room for both.
 	signals chan bool
 
@@ -64,11 +64,11 @@ type lineLookup struct {
 }
 
 // start queues a request. It returns nil if the connection has ended or cannot carry mh.
-func (l *line) start(mh multihash.Multihash) *lineLookup {
+func (l *line) start(mh multihash.Multihash, now time.Time) *lineLookup {
 	if len(mh) > maxLineKey {
 		return nil
 	}
-	p := &lineLookup{line: l, started: time.Now(), signals: make(chan bool, 2)}
+	p := &lineLookup{line: l, started: now, signals: make(chan bool, 2)}
 	if !l.expect(p) {
 		return nil
 	}
@@ -80,7 +80,9 @@ func (l *line) start(mh multihash.Multihash) *lineLookup {
 // deliver ends the wait for the answer. It must be called at most once, after p was removed from line.waiting.
 func (p *lineLookup) deliver(frame []byte) {
 	p.frame = frame
-	p.took = time.Since(p.started)
+	if !p.started.IsZero() {
+		p.took = time.Since(p.started)
+	}
 	p.signals <- true
 }
 

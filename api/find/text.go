@@ -38,6 +38,11 @@ func ParseMultihash(s string) (multihash.Multihash, error) {
 	if len(s) > maxText {
 		return nil, errBadMultihash
 	}
+	if b := decodeShortBase58(s); b != nil {
+		if mh, err := multihash.Cast(b); err == nil {
+			return mh, nil
+		}
+	}
 	if mh, err := multihash.FromB58String(s); err == nil {
 		return mh, nil
 	}
