@@ -64,7 +64,6 @@ type costRow struct {
 	route    costRoute
 	hit      bool
 	tls      *tls.Config // nil for plain HTTP
-	http2    bool
 
 	clients                 []costClient
 	lookups                 atomic.Int64
@@ -129,7 +128,8 @@ func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) 
 			if p != nil {
 				return p
 			}
-			p = spawn(t, dir, name, append([]string{"frontend", "--listen", anyPort, "--listen-metrics", anyPort, "--pool", poolFile}, args...)...)
+			common := []string{"frontend", "--listen", anyPort, "--listen-metrics", anyPort, "--pool", poolFile}
+			p = spawn(t, dir, name, append(common, args...)...)
 			if slices.Contains(args, "--index-secret") {
 				untilFilters(t, ca.client(""), p.ready().Metrics, n)
 			}
@@ -141,9 +141,9 @@ func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) 
 	onDisk := frontend("disk", "--index-secret", secret, "--filter-dir", filepath.Join(dir, "filters"), "--filter-memory", "1MiB")
 	askAll := frontend("all")
 	withTLS := frontend("tls", append(ca.issue("frontend"), "--index-secret", secret)...)
-	add := func(name string, frontend func() *process, route costRoute, config *tls.Config, http2 bool) {
+	add := func(name string, frontend func() *process, route costRoute, config *tls.Config) {
 		for _, outcome := range []string{"hit", "miss"} {
-			row := &costRow{nodes: nodes, frontend: frontend, route: route, hit: outcome == "hit", tls: config, http2: http2}
+			row := &costRow{nodes: nodes, frontend: frontend, route: route, hit: outcome == "hit", tls: config}
 			row.name = fmt.Sprintf("%s%s, %s, %s", prefix, name, route.name, outcome)
 			if selected.MatchString(row.name) {
 				row.connect(t)
@@ -151,14 +151,13 @@ func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) 
 			}
 		}
 	}
-	add("filters in memory", inMemory, multihashRoute, nil, false)
-	add("filters in memory", inMemory, cidRoute, nil, false)
-	add("filters in memory", inMemory, kuboRoute, nil, false)
-	add("filters on disk", onDisk, multihashRoute, nil, false)
-	add("asks all", askAll, multihashRoute, nil, false)
-	add("asks all", askAll, kuboRoute, nil, false)
-	add("TLS with HTTP/1.1", withTLS, kuboRoute, secure, false)
-	add("TLS with HTTP/2", withTLS, kuboRoute, secure, true)
+	add("filters in memory", inMemory, multihashRoute, nil)
+	add("filters in memory", inMemory, cidRoute, nil)
+	add("filters in memory", inMemory, kuboRoute, nil)
+	add("filters on disk", onDisk, multihashRoute, nil)
+	add("asks all", askAll, multihashRoute, nil)
+	add("asks all", askAll, kuboRoute, nil)
+	add("filters in memory with TLS", withTLS, kuboRoute, secure)
 	return rows
 }
 
@@ -183,17 +182,13 @@ func untilFilters(t *testing.T, hc *http.Client, metricsURL string, n int) {
 func (r *costRow) connect(t *testing.T) {
 	addr := strings.TrimPrefix(strings.TrimPrefix(r.frontend().ready().HTTP, "https://"), "http://")
 	for range poolConns {
-		if r.http2 {
-			r.clients = append(r.clients, r.http2Client(t, addr))
-		} else {
-			r.clients = append(r.clients, r.http1Client(t, addr))
-		}
+		r.clients = append(r.clients, r.newClient(t, addr))
 	}
 }
 
-// http1Client returns a client with its own HTTP/1.1 connection. It avoids http.Transport, which would use more CPU than
+// newClient returns a client with its own HTTP/1.1 connection. It avoids http.Transport, which would use more CPU than
 // the daemons.
-func (r *costRow) http1Client(t *testing.T, addr string) costClient {
+func (r *costRow) newClient(t *testing.T, addr string) costClient {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -201,7 +196,6 @@ func (r *costRow) http1Client(t *testing.T, addr string) costClient {
 	if r.tls != nil {
 		config := r.tls.Clone()
 		config.ServerName, _, _ = net.SplitHostPort(addr)
-		config.NextProtos = []string{"http/1.1"}
 		conn = tls.Client(conn, config)
 	}
 	t.Cleanup(func() { conn.Close() })
@@ -220,27 +214,6 @@ func (r *costRow) http1Client(t *testing.T, addr string) costClient {
 		body.Reset()
 		_, err = body.ReadFrom(resp.Body)
 		return resp.StatusCode, body.Bytes(), err
-	}
-}
-
-// http2Client returns a client with its own HTTP/2 connection.
-func (r *costRow) http2Client(t *testing.T, addr string) costClient {
-	transport := &http.Transport{TLSClientConfig: r.tls.Clone(), Protocols: new(http.Protocols), ResponseHeaderTimeout: patience}
-	transport.Protocols.SetHTTP2(true)
-	t.Cleanup(transport.CloseIdleConnections)
-	return func(target []byte) (int, []byte, error) {
-		req, err := http.NewRequest(http.MethodGet, "https://"+addr+string(target), nil)
-		if err != nil {
-			return 0, nil, err
-		}
-		req.Header.Set("Accept", r.route.accept)
-		resp, err := transport.RoundTrip(req)
-		if err != nil {
-			return 0, nil, err
-		}
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
-		return resp.StatusCode, body, err
 	}
 }
 
