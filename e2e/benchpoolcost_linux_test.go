@@ -147,6 +147,7 @@ func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) 
 			row.name = fmt.Sprintf("%s%s, %s, %s", prefix, name, route.name, outcome)
 			if selected.MatchString(row.name) {
 				row.connect(t)
+				row.turn(t, 0) // the frontend closes a connection whose first request is late
 				rows = append(rows, row)
 			}
 		}
