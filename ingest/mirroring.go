@@ -153,8 +153,11 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 
 // mirrorHead writes the publisher's durable checkpoint to the mirror as the head of its chain.
 func (s *session) mirrorHead(ctx context.Context) {
+	if s.i.cfg.Mirror == nil {
+		return
+	}
 	mark := s.i.cfg.Store.DurableProgressSummary(s.publisher).Mark.Ad
-	if s.i.cfg.Mirror == nil || !mark.Defined() || mark == s.w.mirrored {
+	if !mark.Defined() || mark == s.w.mirrored {
 		return
 	}
 	if err := s.i.cfg.Mirror.SetHead(ctx, s.publisher, mark); err != nil {

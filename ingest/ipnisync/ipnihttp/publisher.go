@@ -91,13 +91,15 @@ func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 	return head, err
 }
 
+// head is like Head, but also returns the response.
 func (p *Publisher) head(ctx context.Context) (*schema.SignedHead, *answer, error) {
+	var head *schema.SignedHead // set if the discovery of the address has already verified the response
 	a, err := p.get(ctx, request{
 		resource:   "head",
 		forHead:    true,
 		limitBytes: schema.MaxHeadBytes,
-		check: func(body []byte) error {
-			_, err := p.verifyHead(body)
+		check: func(body []byte) (err error) {
+			head, err = p.verifyHead(body)
 			return err
 		},
 	})
@@ -107,7 +109,9 @@ func (p *Publisher) head(ctx context.Context) (*schema.SignedHead, *answer, erro
 	if err != nil {
 		return nil, nil, err
 	}
-	head, err := p.verifyHead(a.body)
+	if head == nil {
+		head, err = p.verifyHead(a.body)
+	}
 	return head, a, err
 }
 
