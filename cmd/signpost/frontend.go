@@ -40,7 +40,7 @@ func frontendCommand() *cli.Command {
 				"`URL` of an assigner, whose indexers add to those of --pool; repeatable; the other assigner is also discovered"),
 			resolverFlag(),
 			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret: with it the frontend asks only indexers that may have a key; made if missing"),
-			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the keys that indexers have, about 1.3 bytes a key, or 0.2 with --filter-dir; 0 to ask every indexer in every lookup"),
+			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the keys that indexers have, about 1.3 bytes a key, or 0.03 with --filter-dir; 0 to ask every indexer in every lookup"),
 			stringFlag(flagFilterDir, "", "`DIR` for the keys that indexers have, about 2 bytes a key, kept over a restart; without it they are in memory only"),
 			settings.ListFlag(flagFrontends, "`URL` of each frontend that shares the keys with this one, and of this one; of a name, each address counts"),
 			cacheFlag(),

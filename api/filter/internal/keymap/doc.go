@@ -14,8 +14,9 @@
 //
 // A run is divided into blocks by the leading bits of the values, with a few hundred entries per block. A block
 // consists of a CRC-32C followed by the delta-encoded entries as uvarints. The block index is stored at the end of
-// the file and kept in memory. The blocks of the smallest runs are also kept in memory, as far as the budget
-// allows.
+// the file and kept in memory, where it takes about two bytes per block. The blocks of the smallest runs are also
+// kept in memory, as far as the budget allows. The other runs are merged more eagerly, so that a lookup reads two or
+// three files.
 //
 // There are no false negatives: a lookup returns every node for which the key was added. For any other key, the
 // probability that it returns some node is entries / 2^bits, where bits is the length of a value. If a file cannot

@@ -28,8 +28,8 @@ const manifestName = "manifest.json"
 // Config configures a Map.
 type Config struct {
 	Dir string // must not be shared with anything else
-	// MemoryBytes is the memory budget: an eighth for the hash table, and the rest for the indexes and blocks of
-	// runs.
+	// MemoryBytes is the memory budget: up to an eighth for the hash table, and the rest for the indexes and
+	// blocks of runs. The indexes are kept in memory even if they exceed it. 0.03 bytes per entry are enough.
 	MemoryBytes int64
 	// Entries is the expected number of entries, which determines the size of a new map.
 	Entries uint64
@@ -283,14 +283,19 @@ func (m *Map) save() error {
 	return durable.ReplaceJSON(filepath.Join(m.cfg.Dir, manifestName), f)
 }
 
-// warm loads the blocks of runs into memory, smallest run first, until the budget is used up. It leaves the other
-// runs to the page cache. That includes any run larger than half the budget, because a run's entries are in memory
-// twice while it is being replaced.
+// warm loads the blocks of runs into memory, smallest run first, until they and the indexes of all runs use up the
+// budget. It leaves the other runs to the page cache. That includes any run larger than half the budget, because a
+// run's entries are in memory twice while it is being replaced.
 func (m *Map) warm() {
-	limit := m.cfg.MemoryBytes / 8 * 7
+	runs := *m.runs.Load()
+	limit := m.cfg.MemoryBytes - int64(m.table.Load().Bytes())
 	left := limit
-	for _, r := range *m.runs.Load() {
-		if left -= r.indexBytes() + r.size(); left < 0 || r.size() > limit/2 {
+	for _, r := range runs {
+		left -= r.index.memoryBytes()
+	}
+	for _, r := range runs {
+		left -= r.size()
+		if left < 0 || r.size() > limit/2 {
 			r.mem.Store(nil)
 		} else if err := r.load(); err != nil {
 			_ = m.fail(err)
@@ -311,7 +316,7 @@ func (m *Map) Stats() (entries uint64, memory, disk int64) {
 	memory = int64(m.table.Load().Bytes())
 	for _, r := range *m.runs.Load() {
 		disk += r.size()
-		memory += r.indexBytes()
+		memory += r.index.memoryBytes()
 		if r.mem.Load() != nil {
 			memory += r.size()
 		}

@@ -9,14 +9,23 @@ import (
 	"slices"
 )
 
+// diskRatio is how many times larger than all smaller runs together a run must be to stay unmerged, if it is not in
+// memory. Each such run costs every lookup a read. With 0.03 bytes of memory per entry, a ratio of 4 leaves 2.6 of
+// them on average. A ratio of 1 would leave 4.3, and write half as much.
+const diskRatio = 4
+
 // due returns the runs to merge next: the longest prefix of the size-ordered runs whose last run is no larger than
-// the others combined. With this policy, a map of 2^n flushed tables has at most n runs and typically n/2, and each
-// entry is rewritten about n/2 times.
+// the others combined, or than diskRatio times that if it is not in memory. With this policy, a map of 2^n flushed
+// tables has at most n runs.
 func (m *Map) due() []*run {
 	runs := *m.runs.Load()
 	n, sum := 0, uint64(0)
 	for i, r := range runs {
-		if i > 0 && r.n <= sum {
+		limit := sum
+		if r.mem.Load() == nil {
+			limit *= diskRatio
+		}
+		if i > 0 && r.n <= limit {
 			n = i + 1
 		}
 		sum += r.n

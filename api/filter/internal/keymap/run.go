@@ -18,8 +18,8 @@ import (
 // ErrDamaged means that a run file is corrupt or unreadable.
 var ErrDamaged = errors.New("file of keys is damaged")
 
-// perBlock is the minimum average number of entries per block. A lookup decodes half a block on average, and the
-// in-memory index takes eight bytes per block.
+// perBlock is the minimum average number of entries per block. The average is less than twice that. A lookup
+// decodes half a block, and the in-memory index takes 0.009 to 0.018 bytes per entry.
 const perBlock = 128
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -27,10 +27,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // run is a file of sorted entries. It is immutable except for mem.
 type run struct {
 	name  string
-	n     uint64                 // number of entries
-	shift uint8                  // a value is in block number value>>shift
-	wide  uint8                  // bits used for a node number in this run
-	ends  []uint64               // file offset of the end of each block
+	n     uint64 // number of entries
+	shift uint8  // a value is in block number value>>shift
+	wide  uint8  // bits used for a node number in this run
+	index blockIndex
 	file  *os.File               // closed when the run is garbage collected
 	mem   atomic.Pointer[[]byte] // all blocks, or nil if they are read from the file
 }
@@ -39,7 +39,7 @@ type run struct {
 type runWriter struct {
 	*run
 	buf    *bufio.Writer // write errors are sticky, and are checked by end
-	blocks int           // total number of blocks in the run
+	blocks uint64        // total number of blocks in the run
 	block  []byte        // the current block: space for the checksum, then entries
 	last   uint64        // the previous entry in packed form, the base of the next delta
 }
@@ -52,7 +52,7 @@ func newRun(dir string, valueBits, wide uint8, n uint64) (*runWriter, error) {
 		return nil, err
 	}
 	more := min(uint8(max(bits.Len64(n/perBlock), 1)-1), valueBits) // bits in a block number
-	r := &run{name: filepath.Base(f.Name()), shift: valueBits - more, wide: wide, file: f}
+	r := &run{name: filepath.Base(f.Name()), shift: valueBits - more, wide: wide, index: newBlockIndex(1 << more), file: f}
 	return &runWriter{run: r, buf: bufio.NewWriterSize(f, 1<<20), blocks: 1 << more, block: make([]byte, 4)}, nil
 }
 
@@ -60,7 +60,7 @@ func newRun(dir string, valueBits, wide uint8, n uint64) (*runWriter, error) {
 func (w *runWriter) add(entries []uint64) {
 	w.n += uint64(len(entries))
 	for _, e := range entries {
-		for value := e >> nodeBits; value>>w.shift > uint64(len(w.ends)); {
+		for value := e >> nodeBits; value>>w.shift > w.index.blocks; {
 			w.endBlock()
 		}
 		packed := e>>nodeBits<<w.wide | e%MaxNodes
@@ -69,33 +69,28 @@ func (w *runWriter) add(entries []uint64) {
 	}
 }
 
+// endBlock writes the current block, unless it is empty, and starts the next one.
 func (w *runWriter) endBlock() {
-	end := uint64(0)
-	if len(w.ends) > 0 {
-		end = w.ends[len(w.ends)-1]
-	}
+	length := 0
 	if len(w.block) > 4 {
 		binary.LittleEndian.PutUint32(w.block, crc32.Checksum(w.block[4:], castagnoli))
 		_, _ = w.buf.Write(w.block)
-		end += uint64(len(w.block))
+		length = len(w.block)
 	}
-	w.ends, w.block = append(w.ends, end), w.block[:4]
-	w.last = uint64(len(w.ends)) << w.shift << w.wide
+	w.index.add(uint64(length))
+	w.block = w.block[:4]
+	w.last = w.index.blocks << w.shift << w.wide
 }
 
 // end writes the block index, syncs the file and returns the finished run.
 func (w *runWriter) end() (*run, error) {
-	for len(w.ends) < w.blocks {
+	for w.index.blocks < w.blocks {
 		w.endBlock()
 	}
 	index := append(binary.AppendUvarint(nil, w.n), w.shift, w.wide)
-	last := uint64(0)
-	for _, end := range w.ends {
-		index = binary.AppendUvarint(index, end-last)
-		last = end
-	}
+	index = append(index, w.index.lengths...)
 	index = binary.LittleEndian.AppendUint32(index, crc32.Checksum(index, castagnoli))
-	_, _ = w.buf.Write(binary.LittleEndian.AppendUint64(index, last))
+	_, _ = w.buf.Write(binary.LittleEndian.AppendUint64(index, w.index.size))
 	err := w.buf.Flush()
 	if err == nil {
 		err = w.file.Sync()
@@ -154,31 +149,21 @@ func (r *run) readIndex(valueBits uint8) error {
 		return fmt.Errorf("%w: index of another map", ErrDamaged)
 	}
 	r.n, r.shift, r.wide, body = n, body[0], body[1], body[2:]
-	r.ends = make([]uint64, 1<<(valueBits-r.shift))
-	end := uint64(0)
-	for b := range r.ends {
+	blocks := uint64(1) << (valueBits - r.shift)
+	r.index = newBlockIndex(blocks)
+	for range blocks {
 		length, read := binary.Uvarint(body)
-		body, end = body[max(read, 0):], end+length
-		r.ends[b] = end
+		body = body[max(read, 0):]
+		r.index.add(length)
 	}
-	if len(body) > 0 || end != begin {
+	if len(body) > 0 || r.index.size != begin {
 		return fmt.Errorf("%w: index of another map", ErrDamaged)
 	}
 	return nil
 }
 
 // size returns the total size of the blocks in bytes.
-func (r *run) size() int64 { return int64(r.ends[len(r.ends)-1]) }
-
-func (r *run) indexBytes() int64 { return int64(8 * len(r.ends)) }
-
-// span returns the file offsets of a block.
-func (r *run) span(block uint64) (begin, end uint64) {
-	if block > 0 {
-		begin = r.ends[block-1]
-	}
-	return begin, r.ends[block]
-}
+func (r *run) size() int64 { return int64(r.index.size) }
 
 // read returns the bytes [begin, end) of the file, reusing buf if it is large enough.
 func (r *run) read(buf []byte, begin, end uint64) ([]byte, error) {
@@ -205,8 +190,8 @@ func (r *run) load() error {
 	if err != nil {
 		return err
 	}
-	for b := range r.ends {
-		if begin, end := r.span(uint64(b)); begin < end {
+	for b := range r.index.blocks {
+		if begin, end := r.index.span(b); begin < end {
 			if err := check(blocks[begin:end]); err != nil {
 				return err
 			}
@@ -221,7 +206,7 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 // appendNodes appends to dst the nodes that have an entry for value.
 func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 	b := value >> r.shift
-	begin, end := r.span(b)
+	begin, end := r.index.span(b)
 	if begin == end {
 		return dst, nil
 	}
@@ -265,14 +250,15 @@ func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 // entries returns the entries whose values are in [from, to).
 func (r *run) entries(from, to uint64) ([]uint64, error) {
 	first, last := from>>r.shift, (to-1)>>r.shift
-	begin, _ := r.span(first)
-	blocks, err := r.read(nil, begin, r.ends[last])
+	begin, _ := r.index.span(first)
+	_, limit := r.index.span(last)
+	blocks, err := r.read(nil, begin, limit)
 	if err != nil {
 		return nil, err
 	}
 	all := make([]uint64, 0, len(blocks)/2)
 	for b := first; b <= last; b++ {
-		start, end := r.span(b)
+		start, end := r.index.span(b)
 		if start == end {
 			continue
 		}
