@@ -84,6 +84,11 @@
 // The suffixes in a run are offsets from the smallest hash that starts with the run's 32 bits. All hashes in a run
 // have the same first 16 bits. Numbers are big-endian, and checksums are CRC-32C.
 //
+// # Filters
+//
+// During ingest, there are always postings in a memtable and in buckets. In-memory Bloom filters let a lookup skip
+// both unless they contain its hash, so that most lookups still read just one page (see filters.go).
+//
 // # Formats
 //
 // The meta row starts with a format number. Open rejects a number above formatNumber, or a different secret,

@@ -36,8 +36,10 @@ func (x *Index) appendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
 
 func (x *Index) findInMemory(dst []uint64, h *Hash) []uint64 {
 	begin, v := len(dst), x.acquire()
-	dst = v.active.find(dst, h)
-	if v.flushing != nil {
+	if x.mayBeInMemtable(v.active, h) {
+		dst = v.active.find(dst, h)
+	}
+	if v.flushing != nil && x.mayBeInMemtable(v.flushing, h) {
 		dst = v.flushing.find(dst, h)
 	}
 	v.release()
@@ -95,7 +97,7 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead re
 		r, m := x.region(h.region())
 		if ahead.read && ahead.beside == r.pages {
 			dst = append(dst, ahead.ids...)
-		} else if r.unsettled() > 0 {
+		} else if x.mayBeInBuckets(r, h) {
 			dst, err = x.findAt(dst, h, r.width, limit)
 		}
 		if err == nil && r.pages != nil {

@@ -50,7 +50,8 @@ func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
 	asked, key := make([]int, 0, len(hs)), []byte(nil)
 	for _, i := range order {
 		region := &m.regions[hs[i].region()]
-		if key = bucketKey(key[:0], &hs[i], region.width); region.unsettled() == 0 || len(asked) > 0 && bytes.Equal(key, r.key) {
+		key = bucketKey(key[:0], &hs[i], region.width)
+		if !x.mayBeInBuckets(region, &hs[i]) || len(asked) > 0 && bytes.Equal(key, r.key) {
 			continue
 		}
 		if asked = append(asked, i); r.ask(&hs[i], region.width, limit) != nil {

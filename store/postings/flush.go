@@ -178,12 +178,13 @@ func (x *Index) ingest(t *tables, m *meta) error {
 	return errors.Join(err, before.Close())
 }
 
-// addMemtable writes the postings of m as buckets, using each region's width, and adds them to the entry counts in
-// next.
+// addMemtable writes the postings of m as buckets, using each region's width, and adds them to the entry counts and
+// filters in next.
 func (t *tables) addMemtable(m *memtable, next *meta) error {
 	return m.eachTop(func(top uint16, ps []posting) error {
 		r := &next.regions[top>>8]
 		r.entries += uint64(len(ps))
+		t.x.addToFilter(r, top, ps)
 		for mask := suffixMask(HashBits - r.width); len(ps) > 0; {
 			first, n := hashOf(top, ps[0].suffix), 0
 			for bucket := ps[0].suffix &^ mask; n < len(ps) && ps[n].suffix&^mask == bucket; n++ {

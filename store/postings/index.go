@@ -23,8 +23,9 @@ type Config struct {
 	Dir    string // required; must contain nothing but the index
 	FS     vfs.FS // nil means the operating system's file system
 	Secret Secret // the hash key; Open rejects an index that was written with another secret
-	// MemoryBytes is the memory budget. The two memtables and the block cache each get a quarter, and the rest is
-	// for flushes and compactions. The default is DefaultMemoryBytes.
+	// MemoryBytes is the memory budget. The two memtables each get a quarter. The block cache and the filters of
+	// buckets each get an eighth. The rest is for the filters of memtables, flushes and compactions. The default is
+	// DefaultMemoryBytes.
 	MemoryBytes int64
 	// Alive reports whether a record ID is still in use. Lookups and compactions drop the IDs for which it returns
 	// false. It must return true for an ID before the ID's first Put, and once it has returned false it must keep
@@ -42,7 +43,7 @@ type Config struct {
 
 	fill uint64 // bucketFill, or a lower value in tests
 	// LeaveDamage disables automatic repair, so corrupt data stays until Salvage is called. It also disables the
-	// compaction of an idle index.
+	// compaction of an idle index, and the filters that speed up lookups.
 	LeaveDamage bool
 	// Salvaged is called after Salvage has removed corrupt data.
 	//
@@ -121,16 +122,19 @@ type Index struct {
 	nextFile  uint64
 	lastPages uint64
 
+	unfiltered chan struct{} // holds a value if a lookup has missed a filter
+
 	damaged chan struct{} // holds a value while a salvage is pending
 	halted  context.Context
 	halt    context.CancelFunc
-	running sync.WaitGroup // tracks the current flush, salvageLoop and settleLoop
+	running sync.WaitGroup // tracks the current flush, salvageLoop, settleLoop and filterLoop
 }
 
 // Open opens the index in cfg.Dir, creating it if necessary. The caller must replay from its log all Puts at
 // positions above Flushed.
 func Open(cfg Config) (_ *Index, err error) {
 	x := &Index{cfg: cfg.withDefaults(), pace: newPacer(cfg.Processors), damaged: make(chan struct{}, 1)}
+	x.unfiltered = make(chan struct{}, 1)
 	x.metrics = newCounts(x)
 	x.cfg.FS = pacedFS{x.cfg.FS, x.pace}
 	x.opts = x.pebbleOptions()
@@ -149,6 +153,7 @@ func Open(cfg Config) (_ *Index, err error) {
 	if !x.cfg.LeaveDamage {
 		x.running.Go(x.salvageLoop)
 		x.running.Go(x.settleLoop)
+		x.running.Go(x.filterLoop)
 	}
 	return x, nil
 }

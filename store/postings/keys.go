@@ -67,6 +67,7 @@ type regionMeta struct {
 	entries uint64
 	settled uint64 // how many of the entries are in pages
 	pages   *pages // nil if the region has no pages
+	filter  *bloom // the hashes in the region's buckets, or nil if there is no filter; not stored
 }
 
 func (r *regionMeta) unsettled() uint64 { return r.entries - r.settled }

@@ -20,10 +20,13 @@ type memtable struct {
 	entries  int
 	base     uint64 // the ID that number 0 stands for (see number); 0 before the first put
 	nIDs     uint32 // number of IDs stored in arena.ids
-	touched  uint64 // keeps the compiler from eliminating the prefetch reads in eachTop
+	touched  uint64 // keeps the compiler from eliminating the prefetch reads
 	readers  atomic.Int64
 	hashes   [putBatch]Hash // buffer for the batch being written
 	numbers  [putBatch]uint32
+
+	filter      atomic.Pointer[bloom] // the prefixes of all hashes, or nil if there is no filter (see filters.go)
+	wantsFilter atomic.Bool           // set by a lookup that had to search a long partition
 }
 
 // shapeOf returns the number of partition bits and of slabs for an arena of the given size. There are at most 2^14
@@ -80,6 +83,16 @@ const putBatch = 1024
 // numbers of the batch must be in m.numbers.
 func (m *memtable) write(hs []Hash) int {
 	n := m.fill(hs)
+	if f := m.filter.Load(); f != nil {
+		// Prefetch the words. The CPU can overlap the cache misses of loads, but not those of atomic updates.
+		for i := range hs[:n] {
+			word, _ := f.locate(hs[i].Prefix())
+			m.touched += word.Load()
+		}
+		for i := range hs[:n] {
+			f.add(hs[i].Prefix())
+		}
+	}
 	shift := 16 - m.partBits
 	for i := range hs[:n] {
 		part := uint32(hs[i].top()) >> shift
@@ -151,6 +164,32 @@ func (m *memtable) id(number uint32) uint64 {
 		return m.ids[number/idChunkSize].Load()[number%idChunkSize]
 	}
 	return m.base + uint64(number)
+}
+
+// partitionEntries returns the number of entries in the partition of h.
+func (m *memtable) partitionEntries(h *Hash) uint32 {
+	return uint32(m.parts[h.top()>>(16-m.partBits)].Load())
+}
+
+// buildFilter installs a filter with one byte for each entry that the memtable can hold. It calls pace between
+// partitions. Only the writer may call it.
+func (m *memtable) buildFilter(pace func()) {
+	shift := 16 - m.partBits
+	idBits := 32 - shift
+	f := newBloom(len(m.slabs) * slabEntries / 8)
+	for part, head := range m.heads {
+		pace()
+		for at, n := uint32(head>>32), uint32(head); n > 0; at = m.prev[at] {
+			in := (n-1)%slabEntries + 1
+			s := &m.slabs[at]
+			for i, high := range s.high[:in] {
+				top := uint64(part)<<shift | uint64(high>>idBits)
+				f.add(top<<48 | s.low[i]>>16)
+			}
+			n -= in
+		}
+	}
+	m.filter.Store(f)
 }
 
 // find appends the IDs of h to dst. They are unsorted and may contain duplicates.

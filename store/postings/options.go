@@ -24,7 +24,7 @@ const (
 )
 
 // pebbleOptions tunes Pebble for buckets, which are written only by ingestion, are read by key or in key order, and
-// do not compress. Bloom filters are disabled because every bucket key occurs in every level.
+// do not compress. Pebble's Bloom filters are disabled because every bucket key occurs in every level.
 //
 // While lookups are running, level 0 is compacted after three flushes. More would slow lookups noticeably, because
 // each flush adds a sublevel to read. The base level is sized to match: it holds two thirds of MemoryBytes, and one
@@ -36,7 +36,7 @@ func (x *Index) pebbleOptions() *pebble.Options {
 		Merger:                newMerger(x.cfg.Alive),
 		Logger:                database.Logger{Log: x.cfg.Logger},
 		EventListener:         x.eventListener(),
-		CacheSize:             x.cfg.MemoryBytes / 4,
+		CacheSize:             x.cfg.MemoryBytes / 8,
 		DisableWAL:            true,    // all writes are ingestions
 		MemTableSize:          1 << 20, // unused, for the same reason
 		L0CompactionThreshold: 6,       // Pebble counts each sublevel twice

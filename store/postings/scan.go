@@ -107,7 +107,7 @@ func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 // If lost is nil, corrupt data causes an error. Otherwise it is recorded in lost and skipped.
 func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []posting) error) (err error) {
 	region := int(from >> 8)
-	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: []byte{prefixBucket, byte(region)}, UpperBound: []byte{prefixBucket, byte(region), maxWidth + 1}})
+	it, err := x.newBucketIter(region)
 	if err != nil {
 		return damage(err)
 	}
@@ -145,6 +145,12 @@ func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []post
 		lost.addFile(r.pages)
 	}
 	return nil
+}
+
+// newBucketIter returns an iterator over the buckets of a region.
+func (x *Index) newBucketIter(region int) (*pebble.Iterator, error) {
+	keys := bucketsOf(region, region+1)
+	return x.db.NewIter(&pebble.IterOptions{LowerBound: keys.Start, UpperBound: keys.End})
 }
 
 // bucketReader reads the buckets of a region in order.

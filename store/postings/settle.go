@@ -152,7 +152,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	// When salvaging, also continue while a corrupt block extends into the next region.
 	for end = region; err == nil && end < regions && (entries < fileEntries || lost != nil && x.readBeside(bucketsOf(region, end)) != nil); end++ {
 		r := &next.regions[end]
-		r.settled, r.pages = 0, w.p
+		r.settled, r.pages, r.filter = 0, w.p, nil
 		err = x.eachTop(uint16(end)<<8, lost, func(top uint16, ps []posting) error {
 			r.settled += uint64(len(ps))
 			add(top, ps)

@@ -3,15 +3,15 @@ package engine
 // memory is the division of Config.MemoryBytes.
 //
 //	├── work ──┤── rows ──┤──────────────── postings ────────────────┤
-//	            memtables, memtable  memtable   cache      flushes,
-//	            cache      filling   flushing              compactions
+//	            memtables, memtable  memtable   cache,     flushes,
+//	            cache      filling   flushing   filters    compactions
 //
 // A quarter of the budget, up to 32 MiB, is working memory. It covers the log buffer, sstables being written,
 // blocks being merged, sstable readers and scratch buffers, and the same amount again for garbage awaiting
 // collection.
 //
 // The row database gets a quarter of the remainder, and the postings index gets the rest. The index uses a
-// quarter of its share for each of its two memtables, and a quarter for its cache.
+// quarter of its share for each of its two memtables, and a quarter for its cache and Bloom filters.
 type memory struct{ work, rows, postings int64 }
 
 const maxWorkBytes = 32 << 20

@@ -1,0 +1,156 @@
+package postings
+
+import (
+	"errors"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file maintains the Bloom filters that let a lookup skip the postings that are not in pages yet.
+//
+// Searching a memtable or the buckets costs several times as much as reading a page, and usually finds nothing. Each
+// memtable, and the buckets of each region, can therefore have a filter of their hashes. Filters exist only in
+// memory, and are built on demand: a lookup that would have benefited from one wakes filterLoop. An index without
+// lookups spends neither time nor memory on them.
+//
+// A filter never lacks a hash that a lookup must find. It is built while holding the lock that excludes writers of
+// the data that it covers, and later writers add their hashes to it before they make them visible.
+
+const (
+	// filterFrom is the number of entries in a partition from which a memtable needs a filter.
+	filterFrom = 2 * slabEntries
+	// A filter for buckets has at most wordEntries entries per 64-bit word if the memory budget allows. With more
+	// than maxWordEntries, it would let too many lookups pass to be useful.
+	wordEntries    = 6
+	maxWordEntries = 24
+	// filterPause is the minimum interval between two rounds of building filters.
+	filterPause = 100 * time.Millisecond
+)
+
+// filterWords returns the size of the filter for a region with the given number of entries in buckets, or 0 if the
+// region should have none. All regions together use at most an eighth of the memory budget. Sizes are a factor of
+// four apart, so that a filter is rarely rebuilt as its region grows.
+func (x *Index) filterWords(entries uint64) int {
+	words := uint64(x.cfg.MemoryBytes) / 8 / regions / 8
+	if entries == 0 || entries > words*maxWordEntries {
+		return 0
+	}
+	for words/4*wordEntries >= entries {
+		words /= 4
+	}
+	return int(words)
+}
+
+// regionKey returns the key of a hash in the filter of its region: the 64 bits that follow the region number.
+func regionKey(top uint16, low uint64) uint64 { return uint64(top)<<56 | low>>8 }
+
+// mayBeInBuckets reports whether a lookup has to search the buckets of r, the region of h.
+func (x *Index) mayBeInBuckets(r *regionMeta, h *Hash) bool {
+	if r.filter != nil {
+		return r.filter.mayHave(regionKey(h.top(), h.low()))
+	}
+	if x.filterWords(r.unsettled()) > 0 {
+		wait.Wake(x.unfiltered)
+	}
+	return r.unsettled() > 0
+}
+
+// mayBeInMemtable reports whether a lookup has to search m for h.
+func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
+	if f := m.filter.Load(); f != nil {
+		return f.mayHave(h.Prefix())
+	}
+	if m.partitionEntries(h) >= filterFrom && !m.wantsFilter.Load() {
+		m.wantsFilter.Store(true)
+	}
+	if m.wantsFilter.Load() {
+		wait.Wake(x.unfiltered)
+	}
+	return true
+}
+
+// addToFilter updates the filter of a region for postings that are about to be flushed, and that r already counts.
+// It drops a filter that has become too small.
+func (x *Index) addToFilter(r *regionMeta, top uint16, ps []posting) {
+	if r.filter == nil || len(r.filter.words) != x.filterWords(r.unsettled()) {
+		r.filter = nil
+		return
+	}
+	for _, p := range ps {
+		r.filter.add(regionKey(top, p.suffix))
+	}
+}
+
+// filterLoop builds the missing filters whenever a lookup asks for one. It runs until the index is halted.
+func (x *Index) filterLoop() {
+	for {
+		select {
+		case <-x.unfiltered:
+		case <-x.halted.Done():
+			return
+		}
+		pause := filterPause
+		if err := x.buildFilters(); err != nil {
+			x.cfg.Logger.Debug("cannot build a filter, so lookups search the buckets", "err", err)
+			pause = quietTime
+		}
+		wait.For(x.halted, pause)
+	}
+}
+
+// buildFilters builds the missing filters of the active memtable and of all regions. It yields to lookups, but takes
+// no Turn, because it holds locks for which the holder of a Turn may be waiting.
+func (x *Index) buildFilters() (err error) {
+	// Do not wait for the lock: its holder may be waiting for Close, which waits for this goroutine. The next lookup
+	// causes another attempt.
+	if x.putting.TryLock() {
+		if m := x.view.Load().active; m.wantsFilter.Load() && m.filter.Load() == nil {
+			m.buildFilter(x.pace.yield)
+		}
+		x.putting.Unlock()
+	}
+	for region := 0; region < regions && x.halted.Err() == nil; region++ {
+		err = errors.Join(err, x.buildRegionFilter(region))
+	}
+	return err
+}
+
+// buildRegionFilter reads the buckets of a region and installs their filter, if the region needs one.
+func (x *Index) buildRegionFilter(region int) error {
+	x.ingesting.Lock()
+	defer x.ingesting.Unlock()
+	r := &x.meta.Load().regions[region]
+	words := x.filterWords(r.unsettled())
+	if r.filter != nil || words == 0 {
+		return nil
+	}
+	it, err := x.newBucketIter(region)
+	if err != nil {
+		return err
+	}
+	filter := newBloom(words)
+	buckets := bucketReader{it: it, region: region, width: r.width}
+	err = buckets.seek(Hash{byte(region)})
+	var ps []posting
+	sinceYield := 0
+	for top := region << 8; top>>8 == region && buckets.more && err == nil; top++ {
+		ps, err = buckets.read(ps[:0], uint16(top))
+		for _, p := range ps {
+			filter.add(regionKey(uint16(top), p.suffix))
+		}
+		sinceYield += len(ps)
+		if sinceYield >= putPiece {
+			sinceYield = 0
+			x.pace.yield()
+		}
+	}
+	if err = errors.Join(err, it.Close()); err != nil {
+		return err
+	}
+	next := *x.meta.Load()
+	next.regions[region].filter = filter
+	x.next.Store(&next)
+	x.meta.Store(&next)
+	return nil
+}
