@@ -16,14 +16,7 @@ import (
 func (l *Log) Checkpoint(dir string) error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
-	l.mu.Lock()
-	err := l.state()
-	if err == nil {
-		l.appendMark()
-		err = l.complete()
-	}
-	segments := l.segments
-	l.mu.Unlock()
+	segments, err := l.rotate()
 	if err == nil {
 		err = l.fs.MkdirAll(dir, 0o755)
 	}

@@ -89,6 +89,27 @@ func (l *Log) Durable() Pos { return Pos(l.durable.Load()) }
 // Size returns the total size of the segment files in bytes, excluding buffered frames.
 func (l *Log) Size() int64 { return l.bytes.Load() }
 
+// Rotate makes all appended frames durable and completes the current segment. The next write starts a new segment,
+// after which Drop can remove all earlier frames. Rotate can return ErrFailed or ErrClosed.
+func (l *Log) Rotate() error {
+	l.syncing.Lock()
+	defer l.syncing.Unlock()
+	_, err := l.rotate()
+	return err
+}
+
+// rotate implements Rotate, and returns the segments, all of which are complete. The caller must hold l.syncing.
+func (l *Log) rotate() ([]segment, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.state(); err != nil {
+		return nil, err
+	}
+	l.appendMark()
+	err := l.complete()
+	return l.segments, err
+}
+
 // Drop removes the segments that contain only frames below before, oldest first. It never removes the last segment.
 // A segment that cannot be removed stays in the log, and the next Drop retries it. Drop can return ErrFailed,
 // ErrClosed or a file system error.

@@ -434,3 +434,24 @@ func TestLogThatLostWhatWasDurableIsRefused(t *testing.T) {
 	}
 	mustClose(t, l)
 }
+
+// TestRotateLetsDropRemoveAllEarlierFrames also checks that positions continue after a restart.
+func TestRotateLetsDropRemoveAllEarlierFrames(t *testing.T) {
+	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
+	l := mustOpen(t, cfg)
+	mustAppend(t, l, 1, make([]byte, 10_000))
+	if err := l.Rotate(); err != nil {
+		t.Fatal(err)
+	}
+	kept := mustAppend(t, l, 1, []byte("kept"))
+	mustSync(t, l)
+	if err := l.Drop(kept); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, l)
+	l = mustOpen(t, cfg)
+	defer mustClose(t, l)
+	if got := mustFrames(t, l, 0); len(got) != 1 || l.Next() <= kept || l.Size() > 200 {
+		t.Errorf("got %d frames in %d bytes that end at %d, want only the frame at %d", len(got), l.Size(), l.Next(), kept)
+	}
+}

@@ -30,7 +30,7 @@ type Config struct {
 
 // Tuning contains settings for tests. A zero field selects the default.
 type Tuning struct {
-	LeaveDamage      bool // disables automatic repair of damage
+	LeaveDamage      bool // disables automatic repair of damage, and maintenance at rest
 	LockPatience     time.Duration
 	LogBytes         int64 // log size that triggers truncation
 	HealMin, HealMax time.Duration

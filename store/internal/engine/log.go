@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -189,49 +188,4 @@ func (s *DB) replay(from wal.Pos, fn func(pos wal.Pos, kind byte, payload []byte
 		err = errors.Join(errLogLacks, err)
 	}
 	return inPart("log", err)
-}
-
-// TidyLog flushes the row database and drops the prefix of the log that both databases have flushed. If force
-// is true, it also flushes the index, so that the entire log becomes redundant.
-func (s *DB) TidyLog(ctx context.Context, force bool) error {
-	s.Tidying.Lock()
-	defer s.Tidying.Unlock()
-	if force {
-		// Log an empty frame of postings, so that the index's flushed position reaches the end of the log even
-		// if only rows have changed.
-		if err := errors.Join(s.putLogged(0, make([]byte, 8), nil), s.Index.Flush(ctx)); err != nil {
-			return err
-		}
-	}
-	s.Mu.Lock()
-	rows := s.Log.Next() // every batch below this position has been applied to the row database
-	s.Mu.Unlock()
-	if err := s.Rows.Flush(); err != nil {
-		return err
-	}
-	if err := s.Disk.Err(); err != nil {
-		return err
-	}
-	return s.Log.Drop(min(rows, wal.Pos(s.Index.Flushed())+1))
-}
-
-// logSegments is the number of segments in a log that has reached the truncation threshold. The log needs
-// several, because the active segment is never dropped.
-const logSegments = 4
-
-// shortenLog returns the background task that truncates the log.
-func (s *DB) shortenLog() *Task {
-	type state struct {
-		next    wal.Pos
-		flushed uint64
-	}
-	var seen state // state at the last truncation
-	return NewTask("log could not be shortened, it is tried again", func(ctx context.Context) error {
-		size, now := s.Log.Size(), state{s.Log.Next(), s.Index.Flushed()}
-		if size < s.Config.LogBytes || now == seen {
-			return nil
-		}
-		seen = now
-		return s.TidyLog(ctx, size > 2*s.Config.LogBytes)
-	})
 }

@@ -33,8 +33,8 @@ const (
 	// amplification: garbage is limited to this fraction, and the index is rewritten 1/reclaimShare times for
 	// each complete turnover of its content.
 	reclaimShare = 0.2
-	// minReclaim is the minimum number of dead postings that justifies a pass. They occupy about 10 MB.
-	minReclaim = 1 << 20
+	// minReclaim is the minimum number of dead postings that justifies a pass. They occupy about 2.5 MB.
+	minReclaim = 1 << 18
 	// tidyRows is the maximum number of rows that one transaction cleans up.
 	tidyRows = 4096
 )
