@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,24 +20,23 @@ import (
 )
 
 const (
-	duringRate   = 60_000 // multihashes per second
-	duringAd     = 10_000 // multihashes per advertisement
-	duringPhases = 12
+	duringRate = 60_000 // multihashes per second
+	duringAd   = 10_000 // multihashes per advertisement
 )
 
 // BenchmarkFindDuringIngest compares the CPU time of Find in two copies of a store with LOAD_N (10 million)
 // multihashes and LOAD_MEMORY_MIB (1024) of memory. One copy is at rest and fully compacted. The other ingests
-// 60,000 multihashes per second. If LOAD_DIR is set, the original store is kept there for later runs.
+// 60,000 multihashes per second for LOAD_SECONDS (10). If LOAD_DIR is set, the original store is kept there for
+// later runs. With the default memory, a cycle of filling, flushing and compacting a memtable takes 270 seconds:
 //
-// The cost of a lookup depends on how many postings are not in pages yet, which varies in a cycle that lasts until
-// the store has grown by half or more. The benchmark samples that cycle at 12 points, and ingests at full speed
-// between them. At each point it alternates between the two copies.
+//	LOAD_N=200000000 LOAD_SECONDS=600 go test -run '^$' -bench FindDuringIngest -benchtime 1x -timeout 0 -v ./store
 //
-// The times are those of the thread that calls Find, including system calls. They exclude HTTP and the writer.
-// Hits are uniform over all stored multihashes, and the records are cached. So must the files be: if disk-read-MB is
-// not small, put LOAD_DIR and TMPDIR on a tmpfs.
+// The times are those of the thread that calls Find, including system calls. They exclude HTTP, the writer and
+// background work. Hits are uniform over all stored multihashes, and their records are cached. So must the files
+// be: if disk-read-MB is not small, put LOAD_DIR and TMPDIR on a tmpfs.
 func BenchmarkFindDuringIngest(b *testing.B) {
 	n := benchNumber(b, "LOAD_N", 10_000_000) / duringAd * duringAd
+	seconds := benchNumber(b, "LOAD_SECONDS", 10)
 	cfg := Config{
 		Dir:         filepath.Join(cmp.Or(os.Getenv("LOAD_DIR"), b.TempDir()), "compacted"),
 		MemoryBytes: int64(benchNumber(b, "LOAD_MEMORY_MIB", 1024)) << 20,
@@ -49,25 +48,25 @@ func BenchmarkFindDuringIngest(b *testing.B) {
 	storetest.Must(b, err)
 	for b.Loop() {
 		resting, ingesting := openCopy(b, cfg, n), openCopy(b, cfg, n)
-		var total findCosts
-		var ingestCPU float64
-		read := procNumber("/proc/self/io", "read_bytes")
-		for range duringPhases {
-			resting.readRecords(b)
-			start := cpuSeconds()
-			ingesting.fastForward(b, n*3/4/duringPhases)
-			ingestCPU += cpuSeconds() - start
-			costs := measureDuringIngest(b, resting, ingesting)
-			b.Logf("%d multihashes: hit %.1f µs against %.1f at rest, miss %.1f against %.1f",
-				ingesting.n, costs.hit, costs.restingHit, costs.miss, costs.restingMiss)
-			total.add(costs, 1.0/duringPhases)
+		read, written := procNumber("/proc/self/io", "read_bytes"), procNumber("/proc/self/io", "wchar")
+		start, added := time.Now(), seconds*duringRate
+		done := make(chan error, 1)
+		go func() { done <- ingesting.ingest(added) }()
+		var samples []findCosts
+		for tick := time.Tick(time.Second / 2); len(done) == 0; <-tick {
+			samples = append(samples, sampleCosts(b, resting, ingesting))
+			if len(samples)%60 == 0 {
+				b.Logf("%d multihashes: %+.1f", ingesting.n.Load(), averageCosts(samples[len(samples)-60:]))
+			}
 		}
-		b.ReportMetric(total.restingHit, "resting-hit-us")
-		b.ReportMetric(total.hit, "hit-us")
-		b.ReportMetric(total.restingMiss, "resting-miss-us")
-		b.ReportMetric(total.miss, "miss-us")
-		b.ReportMetric((0.3*total.hit+0.7*total.miss)/(0.3*total.restingHit+0.7*total.restingMiss), "ratio-at-70%-misses")
-		b.ReportMetric(ingestCPU*1e6/float64(ingesting.n-n), "ingest-cpu-us/mh")
+		storetest.Must(b, <-done)
+		costs := averageCosts(samples)
+		b.ReportMetric(costs.restingHit, "resting-hit-us")
+		b.ReportMetric(costs.hit/costs.restingHit, "hit-ratio")
+		b.ReportMetric(costs.restingMiss, "resting-miss-us")
+		b.ReportMetric(costs.miss/costs.restingMiss, "miss-ratio")
+		b.ReportMetric(float64(added)/time.Since(start).Seconds(), "mh/s")
+		b.ReportMetric(float64(procNumber("/proc/self/io", "wchar")-written)/float64(added), "written-bytes/mh")
 		b.ReportMetric(float64(procNumber("/proc/self/io", "read_bytes")-read)/1e6, "disk-read-MB")
 	}
 }
@@ -97,9 +96,7 @@ func loadCompacted(b *testing.B, cfg Config, n uint64) {
 // growingStore is a store that contains the multihashes numbered below n.
 type growingStore struct {
 	*Store
-	n      uint64
-	writer storeWriter
-	mhs    benchMHs
+	n atomic.Uint64
 }
 
 // openCopy opens a copy of a store that loadCompacted has created. The copy consists of hard links.
@@ -108,46 +105,30 @@ func openCopy(b *testing.B, cfg Config, n uint64) *growingStore {
 	storetest.Must(b, err)
 	cfg.Dir = filepath.Join(b.TempDir(), "copy")
 	storetest.Must(b, original.Checkpoint(cfg.Dir), original.Close())
-	s := openWith(b, cfg)
-	return &growingStore{Store: s, n: n, writer: storeWriter{s: s, publisher: "writer"}}
-}
-
-// ingest writes the next advertisement.
-func (s *growingStore) ingest() error {
-	if err := s.writer.begin(s.n / duringAd); err != nil {
-		return err
+	s := &growingStore{Store: openWith(b, cfg)}
+	s.n.Store(n)
+	for number := uint64(0); number < n; number += duringAd {
+		s.find(b, number, true) // caches the record
 	}
-	err := s.writer.put(s.mhs.from(s.n, duringAd))
-	s.n += duringAd
-	return errors.Join(err, s.writer.commit())
+	return s
 }
 
-// fastForward ingests at full speed, and then waits for the background work. Its occasional lookups make the store
-// compact as it does in production.
-func (s *growingStore) fastForward(b *testing.B, multihashes uint64) {
-	for end := s.n + multihashes; s.n < end; {
-		storetest.Must(b, s.ingest())
-		if s.n/duringAd%100 == 0 {
-			s.find(b, 0, true)
+// ingest adds multihashes at duringRate.
+func (s *growingStore) ingest(multihashes uint64) error {
+	writer := storeWriter{s: s.Store, publisher: "writer"}
+	var mhs benchMHs
+	start := time.Now()
+	for added := uint64(0); added < multihashes; added += duringAd {
+		time.Sleep(time.Until(start.Add(time.Duration(added) * time.Second / duringRate)))
+		if err := writer.begin(added / duringAd); err != nil {
+			return err
 		}
-	}
-	s.readRecords(b)
-	for idle := 0; idle < 3; {
-		before := cpuSeconds()
-		s.find(b, 0, true)
-		time.Sleep(200 * time.Millisecond)
-		idle++
-		if cpuSeconds()-before > 0.005 {
-			idle = 0
+		if err := errors.Join(writer.put(mhs.from(s.n.Load(), duringAd)), writer.commit()); err != nil {
+			return err
 		}
+		s.n.Add(duringAd)
 	}
-}
-
-// readRecords brings all records into the cache.
-func (s *growingStore) readRecords(b *testing.B) {
-	for number := uint64(0); number < s.n; number += duringAd {
-		s.find(b, number, true)
-	}
+	return nil
 }
 
 func (s *growingStore) find(b *testing.B, number uint64, want bool) {
@@ -162,50 +143,40 @@ func (s *growingStore) find(b *testing.B, number uint64, want bool) {
 // findCosts holds the CPU time of a lookup in microseconds.
 type findCosts struct{ hit, miss, restingHit, restingMiss float64 }
 
-func (c *findCosts) add(other findCosts, weight float64) {
-	c.hit += weight * other.hit
-	c.miss += weight * other.miss
-	c.restingHit += weight * other.restingHit
-	c.restingMiss += weight * other.restingMiss
+func averageCosts(samples []findCosts) (average findCosts) {
+	n := float64(len(samples))
+	for _, s := range samples {
+		average.hit += s.hit / n
+		average.miss += s.miss / n
+		average.restingHit += s.restingHit / n
+		average.restingMiss += s.restingMiss / n
+	}
+	return average
 }
 
-// measureDuringIngest measures lookups in both stores while one of them ingests at duringRate.
-func measureDuringIngest(b *testing.B, resting, ingesting *growingStore) (costs findCosts) {
-	const rounds, lookups = 10, 1000
-	stored := ingesting.n
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	stop := make(chan struct{})
-	defer close(stop)
-	writer.Go(func() {
-		for tick := time.Tick(time.Second * duringAd / duringRate); ; {
-			if err := ingesting.ingest(); err != nil {
-				b.Error(err)
-				return
-			}
-			select {
-			case <-tick:
-			case <-stop:
-				return
-			}
-		}
-	})
+// sampleCosts measures a few hundred lookups of each kind. It uses a random order, because the first lookups after
+// a pause find the CPU's caches cold.
+func sampleCosts(b *testing.B, resting, ingesting *growingStore) (costs findCosts) {
+	const lookups = 250
+	kinds := []struct {
+		store *growingStore
+		first uint64
+		cost  *float64
+	}{
+		{resting, 0, &costs.restingHit},
+		{resting, missing, &costs.restingMiss},
+		{ingesting, 0, &costs.hit},
+		{ingesting, missing, &costs.miss},
+	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	measure := func(s *growingStore, from, n uint64) float64 {
+	for _, i := range rand.Perm(len(kinds)) {
+		kind := kinds[i]
 		start := threadTime(b)
 		for range lookups {
-			s.find(b, from+rand.Uint64N(n), from != missing)
+			kind.store.find(b, kind.first+rand.Uint64N(kind.store.n.Load()), kind.first != missing)
 		}
-		return (threadTime(b) - start).Seconds() * 1e6 / lookups
-	}
-	for range rounds {
-		costs.add(findCosts{
-			restingHit:  measure(resting, 0, resting.n),
-			hit:         measure(ingesting, 0, stored),
-			restingMiss: measure(resting, missing, missing),
-			miss:        measure(ingesting, missing, missing),
-		}, 1.0/rounds)
+		*kind.cost = (threadTime(b) - start).Seconds() * 1e6 / lookups
 	}
 	return costs
 }

@@ -71,18 +71,25 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 }
 
 // addToFilter updates the filter of a region for postings that are about to be flushed, and that r already counts.
-// It drops a filter that has become too small.
+// A filter that has become too small stays in use until filterLoop has replaced it.
 func (x *Index) addToFilter(r *regionMeta, top uint16, ps []posting) {
-	if r.filter == nil || len(r.filter.words) != x.filterWords(r.unsettled()) {
+	if r.filter == nil {
+		return
+	}
+	words := x.filterWords(r.unsettled())
+	if words == 0 {
 		r.filter = nil
 		return
+	}
+	if len(r.filter.words) < words {
+		wait.Wake(x.unfiltered)
 	}
 	for _, p := range ps {
 		r.filter.add(regionKey(top, p.suffix))
 	}
 }
 
-// filterLoop builds the missing filters whenever a lookup asks for one. It runs until the index is halted.
+// filterLoop builds the missing filters whenever it is woken. It runs until the index is halted.
 func (x *Index) filterLoop() {
 	for {
 		select {
@@ -116,13 +123,13 @@ func (x *Index) buildFilters() (err error) {
 	return err
 }
 
-// buildRegionFilter reads the buckets of a region and installs their filter, if the region needs one.
+// buildRegionFilter reads the buckets of a region and installs their filter, if the region needs a new one.
 func (x *Index) buildRegionFilter(region int) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
 	r := &x.meta.Load().regions[region]
 	words := x.filterWords(r.unsettled())
-	if r.filter != nil || words == 0 {
+	if words == 0 || r.filter != nil && len(r.filter.words) >= words {
 		return nil
 	}
 	it, err := x.newBucketIter(region)

@@ -122,7 +122,7 @@ type Index struct {
 	nextFile  uint64
 	lastPages uint64
 
-	unfiltered chan struct{} // holds a value if a lookup has missed a filter
+	unfiltered chan struct{} // holds a value while a filter is missing or too small
 
 	damaged chan struct{} // holds a value while a salvage is pending
 	halted  context.Context
