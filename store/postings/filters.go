@@ -11,8 +11,9 @@ import (
 //
 // Searching a memtable or the buckets costs several times as much as reading a page, and usually finds nothing. Each
 // memtable, and the buckets of each region, can therefore have a filter of their hashes. Filters exist only in
-// memory, and are built on demand: a lookup that would have benefited from one wakes filterLoop. An index without
-// lookups spends neither time nor memory on them.
+// memory, and are built on demand: a lookup that would have benefited from one wakes filterLoop. While lookups are
+// arriving, a flush creates the filters of new buckets itself, which is cheaper than reading them back. An index
+// without lookups spends neither time nor memory on filters.
 //
 // A filter never lacks a hash that a lookup must find. It is built while holding the lock that excludes writers of
 // the data that it covers, and later writers add their hashes to it before they make them visible.
@@ -70,6 +71,17 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 	return true
 }
 
+// startFilters gives each region of next that has no buckets an empty filter, with room for two flushes of the
+// given number of entries.
+func (x *Index) startFilters(next *meta, entries int) {
+	words := x.filterWords(2 * uint64(entries) / regions)
+	for i := range next.regions {
+		if r := &next.regions[i]; r.unsettled() == 0 && words > 0 {
+			r.filter = newBloom(words)
+		}
+	}
+}
+
 // addToFilter updates the filter of a region for postings that are about to be flushed, and that r already counts.
 // A filter that has become too small stays in use until filterLoop has replaced it.
 func (x *Index) addToFilter(r *regionMeta, top uint16, ps []posting) {
@@ -118,9 +130,17 @@ func (x *Index) buildFilters() (err error) {
 		x.putting.Unlock()
 	}
 	for region := 0; region < regions && x.halted.Err() == nil; region++ {
-		err = errors.Join(err, x.buildRegionFilter(region))
+		if x.needsFilter(&x.meta.Load().regions[region]) { // avoids waiting for the lock in vain
+			err = errors.Join(err, x.buildRegionFilter(region))
+		}
 	}
 	return err
+}
+
+// needsFilter reports whether the filter of a region is missing or too small.
+func (x *Index) needsFilter(r *regionMeta) bool {
+	words := x.filterWords(r.unsettled())
+	return words > 0 && (r.filter == nil || len(r.filter.words) < words)
 }
 
 // buildRegionFilter reads the buckets of a region and installs their filter, if the region needs a new one.
@@ -128,15 +148,14 @@ func (x *Index) buildRegionFilter(region int) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
 	r := &x.meta.Load().regions[region]
-	words := x.filterWords(r.unsettled())
-	if words == 0 || r.filter != nil && len(r.filter.words) >= words {
+	if !x.needsFilter(r) {
 		return nil
 	}
 	it, err := x.newBucketIter(region)
 	if err != nil {
 		return err
 	}
-	filter := newBloom(words)
+	filter := newBloom(x.filterWords(r.unsettled()))
 	buckets := bucketReader{it: it, region: region, width: r.width}
 	err = buckets.seek(Hash{byte(region)})
 	var ps []posting

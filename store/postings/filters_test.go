@@ -81,6 +81,11 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 		}
 		add(1)
 		flush(t, x)
+		for region, r := range x.meta.Load().regions {
+			if x.needsFilter(&r) {
+				t.Fatalf("a flush during lookups left region %d without a filter", region)
+			}
+		}
 		check("in pages and buckets")
 	})
 }

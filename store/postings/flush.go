@@ -108,6 +108,9 @@ func (x *Index) write(f *flushing) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
 	next := *x.meta.Load()
+	if !x.pace.alone() {
+		x.startFilters(&next, f.m.entries)
+	}
 	t := x.newTables()
 	err := t.addMemtable(f.m, &next)
 	if err == nil && x.cfg.BeforeIngest != nil {

@@ -200,6 +200,13 @@ func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 	rest := top & (1<<shift - 1)
 	head := m.parts[top>>shift].Load()
 	at, n := uint32(head>>32), uint32(head)
+	// Prefetch the complete slabs, as eachTop does.
+	touched := uint64(0)
+	for older := m.prev[at]; older != 0; older = m.prev[older] {
+		s := &m.slabs[older]
+		touched += s.low[0] + s.low[8] + s.low[16] + s.low[24]
+	}
+	runtime.KeepAlive(touched)
 	for n > 0 {
 		in := (n-1)%slabEntries + 1
 		s := &m.slabs[at]
