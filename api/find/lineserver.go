@@ -85,7 +85,8 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) hasLineToken(r *http.Request) bool {
-	return h.cfg.LineToken != "" && subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+h.cfg.LineToken)) == 1
+	got, want := r.Header.Get("Authorization"), "Bearer "+h.cfg.LineToken
+	return h.cfg.LineToken != "" && subtle.ConstantTimeCompare([]byte(got), []byte(want)) == 1
 }
 
 func (h *handler) allowsAnonymousLines() bool {
