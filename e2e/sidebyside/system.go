@@ -17,7 +17,7 @@ const (
 	secretFile = "index-secret"
 )
 
-// system is a running index. Apart from addresses, all daemons have their default settings, but never freeze.
+// system is a running index. The daemons have their default memory settings, and never freeze.
 type system struct {
 	dir     string // holds the logs, and the daemons' files in its subdirectory data
 	daemons []*daemon
@@ -113,9 +113,13 @@ func (s *system) startPool(ctx context.Context, binary string, indexers int) err
 	return err
 }
 
-// startFrontend starts a Signpost frontend that has the index secret.
+// startFrontend starts a Signpost frontend that has the index secret. As doc/manual/sizing.md advises, it keeps no filters
+// for up to four indexers.
 func (s *system) startFrontend(ctx context.Context, binary string, flags []string) error {
 	args := []string{"frontend", "--listen", anyPort, "--index-secret", s.data(secretFile)}
+	if len(s.admins) <= 4 {
+		args = append(args, "--filter-memory", "0")
+	}
 	if s.assigner == "" {
 		args = append(args, "--pool", s.data(poolFile))
 	} else {
