@@ -39,6 +39,9 @@ type publisher struct {
 	addr   multiaddr.Multiaddr
 	server *http.Server
 	head   atomic.Int64 // the index of the newest published advertisement
+
+	// announcing keeps announces in order. storetheindex replaces a pending head with the one that arrives last, even if that is older.
+	announcing sync.Mutex
 }
 
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -134,6 +137,8 @@ func (ps *publishers) headOf(p *publisher) cid.Cid {
 
 // announce announces the head of a publisher, and retries while the receiver responds with 503.
 func (ps *publishers) announce(ctx context.Context, url string, p *publisher) error {
+	p.announcing.Lock()
+	defer p.announcing.Unlock()
 	a := message.Announce{Head: ps.headOf(p), Publisher: peer.AddrInfo{ID: p.ID, Addrs: []multiaddr.Multiaddr{p.addr}}}
 	return poll(ctx, patience, "an announce to be accepted", func() (bool, error) {
 		err := message.NewSender(client).Send(ctx, url, a)
