@@ -46,8 +46,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/metrics"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // DefaultTimeout is the longest time an answer waits for its backends. It is the
