@@ -117,7 +117,7 @@ func TestIndexersOfTheReferenceAreAskedAtTheirIngestPort(t *testing.T) {
 	t.Cleanup(findPort.Close)
 	t.Cleanup(ingestPort.Close)
 	for ingest, want := range map[string]bool{ingestPort.URL: true, "": false} {
-		pool := NewPool(func() []Indexer { return []Indexer{{findPort.URL, ingest}} }, nil)
+		pool := NewPool(func() []Indexer { return []Indexer{{Find: findPort.URL, Ingest: ingest}} }, nil)
 		all, err := pool.Ads(t.Context(), []cid.Cid{cid.MustParse(anAd)})
 		if all[0].Indexed != want || (err == nil) != want {
 			t.Errorf("ingest URL %q: %+v, %v", ingest, all[0], err)
