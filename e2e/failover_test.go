@@ -88,6 +88,17 @@ func (a *pairedAssigner) intents() string {
 	return string(mustGet(a.t, a.Admin+assigner.IntentsPath, "").body)
 }
 
+// awaitPeer waits until the assigner has discovered the other assigner.
+func (a *pairedAssigner) awaitPeer(other *pairedAssigner) {
+	a.t.Helper()
+	eventually(a.t, a.name+" knows "+other.name, func() error {
+		if answer := mustGet(a.t, a.HTTP+assigner.PoolPath, "").body; !strings.Contains(string(answer), other.HTTP) {
+			return fmt.Errorf("it serves %s", answer)
+		}
+		return nil
+	})
+}
+
 // awaitMembers waits until the assigner has read all these indexers.
 func (a *pairedAssigner) awaitMembers(indexers ...*indexer) {
 	a.t.Helper()
@@ -194,6 +205,7 @@ func TestCommandsAtAPassiveAssignerSurviveTheLossOfBothDisks(t *testing.T) {
 	dir := workDir(t)
 	a, b := startIndexer(t, dir, "a", "--assigned-only"), startIndexer(t, dir, "b", "--assigned-only")
 	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{a, b})
+	primary.awaitPeer(standby) // until then, it reads the standby's commands only at its next poll
 	p, q := floodPeer(t, "p").String(), floodPeer(t, "q").String()
 	primary.run("replication", q, "2")
 	standby.run("replication", q, "0") // immediately after, at the other assigner
@@ -266,12 +278,7 @@ func TestResumedPrimaryDoesNotServeItsOldMembers(t *testing.T) {
 	dir := workDir(t)
 	first, added := startIndexer(t, dir, "first", "--assigned-only"), startIndexer(t, dir, "added", "--assigned-only")
 	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{first})
-	eventually(t, "the primary knows its standby", func() error {
-		if answer := mustGet(t, primary.HTTP+assigner.PoolPath, "").body; !strings.Contains(string(answer), standby.HTTP) {
-			return fmt.Errorf("it serves %s", answer)
-		}
-		return nil
-	})
+	primary.awaitPeer(standby)
 	primary.signal(syscall.SIGSTOP)
 	standby.awaitPassive(false)
 	standby.run("add", strings.Fields(poolLine(added))...)
