@@ -66,7 +66,11 @@ func (p *Pool) AwaitCurrent(ctx context.Context) {
 func (p *Pool) updating(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	outdated := slices.ContainsFunc(p.members, (*Member).up) && now.Sub(p.lastContact()) > p.staleAfter()
+	age := now.Sub(p.lastContact())
+	// Members also appear to be down if their polls timed out while the process was suspended. The wait matters for as
+	// long as Complete would still vouch for the old list.
+	mayRespond := slices.ContainsFunc(p.members, (*Member).up) || age <= p.staleAfter()+takeoverTime
+	outdated := mayRespond && age > p.staleAfter()
 	return p.cfg.Pending() || outdated && p.cfg.Shared()
 }
 
