@@ -398,6 +398,7 @@ func TestOnlyNewSmallPoolsStartWithoutFilters(t *testing.T) {
 		"new pool of five":          {values: values{"indexer.replicas": 5}, want: "1GiB"},
 		"new pool with shards":      {values: values{"frontend.extraArgs": []any{"--frontends=http://frontends:3000"}}, want: "1GiB"},
 		"new pool with filters":     {values: values{"frontend.filterMemory": "4GiB"}, want: "4GiB"},
+		"bytes in a values file":    {values: values{"frontend.filterMemory": float64(2 << 30)}, want: "2147483648"},
 		"helm template":             {noCluster: true, want: "1GiB"},
 		"upgrade with filters":      {running: []any{"frontend", "--filter-memory=1GiB"}, want: "1GiB"},
 		"upgrade without filters":   {running: []any{"frontend", "--filter-memory=0"}, values: values{"indexer.replicas": 5}, want: "0"},

@@ -64,6 +64,10 @@ spec:
             {{- $filterMemory := "1GiB" }}
             {{- $running := lookup "apps/v1" "Deployment" .Release.Namespace "signpost-frontend" }}
             {{- $chosen := get .Values.frontend "filterMemory" | toString }}
+            {{- /* Helm reads a number in a values file as a float, and prints a large one with an exponent. */}}
+            {{- if regexMatch `^[0-9.]+e\+[0-9]+$` $chosen }}
+              {{- $chosen = printf "%.0f" (get .Values.frontend "filterMemory") }}
+            {{- end }}
             {{- if ne $chosen "" }}
               {{- $filterMemory = $chosen }}
             {{- else if $running }}
