@@ -12,6 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/race"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -67,6 +68,9 @@ func TestARestartedIndexerTakesNothingUntilItsHoldIsOver(t *testing.T) {
 // end. With SIGNPOST_SOAK=1 the indexer has 200,000 publishers, all of which another one has too.
 func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
 	many := 2000
+	if race.Enabled {
+		many = 200 // the detector makes a coverage report 30 times slower, but the time limits stay the same
+	}
 	if os.Getenv("SIGNPOST_SOAK") != "" {
 		many = 200_000
 	}
