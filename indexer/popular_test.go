@@ -331,3 +331,22 @@ func BenchmarkPopular(b *testing.B) {
 		}
 	}
 }
+
+// An extended provider keeps its rank if a newer record with the same metadata comes from an unreachable publisher.
+func TestADuplicateFromAnUnreachablePublisherKeepsTheRank(t *testing.T) {
+	t.Parallel()
+	result := func(provider peer.ID, md []byte, height uint64, unreachable bool) find.ProviderResult {
+		return find.ProviderResult{
+			Provider: &peer.AddrInfo{ID: provider}, Metadata: md, Position: find.Position{Height: height}, Unreachable: unreachable,
+		}
+	}
+	results := []find.ProviderResult{
+		result("other", bitswapMetadata, 1, true),
+		result("extended", bitswapMetadata, 1, false),
+		result("extended", bitswapMetadata, 2, true),
+	}
+	got, _ := selection.Choose(results, selection.Query{Limit: 1, Distinct: true})
+	if len(got) != 1 || got[0].Provider.ID != "extended" || got[0].Unreachable {
+		t.Errorf("got %v, want the reachable record of the extended provider", got)
+	}
+}

@@ -187,10 +187,17 @@ func (p *provider) order(distinct bool) {
 	}
 	slices.SortFunc(p.entries, newestFirst)
 	if distinct {
-		seen := make(map[string]bool)
+		// An extended provider can have the same metadata from several publishers. The record of one that is unreachable
+		// must not replace that of one that responds, because the provider would lose its rank.
+		type key struct {
+			metadata string
+			rank     int
+		}
+		seen := make(map[key]bool)
 		p.entries = slices.DeleteFunc(p.entries, func(e *entry) bool {
-			duplicate := seen[string(e.Metadata)]
-			seen[string(e.Metadata)] = true
+			k := key{string(e.Metadata), e.rank}
+			duplicate := seen[k]
+			seen[k] = true
 			return duplicate
 		})
 	}

@@ -39,7 +39,7 @@ type Query struct {
 	Contexts [][]byte
 	// Filter selects records by their protocols and addresses.
 	Filter Filter
-	// Distinct selects only the newest of a provider's records that have the same metadata.
+	// Distinct selects only the newest of a provider's records that have the same metadata and rank.
 	Distinct bool
 	// Seed determines the order of providers of equal rank. Zero keeps the order of the input.
 	Seed uint64
