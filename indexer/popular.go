@@ -178,7 +178,16 @@ func contextFingerprints(q *selection.Query) map[uint32]bool {
 	return set
 }
 
-// wantedRefs applies q.Contexts and q.Distinct to the records of a group. It may stop once it has more than q.Max()
+// maxDepth returns the number of records per group that is enough to answer q. If q has Contexts and is Distinct, any
+// number of the matching records may be duplicates, so all of them are needed to tell whether the answer is truncated.
+func maxDepth(q *selection.Query) int {
+	if len(q.Contexts) > 0 && q.Distinct {
+		return selection.MaxLimit
+	}
+	return q.Max()
+}
+
+// wantedRefs applies q.Contexts and q.Distinct to the records of a group. It may stop once it has more than maxDepth(q)
 // records. It does not modify refs, but may return it.
 func wantedRefs(refs []bulk.Ref, contexts map[uint32]bool, q *selection.Query) []bulk.Ref {
 	if len(contexts) == 0 && (!q.Distinct || len(refs) == 1) {
@@ -186,7 +195,8 @@ func wantedRefs(refs []bulk.Ref, contexts map[uint32]bool, q *selection.Query) [
 	}
 	var wanted []bulk.Ref
 	seen := make(map[uint32]bool)
-	for i := 0; i < len(refs) && len(wanted) <= q.Max(); i++ {
+	limit := maxDepth(q)
+	for i := 0; i < len(refs) && len(wanted) <= limit; i++ {
 		ref := &refs[i]
 		if len(contexts) > 0 {
 			if contexts[ref.Context] { // may be a false positive, so it must not hide records with the same metadata
@@ -239,9 +249,9 @@ func (l *popularLookup) chooseProviders() {
 	l.groups = slices.DeleteFunc(l.groups, func(g wantedGroup) bool { return g.needed == 0 })
 }
 
-// depth returns the smallest number of records per group that fills the answer, or q.Max() if there are too few.
+// depth returns the smallest number of records per group that fills the answer, or maxDepth if there are too few.
 func (l *popularLookup) depth() int {
-	limit := l.query.Max()
+	limit := maxDepth(l.query)
 	return 1 + sort.Search(limit-1, func(i int) bool {
 		depth := i + 1
 		results, reads := 0, 0
