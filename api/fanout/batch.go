@@ -11,14 +11,14 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// perKey is what each key of a batch adds to how long its answer may take: a server that knows no
-// batches is asked about a few keys at a time.
+// perKey is added to the timeout of a batch for each of its keys, because a server without batch support is queried for
+// only a few keys at a time.
 const perKey = 4 * time.Millisecond
 
 var _ find.Batcher = (*Finder)(nil)
 
-// FindBatch asks each backend once, about all keys that it may have. It says of each key what Find
-// says, and repeats what several backends have.
+// FindBatch sends one request to each backend, with all keys that the backend may have. The outcome for each key is the
+// same as with Find, except that results from several backends are not deduplicated.
 func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (find.Batch, error) {
 	known := f.links.Load()
 	held := known.coverage.Load()
@@ -71,7 +71,7 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	return all, nil
 }
 
-// askParts asks each link about its keys. The answer of one that failed is nil.
+// askParts queries each link for its keys concurrently. answers[i] belongs to asked[i], and is nil if that link failed.
 func (f *Finder) askParts(ctx context.Context, parts map[*link][]multihash.Multihash, within time.Duration) (asked []*link, answers []*find.Batch, missing []string) {
 	asked = slices.Collect(maps.Keys(parts))
 	answers, missing = scatter(ctx, f, asked, within, func(ctx context.Context, l *link) (*find.Batch, error) {

@@ -9,20 +9,20 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// DefaultCacheFor is how long a frontend repeats an answer. Clients may keep it for
-// another minute, so all of them see a removal after 65 s.
+// DefaultCacheFor is how long a frontend caches an answer by default. Clients may cache it for another minute, so a
+// removal is visible to all of them after 65 s.
 const DefaultCacheFor = 5 * time.Second
 
 const (
 	cachedAnswers = 1 << 14
-	keptResults   = 32 // of an answer at most
+	keptResults   = 32 // answers with more results are not cached
 )
 
-// answers has the answers of the last seconds. It keeps only complete answers with results, so
-// that new content is found at once. To forget them, the Finder replaces it: answers that were begun
-// before are kept where no lookup finds them.
+// answers caches recent answers. It stores only complete answers with results, so that new content is found
+// immediately. The Finder invalidates the cache by replacing it. Lookups that are still in flight then write to the old
+// cache, which later lookups do not read.
 type answers struct {
-	keepFor time.Duration // 0: nothing is kept
+	keepFor time.Duration // 0 disables the cache
 	kept    *lru.Cache[string, kept]
 }
 
@@ -32,11 +32,11 @@ type kept struct {
 }
 
 func newAnswers(keepFor time.Duration) *answers {
-	cache, _ := lru.New[string, kept](cachedAnswers) // fails for sizes below 1 only
+	cache, _ := lru.New[string, kept](cachedAnswers) // fails only for sizes below 1
 	return &answers{keepFor, cache}
 }
 
-// get returns the kept answer about a key, nil if there is none.
+// get returns the cached answer for mh, or nil if there is none or it has expired.
 func (a *answers) get(mh multihash.Multihash) []find.ProviderResult {
 	if k, ok := a.kept.Get(string(mh)); ok && time.Now().Before(k.until) {
 		return k.results
@@ -44,7 +44,7 @@ func (a *answers) get(mh multihash.Multihash) []find.ProviderResult {
 	return nil
 }
 
-// keep keeps a complete answer.
+// keep caches a complete answer.
 func (a *answers) keep(mh multihash.Multihash, results []find.ProviderResult) {
 	if a.keepFor > 0 {
 		a.kept.Add(string(mh), kept{results, time.Now().Add(a.keepFor)})

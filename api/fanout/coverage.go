@@ -24,19 +24,20 @@ import (
 //     other indexers have it too (holdings.Confirmed). This holds while fewer backends than there are replicas have
 //     failed recently, and responding backends continue to ingest their publishers.
 //
-// Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from the
-// previous polling round is therefore compared with the current reports of the others. A crash during continuous ingest
-// then costs no lookup.
+// Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from
+// the previous polling round is therefore compared with the current reports of the others. As a result, no lookup fails
+// when a backend crashes during continuous ingest.
 
 // coverage is an immutable view of the backends' holdings. It is safe for concurrent use.
 type coverage struct {
-	// moved are former addresses: the indexer has since answered at another backend, as happens in Kubernetes.
+	// moved is the set of former addresses: the indexer has since responded at another address, as happens in
+	// Kubernetes.
 	moved map[string]bool
 	// versions identify each backend's roles and ranges.
 	versions map[string]string
-	// supply is the content of the backends whose reports are recent.
+	// supply lists, by publisher, the content of the backends whose reports are recent.
 	supply map[peer.ID][]*holding
-	// frozen and replicated are what other backends must have to replace a backend, by its name.
+	// frozen and replicated map a backend's name to the content that other backends must have to replace it.
 	frozen, replicated map[string]requirement
 	// verdicts caches a verdict for each set of unresponsive backends.
 	verdicts sync.Map
@@ -45,15 +46,15 @@ type coverage struct {
 // requirement is the content of one backend that others must have.
 type requirement struct {
 	content []holding
-	until   time.Time // after which the backend cannot be replaced
+	until   time.Time // after this time the backend cannot be replaced
 	// replicas is the pool's number of replicas if the backend may have newer content than its report, and otherwise 0.
 	replicas int
 }
 
-// verdict says for each of some unresponsive backends which of its requirements the other backends meet.
+// verdict records, for each backend in a set of unresponsive ones, which of its requirements the other backends meet.
 type verdict []struct{ frozen, replicated bool }
 
-// holding is what one backend has of one publisher.
+// holding is the content that one backend has of one publisher.
 type holding struct {
 	backend string
 	rough   bool
@@ -64,7 +65,7 @@ type holding struct {
 	*admin.CoveredPublisher
 }
 
-// content returns what the backend has of each publisher.
+// content returns the backend's holding for each publisher.
 func (h Holdings) content() []holding {
 	content := make([]holding, len(h.Coverage.Publishers))
 	for i := range content {
@@ -75,7 +76,7 @@ func (h Holdings) content() []holding {
 	return content
 }
 
-// newCoverage returns the coverage of these holdings at a time.
+// newCoverage computes the coverage of the given holdings at time now.
 func newCoverage(all []Holdings, now time.Time) *coverage {
 	c := &coverage{
 		versions: make(map[string]string), supply: make(map[peer.ID][]*holding),
@@ -84,7 +85,8 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 	for _, h := range all {
 		if n := h.Coverage.Replicas; n > 1 {
 			if now.Sub(h.AsOf) > holdings.RelayedAfter {
-				// Not even the assigner has heard of it for a minute. It must not count as a failure until an operator removes it.
+				// Even the assigner has not reached the backend for a minute. Stop counting it as a recent failure, or
+				// it would remain one until an operator removes it.
 				n = 0
 			}
 			// The expiry protects against a polling loop that has stalled, as in a process that was suspended.
@@ -151,7 +153,7 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 	return compute.(func() verdict)()
 }
 
-// meets reports whether a backend has a requirement of this kind, and the responding backends meet it.
+// meets reports whether the named backend has a requirement in kind, and the responding backends meet it.
 func (c *coverage) meets(kind map[string]requirement, name string, unresponsive []string, replaces func([]holding, holding) bool) bool {
 	r, exists := kind[name]
 	var responding []holding

@@ -12,15 +12,14 @@ func deniedBy(err error) *find.DeniedError {
 	return denied
 }
 
-// denial is the one that counts of several backends' denials of one question.
+// denial selects one denial when several backends deny the same lookup.
 type denial struct {
-	name string // of the backend
+	name string // name of the backend that returned err
 	err  *find.DeniedError
 }
 
-// add takes the denial of a backend, nil for none. A denial of the key itself counts before
-// a denial of one backend's results, and then that of the first backend by name. The order of
-// the calls does not matter.
+// add records a backend's denial, and ignores a nil err. A denial of the key itself takes precedence over a denial of
+// one backend's results. Ties go to the backend whose name sorts first, so the order of the calls does not matter.
 func (d *denial) add(name string, err *find.DeniedError) {
 	switch {
 	case err == nil:
@@ -29,5 +28,5 @@ func (d *denial) add(name string, err *find.DeniedError) {
 	}
 }
 
-// whole tells whether the key itself is denied, and with it the results of all backends.
+// whole reports whether the key itself is denied, which suppresses the results of all backends.
 func (d *denial) whole() bool { return d.err != nil && d.err.Whole() }

@@ -11,26 +11,26 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// A Finder doubts its filters in a small share of the answers that found nothing, and then asks
-// some backends that it has left out, so many a second at most.
+// A Finder spot-checks its filters for false negatives. For one in doubtOneIn lookups that found nothing, it also
+// queries backends that the filters excluded, at most doubtsASecond of them per second.
 const (
 	doubtOneIn    = 1000
 	doubtsASecond = 32
-	doubtResults  = 1000 // of one backend
+	doubtResults  = 1000 // maximum number of results read from one backend
 )
 
-// doubts decide which answers are doubted.
+// doubts holds the sampling rate and the rate limit of the spot checks.
 type doubts struct {
 	oneIn uint32
-	asked *rate.Limiter // backends
+	asked *rate.Limiter // limits the number of backends queried
 }
 
 func newDoubts() doubts {
 	return doubts{doubtOneIn, rate.NewLimiter(doubtsASecond, doubtsASecond)}
 }
 
-// doubt asks, once in oneIn calls, backends whose filters say that they lack the key, and returns
-// what they have. It tells each filter that was wrong.
+// doubt spot-checks the filters in a random one of oneIn calls. It queries backends whose filters exclude mh, returns
+// their results, and notifies each filter that was wrong.
 func (f *Finder) doubt(ctx context.Context, mh multihash.Multihash) (found []find.ProviderResult) {
 	if f.filters == nil || rand.Uint32N(f.doubts.oneIn) > 0 {
 		return nil

@@ -1,32 +1,29 @@
-// Package fanout is the heart of the frontend: a [find.Finder] that asks many others,
-// its backends. It asks all backends at once that may have a multihash, and passes on
-// results as they arrive. An answer is complete if every backend answered.
+// Package fanout implements the core of the frontend: a [find.Finder] that queries many other Finders, its backends. It
+// concurrently queries all backends that may have a multihash, and yields results as they arrive. An answer is complete
+// if every backend responded.
 //
 //	           ┌─► backend a ─┐
-//	Find(mh) ──┼─► backend b ─┼─► results as they come ─► *find.PartialError
-//	           └─► backend c ─┘                           if one gave no answer
+//	Find(mh) ──┼─► backend b ─┼─► streamed results ─► *find.PartialError
+//	           └─► backend c ─┘                       if a backend did not respond
 //
-// What it promises:
+// It guarantees the following:
 //
-//   - A backend that is slow, down, or panics costs an answer at most Config.Timeout
-//     and its own results. The *find.PartialError that ends the answer names it. No
-//     answer says "not found" while a backend that may have the multihash did not
-//     answer. A backend that fails again and again is asked once a second, and
-//     answers do not wait for it meanwhile.
-//   - A backend whose filter says that it lacks the key is not asked, and counts as
-//     one that has answered (Config.Filters). One in a thousand answers that found
-//     nothing is doubted: the Finder then asks such backends too (Doubted).
-//   - An answer is complete without a frozen or replicated backend if the backends that
-//     answered have all of its content (SetHoldings).
-//   - What the denylist of one backend denies is denied, even if others have results
-//     (find.DeniedError). A denial counts as an answer.
-//   - The answer as a set does not depend on the order in which backends
-//     answer, on how results are spread over them, or on repetition. As a
-//     sequence it is in the order of arrival, without exact repetitions;
-//     [find.Merge] makes the one canonical list of it.
-//   - A caller that leaves a sequence early cancels the requests under way. A
-//     backend that does not return when its context ends keeps its own goroutine,
-//     and nothing else.
+//   - A backend that is slow, is down or panics delays an answer by at most Config.Timeout, and only its own results
+//     are missing. The answer then ends with a *find.PartialError that names the backend. A lookup never reports "not
+//     found" if a backend that may have the multihash did not respond.
+//   - A backend that fails repeatedly trips a circuit breaker. It is then retried once per second, and other lookups do
+//     not wait for it.
+//   - A backend whose filter excludes the key is not queried, and is treated as having responded (Config.Filters). As a
+//     spot check, one in a thousand lookups that found nothing also queries such backends (Doubted).
+//   - An answer is complete without a frozen or replicated backend if the backends that responded have all of its
+//     content (SetHoldings).
+//   - A key on the denylist of one backend is denied even if other backends have results (find.DeniedError). A denial
+//     is a valid response, not a failure.
+//   - The set of results does not depend on the order in which backends respond, on how results are distributed among
+//     them, or on duplicates. Results are yielded in order of arrival, without exact duplicates; [find.Merge] converts
+//     them to the canonical list.
+//   - A caller that stops iterating early cancels the requests in flight. A backend that ignores the cancellation of
+//     its context blocks only its own goroutine.
 package fanout
 
 import (
@@ -50,34 +47,33 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// DefaultTimeout is the longest time an answer waits for its backends. It is the
-// SERVER_RESULT_MAX_WAIT of the reference implementation.
+// DefaultTimeout is the default for Config.Timeout. It matches SERVER_RESULT_MAX_WAIT of the reference implementation.
 const DefaultTimeout = 5 * time.Second
 
-// noBackends is what is missing when there is no one to ask.
+// noBackends is listed in Missing when there are no backends to query.
 const noBackends = "(no backends)"
 
-// Backend is one Finder to ask. Name appears in errors, headers and metrics. Teller
-// reports the backend's holdings, and may be nil.
+// Backend is one Finder to query. Name appears in errors, headers and metrics. Teller reports the backend's holdings,
+// and may be nil.
 type Backend struct {
 	Name   string
 	Finder find.Finder
 	Teller Teller
 }
 
-// Config is what a Finder is made of.
+// Config configures a Finder.
 type Config struct {
 	Backends []Backend
-	// Timeout is the longest time that each backend has for its whole answer, without
-	// the time that the consumer takes. For the first result, and for each further
-	// one, a Find waits 32 times the median of all backends, and at least 200 ms;
-	// before any backend has answered, a second. Zero is DefaultTimeout.
+	// Timeout limits the time that each backend has for its complete answer, excluding time spent in the consumer. Zero
+	// means DefaultTimeout.
+	//
+	// Find also applies a shorter, adaptive timeout to the first result: 32 times the median latency of all backends,
+	// and at least 200 ms. That minimum is one second for later results, and while no backend has responded.
 	Timeout time.Duration
-	// CacheFor is how long a complete answer with results may be repeated; 0 is never.
-	// Answers are forgotten when the holdings of a backend change (SetHoldings).
+	// CacheFor is how long a complete answer with results is cached. Zero disables the cache. The cache is cleared when
+	// the holdings of a backend change (SetHoldings).
 	CacheFor time.Duration
-	// Filters tell which keys a backend lacks, by the backend's name. Nil: all
-	// backends are always asked.
+	// Filters identifies the backends that do not have a key. If it is nil, every lookup queries all backends.
 	Filters Filters
 	// Logger may be nil.
 	Logger *slog.Logger
@@ -85,37 +81,38 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Filters tell which backends have nothing of a multihash, and need not be asked.
+// Filters identifies the backends that have no results for a multihash, and therefore need not be queried.
 type Filters interface {
-	// Key is made of a multihash once for all backends.
+	// Key returns the fingerprint of a multihash, which is the same for all backends.
 	Key(mh multihash.Multihash) uint64
-	// Of is the filter of a backend, nil if there is none.
+	// Of returns the filter of the named backend, or nil if it has none.
 	Of(backend string) Filter
 }
 
-// Filter is what is known of one backend.
+// Filter is an approximate set of the keys of one backend.
 type Filter interface {
-	// Lacks is true only if the backend would now answer, and find nothing that it
-	// has reported as indexed.
+	// Lacks reports whether the backend can be skipped for key. It returns true only if the backend is responsive and
+	// has no results for key among the content that it has reported as indexed.
 	Lacks(key uint64) bool
 }
 
-// Doubted is a Filter that wants to know when it was wrong.
+// Doubted is a Filter that is notified when a spot check contradicts it.
 type Doubted interface {
 	Filter
-	// Found is called when the backend has something of a key that Lacks said it lacks. It may
-	// have got that a moment ago.
+	// Found is called when the backend returned results for a key for which Lacks was true. This need not be an error
+	// in the filter, because the backend may have just ingested the key.
 	Found(key uint64)
 }
 
-// Looker is Filters that look a key up once for all backends. Each Filter has to be comparable.
+// Looker is an optional interface for Filters that can test a key against all backends in one lookup. Each Filter must
+// then be comparable.
 type Looker interface {
-	// Look returns the filters of all backends that may have the key. If ok is false, each
-	// filter has to be asked.
+	// Look returns the filters of all backends that may have the key. If ok is false, the caller must test each filter
+	// separately.
 	Look(key uint64) (may []Filter, ok bool)
 }
 
-// Finder asks all backends. It is safe for concurrent use.
+// Finder sends lookups to its backends and merges their results. It is safe for concurrent use.
 type Finder struct {
 	links    atomic.Pointer[links]
 	pace     pace
@@ -126,8 +123,8 @@ type Finder struct {
 	doubts   doubts
 	metrics  *counts
 	log      *slog.Logger
-	setting  sync.Mutex // of links, coverage and answers
-	told     []Holdings // guarded by setting
+	setting  sync.Mutex // serializes updates of links, coverage and answers
+	told     []Holdings // the last argument of SetHoldings; guarded by setting
 
 	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed
 }
@@ -151,18 +148,17 @@ func New(cfg Config) *Finder {
 	return f
 }
 
-// SetCacheFor replaces Config.CacheFor, and forgets all answers.
+// SetCacheFor replaces Config.CacheFor, and clears the cache.
 func (f *Finder) SetCacheFor(d time.Duration) {
 	f.setting.Lock()
 	defer f.setting.Unlock()
 	f.answers.Store(newAnswers(d))
 }
 
-// forget forgets all answers. The caller holds setting.
+// forget clears the cache. The caller must hold f.setting.
 func (f *Finder) forget() { f.answers.Store(newAnswers(f.answers.Load().keepFor)) }
 
-// SetBackends replaces the backends. Questions being answered go on with the
-// ones they started with.
+// SetBackends replaces the backends. Lookups in flight continue with the backends that they started with.
 func (f *Finder) SetBackends(backends []Backend) {
 	f.setting.Lock()
 	defer f.setting.Unlock()
@@ -198,9 +194,9 @@ func (f *Finder) SetBackends(backends []Backend) {
 	f.metrics.backends.Set(float64(len(backends)))
 }
 
-// Ready tells whether any backend answered something within the last 10 s, and if not,
-// names the silent backends. FollowHoldings asks them. Other frontends would not reach more
-// backends, so a frontend that reaches a few is ready.
+// Ready reports whether any backend has responded within the last 10 s. If none has, why names the unresponsive
+// backends. FollowHoldings polls the backends, so readiness does not depend on lookups. One responsive backend is
+// enough, because other frontends would not reach more of them.
 func (f *Finder) Ready() (ready bool, why string) {
 	silent, all := f.Silent()
 	switch {
@@ -212,8 +208,8 @@ func (f *Finder) Ready() (ready bool, why string) {
 	return false, "no answer from " + text.Some(silent, maxNamed, ", ")
 }
 
-// Silent names the backends that did not answer anything within the last 10 s, of
-// all that are asked, and says of a name if what runs there is no lookup API.
+// Silent returns the names of the backends that have not responded within the last 10 s, and the total number of
+// backends. If a server does not implement the find API, an explanation follows its name.
 func (f *Finder) Silent() (silent []string, all int) {
 	links, c := f.links.Load().all, f.coverage.Load()
 	for _, l := range links {
@@ -224,7 +220,7 @@ func (f *Finder) Silent() (silent []string, all int) {
 	return silent, len(links)
 }
 
-// maxNamed is how many silent backends are named.
+// maxNamed is the maximum number of unresponsive backends that Ready names.
 const maxNamed = 10
 
 // observe records one request to a backend. A request that was cancelled because the client left says nothing about
@@ -238,12 +234,13 @@ func (f *Finder) observe(backend string, elapsed time.Duration, err error) {
 		return
 	}
 	f.metrics.seconds.WithLabelValues(backend).Observe(elapsed.Seconds())
-	if err != nil && deniedBy(err) == nil { // which is an answer
+	if err != nil && deniedBy(err) == nil { // a denial is not a failure
 		f.metrics.failures.WithLabelValues(backend).Inc()
 	}
 }
 
-// tripped notes that a backend which failed is asked only once a second, or is asked again.
+// tripped records a state change of a backend's circuit breaker in the metrics and the log. When the breaker closes, it
+// also wakes FollowHoldings.
 func (f *Finder) tripped(backend string, from, to gobreaker.State, failure error) {
 	open := 0.0
 	if to == gobreaker.StateOpen {
@@ -267,7 +264,8 @@ func (f *Finder) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	return mergeProviders(slices.Concat(lists...)), f.incomplete(ctx, missing)
 }
 
-// partial is the error that ends an answer with those missing.
+// partial returns the error that ends an answer without the missing backends. That is nil if none is missing, the cause
+// of the cancellation if ctx was cancelled, and otherwise a *find.PartialError.
 func partial(ctx context.Context, missing []string) error {
 	if len(missing) == 0 {
 		return nil
@@ -279,8 +277,8 @@ func partial(ctx context.Context, missing []string) error {
 	return &find.PartialError{Missing: slices.Compact(missing)}
 }
 
-// missingOf names the backends that have an error in errs. For a backend that is a fan-out itself,
-// it names those of its backends that it missed.
+// missingOf returns the names of the backends that have an error in errs. For a backend that is itself a fan-out, it
+// returns that backend's own missing backends, as "outer/inner".
 func missingOf(backends []*link, errs []error) (names []string) {
 	for i, err := range errs {
 		if inner, ok := errors.AsType[*find.PartialError](err); ok && len(inner.Missing) > 0 {
@@ -294,7 +292,7 @@ func missingOf(backends []*link, errs []error) (names []string) {
 	return names
 }
 
-// recovered turns a panic of a backend into its error.
+// recovered converts a backend's panic to an error in *err. It must be called directly by defer.
 func recovered(err *error) {
 	if v := recover(); v != nil {
 		*err = fmt.Errorf("%w: panic: %v", find.ErrUnavailable, v)

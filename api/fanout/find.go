@@ -18,11 +18,11 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// queueLen is how many results may wait for the consumer of a find before the
-// backends do. Enough for nearly every find.
+// queueLen is the number of results that are buffered for the consumer of a lookup before the backends block. It is
+// enough for nearly every lookup.
 const queueLen = 32
 
-// event is a result of one backend, or its end.
+// event carries one result from a backend, or marks the end of its answer.
 type event struct {
 	backend int
 	result  find.ProviderResult
@@ -31,11 +31,9 @@ type event struct {
 	err     error             // set if ended
 }
 
-// Find yields the results of all backends in the order of arrival, without
-// repetitions. A *find.PartialError follows if a backend failed or did not finish
-// within the timeout. A *find.DeniedError follows if a backend denies the multihash,
-// or if the backends deny all results. The results may come from an earlier complete
-// answer (Config.CacheFor).
+// Find yields the results of all backends in order of arrival, without duplicates. A *find.PartialError follows if a
+// backend failed or did not finish within the timeout. A *find.DeniedError follows if a backend denies the multihash,
+// or if the backends deny all results. The results may come from the cache (Config.CacheFor).
 func (f *Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
 	return selection.All(ctx, f, mh)
 }
@@ -68,7 +66,7 @@ func (f *Finder) CacheState() selection.CacheState {
 	return selection.CacheState{For: answers.keepFor, Pool: answers}
 }
 
-// giveAll yields results until yield returns false, and reports whether it never did.
+// giveAll yields results until yield returns false. It reports whether yield accepted all of them.
 func giveAll(results []find.ProviderResult, yield func(find.ProviderResult) bool) bool {
 	for _, r := range results {
 		if !yield(r) {
@@ -78,7 +76,8 @@ func giveAll(results []find.ProviderResult, yield func(find.ProviderResult) bool
 	return true
 }
 
-// find asks the backends. Unless yield stops it, it also returns the first results, up to one more than keptResults.
+// find queries the backends and yields their results. Unless yield stops it, it also returns the first keptResults+1
+// results, so that the caller can tell whether the answer is small enough to cache.
 func (f *Finder) find(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (whole []find.ProviderResult, omitted selection.Omitted, err error) {
@@ -87,7 +86,7 @@ func (f *Finder) find(
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
 	asked := f.mayHave(known, mh)
-	if len(asked) == 0 && known.coverage.Load().dispensable(nil, time.Now()) { // nearly all misses
+	if len(asked) == 0 && known.coverage.Load().dispensable(nil, time.Now()) { // the fast path for nearly all misses
 		giveAll(f.doubt(ctx, mh), yield)
 		return nil, selection.Nothing, nil
 	}
@@ -101,7 +100,7 @@ func (f *Finder) find(
 		errs:     slices.Repeat([]error{errAsked}, len(asked)),
 		omitted:  make([]selection.Omitted, len(asked)),
 	}
-	var seen map[fingerprint]struct{} // nil: one backend alone does not repeat itself
+	var seen map[fingerprint]struct{} // nil for a single backend, which returns no duplicates
 	if len(asked) > 1 {
 		seen = make(map[fingerprint]struct{})
 		g.got = make([][]find.ProviderResult, len(asked))
@@ -141,17 +140,18 @@ func (f *Finder) find(
 	return whole, omitted, err
 }
 
-// gathering is one find under way. It is used by one goroutine.
+// gathering is the state of one lookup in flight. Only the calling goroutine modifies it. The goroutines that query
+// backends communicate through events and arrived.
 type gathering struct {
 	f        *Finder
-	ctx      context.Context // of the backends; no one reads events any more once it has ended
-	backends []*link         // that may have the key
+	ctx      context.Context // passed to the backends; once it is done, events is no longer read
+	backends []*link         // the backends that may have the key
 	coverage *coverage
-	wait     time.Duration      // for each
-	events   chan event         // of backends that goroutines ask; nil: there are none
-	cancel   context.CancelFunc // ends ctx; set together with events
-	arrived  atomic.Int32       // results and ends that came
-	errs     []error            // by backend; a denial is none
+	wait     time.Duration      // timeout for each backend's first result
+	events   chan event         // from backends queried in the background; nil if there are none
+	cancel   context.CancelFunc // cancels ctx; set together with events
+	arrived  atomic.Int32       // number of results and ends of answers received
+	errs     []error            // by backend; nil for a denial
 	denial   denial
 
 	query   selection.Query
@@ -159,7 +159,7 @@ type gathering struct {
 	got     [][]find.ProviderResult // the first checkedResults of each backend; nil if there is only one
 }
 
-// errAsked stands for a backend that has not ended its part of a find.
+// errAsked is the placeholder in gathering.errs for a backend that has not finished its answer.
 var errAsked = errors.New("asked")
 
 // lookup is a lookup that was started on a multiplexed connection.
@@ -167,8 +167,8 @@ type lookup = pending.Lookup[find.ProviderResult]
 
 // each queries the backends and calls give with each result. It returns false as soon as give does.
 //
-// A goroutine and its events cost more than an answer on a multiplexed connection. So each reads such answers itself if
-// they arrive promptly, and starts goroutines only for the remaining backends.
+// Starting a goroutine and passing events costs more than a lookup on a multiplexed connection. Responses that arrive
+// promptly on such a connection are therefore read inline, and goroutines are started only for the remaining backends.
 func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	if len(g.backends) == 1 && g.backends[0].client != nil {
 		return g.askInline(0, mh, nil, give)
@@ -200,8 +200,7 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 			return false
 		}
 	}
-	// A find waits for a backend also if others have its holdings: the backend may have indexed
-	// more since it reported them.
+	// Wait for a backend even if others cover its holdings, because it may have indexed more since it reported them.
 	for open > 0 {
 		var e event
 		select {
@@ -210,7 +209,7 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 			return true
 		}
 		switch {
-		case g.errs[e.backend] != errAsked: // it was given up
+		case g.errs[e.backend] != errAsked: // the backend has already timed out
 		case e.ended:
 			g.ended(e.backend, e.omitted, e.err)
 			open--
@@ -254,7 +253,7 @@ func (g *gathering) remember(i int, r find.ProviderResult) {
 	}
 }
 
-// tell passes an event on. It is false if no one reads them any more.
+// tell sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
 func (g *gathering) tell(e event) bool {
 	select {
 	case g.events <- e:
@@ -264,7 +263,7 @@ func (g *gathering) tell(e event) bool {
 	}
 }
 
-// mayHave are those backends that may have something of a key.
+// mayHave returns the backends whose filters do not exclude mh.
 func (f *Finder) mayHave(links *links, mh multihash.Multihash) []*link {
 	if f.filters == nil {
 		return links.all
@@ -282,7 +281,7 @@ func (f *Finder) mayHave(links *links, mh multihash.Multihash) []*link {
 	return asked
 }
 
-// look is mayHave for filters that tell of all backends at once.
+// look implements mayHave for filters that are a Looker. If ok is false, the caller must test each filter separately.
 func (f *Finder) look(links *links, key uint64) (asked []*link, ok bool) {
 	looker, ok := f.filters.(Looker)
 	if !ok {
@@ -317,10 +316,9 @@ func (g *gathering) ask(
 	return omitted, err
 }
 
-// pass gives the results of one backend to give until give returns false. It returns how long
-// the backend took, and its error. The first result must come within g.wait, each further one
-// within a second, and the whole answer within the timeout. The time that the consumer takes does
-// not count.
+// pass streams the results of backend i to give until give returns false. It returns the time that the backend took,
+// what it omitted, and its error. The first result must arrive within g.wait, each later one within g.wait or a second,
+// whichever is longer, and the complete answer within Config.Timeout. Time spent in give is excluded.
 func (g *gathering) pass(
 	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
 ) (took time.Duration, omitted selection.Omitted, err error) {
@@ -332,15 +330,16 @@ func (g *gathering) pass(
 	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
 	defer w.end()
 	if l.client == nil {
-		w.look() // the backend may never do so
+		w.look() // start the timer now, because the backend may never check its context
 	}
-	// came is called when it is the consumer's turn; false: that is too late.
+	// came pauses the timeout when a result or the end of the answer arrives. It returns false if the backend had
+	// already timed out.
 	came := func(err error) bool {
 		inTime := w.until(time.Time{})
 		took += time.Since(began)
 		if inTime && !failed(err) {
 			g.arrived.Add(1)
-			if first && !w.large.Load() { // a large answer says nothing about the usual pace
+			if first && !w.large.Load() { // a large answer would distort the latency estimate
 				g.f.pace.took(l.took(took))
 			}
 		}
@@ -383,8 +382,8 @@ func (g *gathering) ended(i int, omitted selection.Omitted, err error) {
 	g.errs[i] = err
 }
 
-// decided tells whether the answer is complete: the backends that answered have all that
-// the silent ones hold.
+// decided reports whether the answer is complete, that is, whether the backends that responded have all the content of
+// those that did not.
 func (g *gathering) decided() bool {
 	var silent []string
 	for i, err := range g.errs {
@@ -396,8 +395,8 @@ func (g *gathering) decided() bool {
 	return g.coverage.dispensable(silent, time.Now())
 }
 
-// fingerprint tells a result from all others. Copies of the results would take as much memory
-// as a backend likes to send.
+// fingerprint is a 128-bit hash of a result, used for deduplication. Storing the results themselves would let a backend
+// consume arbitrary amounts of memory.
 type fingerprint [2]uint64
 
 var fingerprintSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
@@ -407,7 +406,7 @@ func fingerprintOf(r *find.ProviderResult) (f fingerprint) {
 	b = binary.AppendUvarint(b, uint64(len(r.Metadata)))
 	b = append(append(append(b, r.Provider.ID...), r.ContextID...), r.Metadata...)
 	for _, a := range r.Provider.Addrs {
-		b = append(append(b, a.Bytes()...), 0) // no component of an address begins with 0
+		b = append(append(b, a.Bytes()...), 0) // 0 is a safe separator: no address component starts with it
 	}
 	if r.Unreachable {
 		b = append(b, 0)

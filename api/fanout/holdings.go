@@ -13,24 +13,24 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// ConfirmedFor is how long a backend's report counts as current. For this long a frozen backend is assumed to stay
-// frozen, and any backend's content can replace that of another.
+// ConfirmedFor is how long a backend's report is considered current. During that time a frozen backend is assumed to
+// stay frozen, and the reported content can substitute for that of another backend.
 const ConfirmedFor = holdings.ReliedOn
 
-// Holdings are the parts of chains that one backend has, and when it was asked for them.
+// Holdings is a report of the parts of chains that one backend has. AsOf is the time at which it was requested.
 type Holdings struct {
 	Backend string // as in Backend.Name
 	AsOf    time.Time
-	// HeldFor is how long from AsOf the backend is sure to stay frozen. Its holdings stay valid for this time, or for
-	// ConfirmedFor if it is 0.
+	// HeldFor is how long after AsOf the backend has promised to stay frozen. The report stays valid for that time, or
+	// for ConfirmedFor if HeldFor is 0.
 	HeldFor  time.Duration
 	Coverage admin.Coverage
 	// Rough is true if the assigner reported the holdings. It knows only the ranges, so only a complete replica on other
 	// backends can replace this backend.
 	Rough bool
 
-	known    branch.Known // the ends of other backends that this one was seen to have
-	previous *Holdings    // of the previous polling round, if that was recent
+	known    branch.Known // chain ends of other backends that this one is known to have
+	previous *Holdings    // the report of the previous polling round, if it is recent
 	silent   bool         // the backend did not answer in this polling round
 }
 
@@ -47,7 +47,7 @@ func (h Holdings) byPublisher() map[peer.ID]*admin.CoveredPublisher {
 	return all
 }
 
-// until returns the time up to which the report counts as current.
+// until returns the time at which the report expires.
 func (h Holdings) until() time.Time {
 	if h.Coverage.Frozen {
 		return h.AsOf.Add(cmp.Or(h.HeldFor, ConfirmedFor))
@@ -82,8 +82,9 @@ func (h Holdings) after(previous Holdings) Holdings {
 	return h
 }
 
-// withProgressOf returns the assigner's report h, with the progress from the backend's own report wherever that is
-// further. The assigner notices new roles promptly, but reads the progress of a large indexer less often than frontends do.
+// withProgressOf returns the assigner's report h, using the progress from the backend's own report wherever that is
+// further ahead. The assigner notices new roles promptly, but reads the progress of a large indexer less often than
+// frontends do.
 func (h Holdings) withProgressOf(own Holdings) Holdings {
 	if own.Coverage.ID != h.Coverage.ID || len(own.Coverage.Publishers) == 0 {
 		return h
@@ -109,7 +110,8 @@ func (f *Finder) SetHoldings(all []Holdings) {
 	f.cover(f.links.Load())
 }
 
-// Complete reports whether the Finder has backends, and those that respond have all the content of those that Silent names.
+// Complete reports whether at least one backend responds, and the responding backends have all the content of those
+// that Silent returns.
 func (f *Finder) Complete() bool {
 	var unresponsive []string
 	links := f.links.Load().all
@@ -122,7 +124,8 @@ func (f *Finder) Complete() bool {
 	return len(unresponsive) < len(links) && f.coverage.Load().dispensable(unresponsive, time.Now())
 }
 
-// cover computes the coverage of a set of backends that is current, or about to be. The caller must hold f.setting.
+// cover computes and stores the coverage of set, which is the current set of backends or is about to become it. The
+// caller must hold f.setting.
 func (f *Finder) cover(set *links) {
 	links, now := set.all, time.Now()
 	var all []Holdings

@@ -12,37 +12,38 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// link is a backend. Its state outlives a change of the pool that leaves its name in.
+// link is a backend with its filter and health state. SetBackends preserves the state of a backend whose name remains.
 type link struct {
 	Backend
-	filter Filter // nil: there is none
-	// client is Finder if that is a *find.Client, which is known to return as soon as its context ends. Otherwise it is nil.
+	filter Filter // nil if the backend has none
+	// client is Finder if that is a *find.Client, and otherwise nil. A *find.Client is known to return as soon as its
+	// context is done.
 	client *find.Client
 	*state
 }
 
-// links are the backends.
+// links is one set of backends. SetBackends replaces it as a whole.
 type links struct {
 	all   []*link
-	plain []*link          // without a filter
-	by    map[Filter]*link // the others, if the filters are a Looker
+	plain []*link          // backends without a filter
+	by    map[Filter]*link // backends with a filter, if the filters are a Looker
 
-	// coverage is that of exactly these backends. A lookup that used the coverage of a newer or older set would
-	// miss a backend that has just joined or left.
+	// coverage is computed for exactly this set of backends. A lookup that used the coverage of a newer or older set
+	// would miss a backend that has just joined or left.
 	coverage atomic.Pointer[coverage]
 }
 
-// state is how a backend has been lately.
+// state tracks the recent health and latency of a backend.
 type state struct {
 	breaker *gobreaker.TwoStepCircuitBreaker[struct{}]
-	failure atomic.Pointer[error]     // the last one that the breaker was told of
-	heard   atomic.Pointer[time.Time] // when it last answered anything
-	mean    atomic.Int64              // nanoseconds that an answer takes; 0: not known
-	joined  bool                      // DNS has named it after the start; never changed
-	foreign atomic.Bool               // what runs there answers no lookups
+	failure atomic.Pointer[error]     // the last failure reported to the breaker
+	heard   atomic.Pointer[time.Time] // time of the last response to any request
+	mean    atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
+	joined  bool                      // the address appeared in DNS after startup; immutable
+	foreign atomic.Bool               // the server does not implement the find API
 }
 
-// heardFor is how long an answer shows that a backend is up.
+// heardFor is how long a backend is considered up after a response.
 const heardFor = 10 * time.Second
 
 func (l *link) noteAnswer() {
@@ -50,7 +51,8 @@ func (l *link) noteAnswer() {
 	l.heard.Store(&now)
 }
 
-// answersLookups asks whether the backend is a lookup API at all, if it can tell.
+// answersLookups probes whether the backend implements the find API. It returns true if the backend's Finder has no
+// Identify method to probe with.
 func (l *link) answersLookups(ctx context.Context) bool {
 	server, ok := l.Finder.(interface{ Identify(context.Context) error })
 	if !ok {
@@ -61,7 +63,7 @@ func (l *link) answersLookups(ctx context.Context) bool {
 	return err == nil
 }
 
-// silentAs is how a backend that does not answer is named.
+// silentAs returns the name under which the backend is listed as unresponsive, with the reason if that is known.
 func (l *link) silentAs() string {
 	if l.foreign.Load() {
 		return l.Name + " (" + find.ErrNoLookups.Error() + ")"
@@ -76,21 +78,22 @@ func (l *link) heardWithin(d time.Duration) bool {
 	return at != nil && time.Since(*at) <= d
 }
 
-// lately is for how long after an answer a time-out does not count against the backend. Else a
-// client with slow questions could keep the backend from all other clients.
+// lately is the period after a response during which a timeout does not count against the backend's circuit breaker.
+// Otherwise one client with slow queries could trip the breaker for all clients.
 const lately = 250 * time.Millisecond
 
-// A backend that fails is not asked for a while; then one question tries it.
-// Meanwhile answers lack it at once instead of after a time-out.
+// Each backend has a circuit breaker. After the breaker trips, the backend is not queried for retryFailed, and then a
+// single request probes it. While the breaker is open, lookups report the backend as missing without waiting for a
+// timeout.
 const (
-	tripAfter   = 5   // failures in a row
-	tripShare   = 0.5 // of what was asked in tripLately, if that was
-	tripLeast   = 20  // so much at least
+	tripAfter   = 5   // consecutive failures that trip the breaker
+	tripShare   = 0.5 // share of failed requests within tripLately that trips it
+	tripLeast   = 20  // minimum number of requests for tripShare to apply
 	tripLately  = 10 * time.Second
 	retryFailed = time.Second
 )
 
-// errOpen is why a backend was not asked.
+// errOpen is the error for a request that was skipped because the backend's circuit breaker is open.
 var errOpen = errors.New("it failed lately, and is tried once a second")
 
 func newLink(b Backend, trips func(name string, from, to gobreaker.State, failure error)) *link {
@@ -109,9 +112,9 @@ func newLink(b Backend, trips func(name string, from, to gobreaker.State, failur
 	return &link{Backend: b, client: client, state: s}
 }
 
-// failed tells whether an error is the backend's fault. A backend has answered if it denies or
-// refuses the question: else a client with bad questions could keep it from all other clients.
-// So has a backend that is a fan-out itself and lacks answers of its own backends.
+// failed reports whether err indicates a failure of the backend. A denied or rejected query is not a failure, because
+// otherwise one client with bad queries could trip the circuit breaker for all clients. Neither is a partial answer
+// from a backend that is itself a fan-out.
 func failed(err error) bool {
 	if err == nil {
 		return false
@@ -127,7 +130,8 @@ func failed(err error) bool {
 	return true
 }
 
-// ask calls do, which asks the backend, unless the breaker is open. It tells the breaker the outcome.
+// ask calls do, which queries the backend, and reports the outcome to the circuit breaker. If the breaker is open, it
+// returns errOpen instead.
 func (l *link) ask(do func() error) error {
 	done, err := l.breaker.Allow()
 	if err != nil {
@@ -135,7 +139,8 @@ func (l *link) ask(do func() error) error {
 	}
 	err = do()
 	if errors.Is(err, errLate) && l.heardWithin(lately) {
-		// It answers others: what takes long is what was asked.
+		// The backend responds to other requests, so the query is slow, not the backend. The breaker ignores
+		// cancellations.
 		done(context.Canceled)
 		return err
 	}
@@ -148,7 +153,7 @@ func (l *link) ask(do func() error) error {
 	return err
 }
 
-// askPlainly is ask without telling the breaker.
+// askPlainly is like ask, but does not report the outcome to the circuit breaker.
 func (l *link) askPlainly(do func() error) error {
 	if l.breaker.State() == gobreaker.StateOpen {
 		return errOpen
@@ -160,20 +165,20 @@ func (l *link) askPlainly(do func() error) error {
 	return err
 }
 
-// An answer waits for a backend for many times the median time of all backends. So one slow
-// backend delays no answer, and a pool that is slow as a whole has the time that it needs.
+// The timeout for a backend adapts to the pool: it is patience times the median latency of all backends, and at least
+// leastPatience. A single slow backend therefore adds little delay, while a pool that is slow overall gets the time
+// that it needs.
 const (
 	patience      = 32
 	leastPatience = 200 * time.Millisecond
-	firstPatience = time.Second // nothing is known yet
+	firstPatience = time.Second // applies until a latency has been measured
 )
 
-// pace is about the median of the mean times that backends take for an answer, in nanoseconds; 0:
-// not known.
+// pace estimates the median of the backends' mean latencies, in nanoseconds. It is 0 until the first measurement.
 type pace struct{ atomic.Int64 }
 
-// took takes the mean time of the backend that has answered last. The pace falls faster than it rises:
-// if half of the answers are slow, it is that of the others.
+// took moves the estimate toward the mean latency of the backend that has just responded. The estimate falls faster
+// than it rises, so if half of the responses are slow, it follows the fast half.
 func (p *pace) took(mean time.Duration) {
 	switch median := p.Load(); {
 	case median == 0:
@@ -185,7 +190,8 @@ func (p *pace) took(mean time.Duration) {
 	}
 }
 
-// took returns the backend's fading mean with another answer. Of answers at the same moment it may miss one.
+// took adds a latency sample to the backend's exponential moving average, and returns the new average. Concurrent calls
+// may lose a sample.
 func (s *state) took(d time.Duration) time.Duration {
 	mean := s.mean.Load()
 	if mean == 0 {
@@ -196,7 +202,7 @@ func (s *state) took(d time.Duration) time.Duration {
 	return time.Duration(mean)
 }
 
-// wait is how long to wait for each backend.
+// wait returns the adaptive timeout for a backend's first result.
 func (f *Finder) wait() time.Duration {
 	median := time.Duration(f.pace.Load())
 	if median == 0 {

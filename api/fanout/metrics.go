@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// counts has the metrics of the backends.
+// counts holds the metrics of a Finder.
 type counts struct {
 	backends prometheus.Gauge         `metric:"signpost_fanout_backends" help:"Indexers that this frontend asks."`
 	seconds  *prometheus.HistogramVec `metric:"signpost_fanout_backend_seconds" labels:"backend" buckets:"0.0005 2.5 12" help:"Seconds an indexer took for its part of an answer, failed or not, by backend: the indexer's find URL."`
@@ -17,7 +17,7 @@ type counts struct {
 	again    *prometheus.CounterVec   `metric:"signpost_fanout_again_total" labels:"answer" help:"Lookups for which no indexer was asked, by answer: kept (from an earlier lookup, see --cache-for)."`
 }
 
-// forget drops the series of a backend that is no longer asked.
+// forget deletes the series of a backend that has been removed.
 func (m *counts) forget(backend string) {
 	m.seconds.DeleteLabelValues(backend)
 	m.failures.DeleteLabelValues(backend)

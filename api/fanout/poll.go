@@ -15,16 +15,14 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// How often the frontend asks backends for their holdings, how long a backend may take to
-// answer, and how many are asked at once.
+// The interval, the timeout and the concurrency limit for polling the backends' holdings.
 const (
 	holdingsEvery  = 3 * time.Second
 	holdingsWithin = 2 * time.Second
 	holdingsAtOnce = 32
 )
 
-// Teller reports what a backend holds. An admin.Client of the backend's find API is
-// one.
+// Teller reports a backend's holdings. An admin.Client for the backend's find URL implements it.
 type Teller interface {
 	Coverage(ctx context.Context) (admin.Coverage, error)
 }
@@ -46,7 +44,8 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 		}
 		own = f.askHoldings(ctx, own)
 		previous = f.apply(ctx, combine(own, relayed, previous, began), previous)
-		// Answers are noted only now, because a frontend is ready once it knows which backends it can do without.
+		// Mark the backends as responsive only now, so that the frontend does not become ready before it knows their
+		// coverage.
 		for _, l := range f.links.Load().all {
 			if !own[l.Name].AsOf.Before(began) {
 				l.noteAnswer()
@@ -79,7 +78,7 @@ func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map
 	}
 }
 
-// apply adds to the reports of a round what is known of branches, makes them the Finder's holdings, and returns them.
+// apply adds branch information to the reports of a round, installs them as the Finder's holdings, and returns them.
 func (f *Finder) apply(ctx context.Context, current, previous map[string]Holdings) map[string]Holdings {
 	for name, known := range f.askBranches(ctx, current, previous) {
 		if h, ok := current[name]; ok {
@@ -92,7 +91,7 @@ func (f *Finder) apply(ctx context.Context, current, previous map[string]Holding
 }
 
 // combine chooses one report for each backend, from the backends' own last reports, those that the assigner relayed,
-// and the choice of the previous round. The current round began at the given time.
+// and the choice of the previous round. began is the start time of the current round.
 func combine(own map[string]Holdings, relayed []Holdings, previous map[string]Holdings, began time.Time) map[string]Holdings {
 	answered := func(name string) bool { return !own[name].AsOf.Before(began) }
 	current := make(map[string]Holdings)
@@ -127,7 +126,7 @@ func combine(own map[string]Holdings, relayed []Holdings, previous map[string]Ho
 	return current
 }
 
-// askAll asks all backends at once, and returns the answers by the backends' names.
+// askAll calls ask for all backends concurrently, and returns the results by backend name.
 func askAll[A any](f *Finder, ask func(*link) A) map[string]A {
 	links, byName := f.links.Load().all, make(map[string]A)
 	answers, _ := fetch.All(links, holdingsAtOnce, func(l *link) (A, error) { return ask(l), nil })
@@ -137,7 +136,7 @@ func askAll[A any](f *Finder, ask func(*link) A) map[string]A {
 	return byName
 }
 
-// askHoldings asks all backends at once. Of those that do not answer, what they said last counts.
+// askHoldings polls all backends concurrently. A backend that does not respond keeps its report from last.
 func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[string]Holdings {
 	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
 	defer cancel()
@@ -184,13 +183,13 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 			return nil
 		}
 		h, was := current[l.Name], previous[l.Name]
-		known, _ := was.known.Ask(ctx, w, h.questions(needed, was)) // an unanswered question counts as a different branch
+		known, _ := was.known.Ask(ctx, w, h.questions(needed, was)) // no response is treated as a different branch
 		return known
 	})
 }
 
-// questions returns the questions whether this backend has the ends of other indexers that differ from its own. was is
-// its report of the previous round.
+// questions returns the queries that check whether this backend has the chain ends of other indexers, where those
+// differ from its own. was is its report from the previous round.
 func (h Holdings) questions(ends map[peer.ID][]branch.End, was Holdings) []branch.Question {
 	var questions []branch.Question
 	previous := sync.OnceValue(was.byPublisher)

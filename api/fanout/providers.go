@@ -58,8 +58,8 @@ func (f *Finder) incomplete(ctx context.Context, missing []string) error {
 	return partial(ctx, missing)
 }
 
-// Stats is the sum over the backends, and their longest time. Multihashes that several
-// backends know are counted by each.
+// Stats returns the sum of the backends' entry counts, and the maximum of their IndexSeconds. A multihash is counted
+// once for each backend that has it.
 func (f *Finder) Stats(ctx context.Context) (find.Stats, error) {
 	all, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) (find.Stats, error) {
 		return l.Finder.Stats(ctx)
@@ -76,9 +76,9 @@ func (f *Finder) Stats(ctx context.Context) (find.Stats, error) {
 // errLate is the error of a backend that did not answer in time.
 var errLate = fmt.Errorf("%w: no answer in time", find.ErrUnavailable)
 
-// scatter calls backends at once, and waits for them for some time. It returns what they gave, by backend,
-// with the zero value for those that gave nothing, and the names of those that failed or took too long. A
-// backend that gives a value with a *find.PartialError is counted with both. Breakers are not told.
+// scatter runs call for all links concurrently, with the timeout within. It returns the values in the order of links,
+// and the names of the backends that failed or timed out. Those have the zero value, except that a value returned with
+// a *find.PartialError is kept. Outcomes are not reported to the circuit breakers.
 func scatter[T any](ctx context.Context, f *Finder, links []*link, within time.Duration, call func(context.Context, *link) (T, error)) (values []T, missing []string) {
 	if len(links) == 0 {
 		return nil, []string{noBackends}
@@ -90,13 +90,13 @@ func scatter[T any](ctx context.Context, f *Finder, links []*link, within time.D
 		value   T
 		err     error
 	}
-	came := make(chan answer, len(links)) // no one waits to send
+	came := make(chan answer, len(links)) // buffered so that senders never block
 	for i, l := range links {
 		go func() {
 			a, start := answer{backend: i}, time.Now()
 			ctx := ctx
 			if l.breaker.State() == gobreaker.StateHalfOpen && !l.heardWithin(holdingsEvery+holdingsWithin) {
-				// The backend is probably still hung, so it gets only the time of a lookup.
+				// The backend is probably still hung, so use the shorter timeout of a lookup.
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithTimeout(ctx, f.wait())
 				defer cancel()

@@ -15,29 +15,29 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// keyRegions are the parts of all keys that frontends share among them: the first byte of a
-// key is its region.
+// keyRegions is the number of regions into which frontends partition the key space. A key's region is its first byte.
 const keyRegions = 256
 
-// shareWithin is how long another frontend may take before this one asks the backends itself.
+// shareWithin is the timeout for a lookup that is forwarded to another frontend. After it, this frontend queries the
+// backends itself.
 const shareWithin = time.Second
 
-// Shared is a Finder of one of several frontends that share the pool's keys. Each frontend has
-// the filters of some regions. It passes what is asked about other keys on to the frontend that
-// has theirs, and asks all backends itself if that one does not answer.
+// Shared is the Finder of a frontend that partitions the key space with other frontends. Each frontend keeps filters
+// only for the regions that it owns. It forwards a lookup in any other region to that region's owner, and queries all
+// backends itself if the owner does not respond.
 type Shared struct {
 	*Finder
-	owners atomic.Pointer[[keyRegions]*link] // a nil link is this frontend itself
+	owners atomic.Pointer[[keyRegions]*link] // by region; nil means this frontend
 }
 
 var _ find.Batcher = (*Shared)(nil)
 
-// Share returns f with no other frontends yet. It needs Config.Filters.
+// Share returns a Shared that wraps f and initially has no other frontends. Sharing requires Config.Filters.
 func (f *Finder) Share() *Shared { return &Shared{Finder: f} }
 
-// SetFrontends sets the other frontends, and the name that they use for this one. It returns the
-// regions whose keys this frontend keeps: none if self is empty. Frontends that are given the same
-// names divide the regions in the same way.
+// SetFrontends sets the other frontends, and the name that they use for this one. It returns the regions that this
+// frontend owns. If self is empty and there are other frontends, it owns none. Frontends that are given the same names
+// partition the regions in the same way.
 func (s *Shared) SetFrontends(self string, others []Backend) (own [keyRegions]bool) {
 	links := make([]*link, len(others))
 	for n, b := range others {
@@ -60,14 +60,14 @@ func (s *Shared) SetFrontends(self string, others []Backend) (own [keyRegions]bo
 	return own
 }
 
-// score ranks frontends for a region: the highest has it. So a frontend that joins or leaves
-// changes only the regions that it has.
+// score returns a frontend's rendezvous hash for a region. The frontend with the highest score owns the region, so a
+// frontend that joins or leaves affects only its own regions.
 func score(name string, region int) uint64 {
 	sum := sha256.Sum256(append([]byte{byte(region)}, name...))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// ownerOf returns the frontend that keeps the region of a key; nil: this one.
+// ownerOf returns the frontend that owns the region of mh, or nil if this frontend does.
 func (s *Shared) ownerOf(mh multihash.Multihash) *link {
 	owners := s.owners.Load()
 	if owners == nil {
@@ -76,8 +76,8 @@ func (s *Shared) ownerOf(mh multihash.Multihash) *link {
 	return owners[s.filters.Key(mh)>>56]
 }
 
-// Find asks the frontend that keeps the key's region. If that is this one, or if the other
-// frontend fails, it asks the backends.
+// Find forwards the lookup to the frontend that owns the key's region. If this frontend is the owner, or if the owner
+// fails, it queries the backends.
 func (s *Shared) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
 	return selection.All(ctx, s, mh)
 }
@@ -115,8 +115,8 @@ func (s *Shared) Select(
 // Selects reports whether other is s.
 func (s *Shared) Selects(other any) bool { return other == any(s) }
 
-// FindBatch asks each other frontend about the keys that it keeps. Then it asks the backends about
-// its own, and about those of frontends that failed.
+// FindBatch forwards to each other frontend the keys that it owns. It then queries the backends for this frontend's own
+// keys, and for those of any frontend that failed.
 func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (all find.Batch, err error) {
 	parts := make(map[*link][]multihash.Multihash)
 	for _, mh := range keys {

@@ -7,20 +7,22 @@ import (
 	"time"
 )
 
-// watch is the context of one backend's part of a find. It ends with errLate when the backend has had
-// its time. Most answers on a line come before the client looks at its context, so only the first look
-// makes the real context and its timer.
+// watch is the context for one backend's request within a lookup. It is cancelled with errLate when the backend times
+// out. Unlike a deadline, the timeout can be paused and extended.
+//
+// Most responses on a multiplexed connection arrive before the client checks its context, so the underlying context and
+// its timer are created lazily, by the first call to look.
 type watch struct {
-	context.Context // of the find
+	context.Context // the context of the lookup
 	g               *gathering
 	backend         int
 	asked           time.Time
 	large           atomic.Bool // ExpectLarge was called
 
 	mu     sync.Mutex
-	due    time.Time // zero while the consumer has its turn
+	due    time.Time // the deadline; zero while the consumer handles a result
 	late   bool
-	real   context.Context // nil before the first look
+	real   context.Context // nil until look is first called
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 }
@@ -47,8 +49,8 @@ func (w *watch) look() context.Context {
 	return w.real
 }
 
-// until gives the backend time until due, or stops the clock if due is zero. It is false if the
-// backend was late already.
+// until sets the deadline to due, or pauses the timeout if due is zero. It returns false if the backend has already
+// timed out.
 func (w *watch) until(due time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -67,8 +69,9 @@ func (w *watch) ExpectLarge() {
 	w.until(w.asked.Add(min(max(w.g.wait, largePatience), w.g.f.timeout)))
 }
 
-// ring gives the backend up if its time is over. While no backend has answered, the first result may
-// take a second, as the whole pool may be slow.
+// ring is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
+// Until some backend has responded to this lookup, the timeout is at least a second, because the entire pool may be
+// slow.
 func (w *watch) ring() {
 	w.mu.Lock()
 	left := time.Until(w.due)
@@ -84,12 +87,12 @@ func (w *watch) ring() {
 		return
 	}
 	w.cancel(errLate)
-	if w.g.events != nil { // the backend may not return
+	if w.g.events != nil { // report the timeout here, because the backend may never return
 		w.g.tell(event{backend: w.backend, ended: true, err: errLate})
 	}
 }
 
-// end ends the context, and with it the backend's request.
+// end stops the timer and cancels the context, which aborts the backend's request.
 func (w *watch) end() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
