@@ -33,10 +33,10 @@ const (
 // one polls the holdings, and any goroutine may read the results.
 type assignerLink struct {
 	server *fetch.Server
-	// identity is what a discovered assigner must call itself, because its address may since have been given to an
-	// assigner of another pool. It is empty if any assigner is accepted.
+	// identity is the identity that a discovered assigner must report, because its address may since have been given to
+	// an assigner of another pool. It is empty if any assigner is accepted.
 	identity string
-	named    time.Time          // when a discovered assigner was last named; used by discover only
+	named    time.Time          // when a discovered assigner was last listed; used only by discover
 	stop     context.CancelFunc // ends the polling; nil until it has started
 
 	last atomic.Pointer[assignerState]
@@ -45,13 +45,13 @@ type assignerLink struct {
 
 // assignerState is the result of polling one assigner. The zero value means that it has not been polled.
 type assignerState struct {
-	err   error         // of the last poll
+	err   error         // error of the last poll
 	pool  poolAnswer    // the last valid response
 	heard time.Time     // when pool arrived
 	skew  time.Duration // how far the assigner's clock was ahead at that time
 }
 
-// poolAnswer is what the frontend needs of assigner.PoolPage.
+// poolAnswer is the subset of assigner.PoolPage that the frontend uses.
 type poolAnswer struct {
 	Members    []poolMember
 	Passive    bool
@@ -83,7 +83,7 @@ func (a *assignerLink) state() assignerState {
 	return assignerState{}
 }
 
-// url is the base URL without a password.
+// url returns the base URL without a password.
 func (a *assignerLink) url() string { return strings.TrimRight(a.server.String(), "/") }
 
 // pollPool sends the frontend's report to the assigner, and stores the response.
@@ -104,7 +104,8 @@ func (a *assignerLink) pollPool(ctx context.Context, report string) {
 	a.note(answer, clock, time.Now(), err)
 }
 
-// poolRequest asks for the members without the statistics that only people need. An empty report is not sent.
+// poolRequest returns a request for the pool's members, without the statistics that are only for display. It includes
+// report unless that is empty.
 func poolRequest(report string) fetch.Ask {
 	ask := fetch.Ask{Path: poolPath, Query: url.Values{"brief": {"true"}}, Limit: maxPoolBytes}
 	if report != "" {
@@ -145,7 +146,7 @@ func (a *assignerLink) skewed() string {
 func (a *assignerLink) pollHoldings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
 	defer cancel()
-	var c struct { // what the frontend needs of assigner.PoolCoverage
+	var c struct { // the subset of assigner.PoolCoverage that the frontend uses
 		Members []struct {
 			admin.Coverage
 			Find         string
@@ -173,7 +174,8 @@ func (a *assignerLink) pollHoldings(ctx context.Context) error {
 	return nil
 }
 
-// get reads a response into v, and returns the time by the assigner's clock.
+// get decodes a response into v. It returns the assigner's time from the Date header, or the local time if there is no
+// valid header.
 func (a *assignerLink) get(ctx context.Context, ask fetch.Ask, v any) (time.Time, error) {
 	header, err := a.server.Do(ctx, ask, v)
 	if err != nil {

@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// pollInterval is the time between two polls of each assigner. A new indexer must be asked within a few seconds,
-	// because it may soon be the only one with the content that moves to it.
+	// pollInterval is the time between two polls of each assigner. The frontend must start querying a new indexer
+	// within a few seconds, because it may soon be the only one with the content that moves to it.
 	pollInterval = time.Second
-	// Holdings take megabytes in a large pool. The pause between two requests is holdingsPause times the duration
-	// of the last one, from pollInterval to maxHoldingsPause.
+	// Holdings can be megabytes in a large pool. The pause between two requests is holdingsPause times the duration of
+	// the last one, clamped to the range from pollInterval to maxHoldingsPause.
 	holdingsPause    = 20
 	maxHoldingsPause = 3 * time.Second
-	// goodbyeTimeout bounds the last report, which delays the shutdown.
+	// goodbyeTimeout is the timeout for the final report, which delays shutdown.
 	goodbyeTimeout = time.Second
 )
 
@@ -36,8 +36,8 @@ type assignerSet struct {
 	log      *slog.Logger
 	file     string                    // remembers discovered assigners across restarts; "" if there is none
 	report   func() frontends.Report   // returns the current report
-	indexers func() []adstatus.Indexer // returns the indexers that the frontend asks
-	polled   chan struct{}             // signalled after each poll; has room for one
+	indexers func() []adstatus.Indexer // returns the indexers that the frontend queries
+	polled   chan struct{}             // signalled after each poll; capacity 1
 
 	configured []*assignerLink
 	saved      []assigners.Assigner // the content of file; used by discover only
@@ -61,7 +61,7 @@ func statesOf(links []*assignerLink) []assignerState {
 	return states
 }
 
-// open polls each assigner that can be found once, before the frontend serves lookups.
+// open loads and discovers assigners, and polls each of them once. It is called before the frontend serves lookups.
 func (s *assignerSet) open(ctx context.Context) {
 	s.setDiscovered(s.load())
 	s.pollNew(ctx)
@@ -154,7 +154,7 @@ func (s *assignerSet) pollHoldings(ctx context.Context, a *assignerLink) {
 }
 
 // holdings returns what the assigners last reported about the indexers' holdings. It never blocks. If two assigners
-// disagree about whether an indexer is frozen, it counts as not frozen, because it may have ingested more since.
+// disagree about whether an indexer is frozen, it is treated as not frozen, because it may have ingested more since.
 func (s *assignerSet) holdings() []fanout.Holdings {
 	var all []fanout.Holdings
 	for _, a := range s.links() {

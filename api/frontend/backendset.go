@@ -32,8 +32,8 @@ func (s *backendSet) client(url string, create func(url string) (*find.Client, e
 	return c, nil
 }
 
-// keepOnly closes the clients that none of the backends uses, and reports whether there were any. Lookups that are still waiting
-// on a closed connection are retried by HTTP.
+// keepOnly closes the clients that none of the backends uses, and reports whether there were any. Lookups that are
+// still waiting on a closed connection are retried over HTTP.
 func (s *backendSet) keepOnly(backends []fanout.Backend) bool {
 	used := make(map[find.Finder]bool, len(backends))
 	for _, b := range backends {

@@ -44,8 +44,8 @@ func (s *assignerSet) discover(ctx context.Context) bool {
 	return s.setDiscovered(named)
 }
 
-// distinct returns the first valid entry for each identity and URL, without stopped assigners. It clears the fields
-// that change all the time.
+// distinct returns the first valid entry for each identity and URL, without stopped assigners. It resets the volatile
+// fields, so that lists can be compared.
 func distinct(named []assigners.Assigner) []assigners.Assigner {
 	var all []assigners.Assigner
 	for _, a := range named {

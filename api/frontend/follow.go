@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	// refresh is how often a frontend asks the other frontends for their IDs.
+	// refresh is how often a frontend polls the other frontends for their IDs.
 	refresh = 10 * time.Second
-	// vanishedFor is as long as an assigner waits for an indexer that is down.
+	// vanishedFor matches the time for which an assigner waits for an indexer that is down.
 	vanishedFor = 5 * time.Minute
-	// fileEvery is the time between two looks at the pool file, and at DNS for the names in it: an
-	// indexer that Kubernetes restarts has another address.
+	// fileEvery is the interval at which the pool file is checked and its host names are resolved again. An indexer
+	// that Kubernetes restarts gets a new address.
 	fileEvery = 2 * time.Second
-	// addedAtOnce bounds the new servers of a pool file that are asked at the same time.
+	// addedAtOnce is the maximum number of new servers in the pool file that are probed concurrently.
 	addedAtOnce = 32
 )
 
@@ -89,7 +89,8 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 	}
 }
 
-// useLines makes lines those of the pool file, unless a server that is new there answers no lookups.
+// useLines accepts lines as the new content of the pool file. It rejects them with an error if they add a server that
+// does not implement the find API.
 func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 	f.names.LookUp(ctx, lines)
 	before := *f.asked.Load()
@@ -103,7 +104,7 @@ func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 		}
 		return client, err
 	})
-	// A server that does not answer now may be an indexer.
+	// Accept servers that are unreachable, because they may be indexers that are down.
 	wrong = slices.DeleteFunc(wrong, func(err error) bool { return !errors.Is(err, find.ErrNoLookups) })
 	err := errors.Join(wrong...)
 	if err == nil {
@@ -112,9 +113,9 @@ func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 	return err
 }
 
-// vanishedFor is how long the frontend goes on asking an indexer whose address has vanished
-// from DNS: it may be down, and what only it has must not be "not found". An assigner knows
-// better which indexers are in the pool, once the frontend has asked it again.
+// vanishedFor returns how long the frontend keeps querying an indexer whose address has disappeared from DNS. The
+// indexer may just be down, and content that only it has must not be reported as "not found". With an assigner the time
+// is short, because the assigner's next response tells whether the indexer is still a member.
 func (f *Frontend) vanishedFor() time.Duration {
 	if len(f.assigned) > 0 {
 		return 3 * refresh
@@ -130,18 +131,18 @@ func (f *Frontend) useAssigners() {
 	case len(known) == len(f.assigned) && slices.ContainsFunc(states, assignerState.responds):
 		f.completeAt = now
 	case now.Sub(f.completeAt) < handover:
-		// An assigner that has just restarted may be unsure for a few seconds. The last complete list is still
-		// included, so that is no worse than an assigner that does not respond.
+		// An assigner that has just restarted may report an incomplete pool for a few seconds. known still includes the
+		// last complete list, so omitting the placeholder is as safe as when an assigner does not respond.
 		f.assigned = known
 	}
 }
 
-// members are all indexers that the settings, the pool file and the assigner name, each once.
+// members returns the indexers from the pool file, the configuration and the assigners, without duplicates.
 func (f *Frontend) members() []adstatus.Indexer {
 	return eachOnce(indexersOf(f.names.Members(f.lines)), indexersOf(f.cfg.Members), f.assigned)
 }
 
-// eachOnce joins lists, and leaves out repetitions.
+// eachOnce concatenates lists, keeping only the first entry for each find URL.
 func eachOnce(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
 	known := make(map[string]bool)
 	for _, ix := range slices.Concat(lists...) {
@@ -153,7 +154,8 @@ func eachOnce(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
 	return all
 }
 
-// ask replaces the indexers. It follows the keys of new ones before it queries them, and disconnects from those that left.
+// ask replaces the set of indexers to query. It sets up the filters of new indexers before it queries them, and
+// disconnects from those that have left.
 func (f *Frontend) ask(indexers []adstatus.Indexer) {
 	f.asked.Store(&indexers)
 	var urls []string
@@ -209,14 +211,14 @@ func (f *Frontend) newFindClient(u string) (*find.Client, error) {
 	return client, nil
 }
 
-// teller asks an indexer what it holds.
+// teller is the client for an indexer's holdings and branches.
 type teller struct {
 	fanout.Teller
 	branch.Witness
 	fromDNS bool
 }
 
-// FromDNS reports whether the indexer's address is one of a name in the pool file.
+// FromDNS reports whether the indexer's address was resolved from a host name in the pool file.
 func (t teller) FromDNS() bool { return t.fromDNS }
 
 // holdings returns what the assigners last reported about the indexers' holdings. It never blocks.
@@ -227,7 +229,7 @@ func (f *Frontend) holdings(context.Context) []fanout.Holdings {
 	return f.assigners.holdings()
 }
 
-// followFrontends divides the keys among the frontends that are there, until ctx ends.
+// followFrontends polls the other frontends until ctx ends, and repartitions the key space when one joins or leaves.
 func (f *Frontend) followFrontends(ctx context.Context) error {
 	var before []string
 	for range wait.Ticks(ctx, refresh) {
@@ -240,7 +242,7 @@ func (f *Frontend) followFrontends(ctx context.Context) error {
 	return nil
 }
 
-// shareKeys divides the keys among this frontend, which is at self, and others.
+// shareKeys partitions the key space among this frontend, whose URL is self, and others.
 func (f *Frontend) shareKeys(self string, others []string) {
 	var backends []fanout.Backend
 	for _, u := range others {
@@ -249,7 +251,7 @@ func (f *Frontend) shareKeys(self string, others []string) {
 			f.log.Error("frontend left out", "frontend", u, "err", err)
 			continue
 		}
-		b.Name = u // as it calls itself
+		b.Name = u // must match the name that the other frontend uses for itself
 		backends = append(backends, b)
 	}
 	f.filters.Keep(f.shared.SetFrontends(self, backends))

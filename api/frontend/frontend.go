@@ -1,12 +1,12 @@
-// Package frontend is the frontend: it answers lookups for a whole pool. It asks the
-// indexers that may have a key, and merges their answers.
+// Package frontend implements the frontend, which serves lookups for an entire pool. It queries the indexers that may
+// have a key, and merges their results.
 //
 //	clients ──► frontend ──► indexers
-//	               │ └─────► other frontends, if they share the keys
-//	               └───────► assigners: which indexers there are, and what they hold
+//	               │ └─────► other frontends, if they partition the key space
+//	               └───────► assigners: the list of indexers, and their holdings
 //
 // The pool file (package members), the assigners (assignerset.go) and the other frontends (frontends.go) determine
-// which servers exist. Package fanout asks the indexers, and package filter follows their fingerprints. A Frontend
+// which servers exist. Package fanout queries the indexers, and package filter tracks their fingerprints. A Frontend
 // connects these components, and its loops in follow.go propagate changes.
 //
 // A frontend keeps only caches on disk, so a pool may have any number of frontends.
@@ -53,51 +53,51 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// Config of a frontend. Listener is required, and at least one of Members, PoolFile,
-// Assigner and Assigners: the frontend asks all indexers that they name.
+// Config configures a frontend. It requires Listener, and at least one of Members, PoolFile, Assigner and Assigners.
+// The frontend queries the indexers from all of these sources.
 type Config struct {
 	Listener net.Listener // for lookups
-	Metrics  net.Listener // for metrics and health conditions; nil: not served
+	Metrics  net.Listener // for metrics and health conditions; may be nil
 
-	Members  []admin.PoolMember // of which Find is required, and Ingest is used
-	PoolFile string             // read again when it changes
+	Members  []admin.PoolMember // Find is required; Ingest is the only other field used
+	PoolFile string             // reloaded when it changes
 	Assigner string             // base URL
 	// Assigners are the base URLs of further assigners. The frontend also discovers those that are not listed.
 	Assigners []string
-	Resolver  string // host:port of the DNS server for names in PoolFile and Frontends; "": the system's
+	Resolver  string // host:port of the DNS server for names in PoolFile and Frontends; "" uses the system resolver
 
-	// IndexSecret is the pool's. With it the frontend follows which keys each indexer has,
-	// and asks only those that may have a key.
+	// IndexSecret is the pool's index secret. If it is set, the frontend keeps a filter of each indexer's keys, and
+	// queries only the indexers that may have a key.
 	IndexSecret []byte
-	// FilterMemory bounds the keys in memory, in bytes. 0 is filter.DefaultMemory; negative:
-	// no keys are followed.
+	// FilterMemory limits the memory used by filters, in bytes. Zero means filter.DefaultMemory, and a negative value
+	// disables filters.
 	FilterMemory int64
-	FilterDir    string // keeps fingerprints and discovered assigners across restarts; "": memory only
-	// Frontends are the base URLs of all frontends that share the keys, this one included.
+	FilterDir    string // persists fingerprints and discovered assigners; "" keeps them only in memory
+	// Frontends are the base URLs of all frontends that partition the key space, including this one.
 	Frontends []string
 
-	// CacheFor is how long the frontend repeats a complete answer with results; 0: never.
+	// CacheFor is how long the frontend caches a complete answer with results. Zero disables the cache.
 	CacheFor time.Duration
 	// CachePolicy sets how long CDNs and browsers may cache lookup responses. If it is nil, the default lifetimes apply.
 	// The caller may change it while the frontend runs.
 	CachePolicy *api.CachePolicy
-	// Denylist lists what the frontend does not answer lookups for; nil denies nothing. The
-	// caller keeps it up to date with its file.
+	// Denylist lists the content for which the frontend denies lookups. It may be nil. The caller is responsible for
+	// reloading it when its file changes.
 	Denylist *deny.List
-	// ClientLimit is how many lookups each client may ask for. Its Registerer is not used.
+	// ClientLimit is the rate limit on each client's lookups. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
-	// AllowPrivate lets visitors of the search page have providers checked at private and loopback addresses.
+	// AllowPrivate allows the provider checks of the search page to connect to private and loopback addresses.
 	AllowPrivate bool
-	// The caller closes Draining some time before the context of Run ends. Clients are then
-	// asked to close their connections. Nil: they are not asked.
+	// Draining is closed by the caller some time before it cancels the context of Run. The frontend then asks clients
+	// to close their connections. It may be nil.
 	Draining <-chan struct{}
-	Tracers  trace.TracerProvider // make spans of lookups; nil makes none
+	Tracers  trace.TracerProvider // creates spans for lookups; nil disables tracing
 	Version  string
 	Logger   *slog.Logger // may be nil
 }
 
-// Validate says what is wrong with the settings, if anything. It reads no files and ignores
-// the listeners. Errors name settings as the flags of signpost frontend.
+// Validate returns an error if the configuration is invalid. It reads no files and ignores the listeners. Errors refer
+// to settings by the names of the flags of signpost frontend.
 func (c Config) Validate() error {
 	switch {
 	case len(c.Members) == 0 && c.PoolFile == "" && len(c.assignerURLs()) == 0:
@@ -123,7 +123,7 @@ func (c Config) assignerURLs() []string {
 	return slices.DeleteFunc(append([]string{c.Assigner}, c.Assigners...), func(u string) bool { return u == "" })
 }
 
-// Frontend is one frontend. It is safe for concurrent use.
+// Frontend serves lookups for a pool. It is safe for concurrent use.
 type Frontend struct {
 	cfg       Config
 	log       *slog.Logger
@@ -133,27 +133,27 @@ type Frontend struct {
 	started   time.Time
 	lookups   metrics.Lookups
 	quality   atomic.Pointer[quality] // nil until the second sample
-	file      *members.File           // nil: there is none
+	file      *members.File           // nil without a pool file
 	names     *members.Names
-	assigners *assignerSet // nil: none is configured
-	others    *sharers     // nil: there are none
-	filters   *filter.Pool // nil: every indexer is asked for every key
+	assigners *assignerSet // nil if no assigner is configured
+	others    *sharers     // nil if Config.Frontends is empty
+	filters   *filter.Pool // nil if every lookup queries all indexers
 	finder    *fanout.Finder
-	shared    *fanout.Shared // finder and the other frontends
+	shared    *fanout.Shared // wraps finder, and forwards lookups to the other frontends
 	clients   *api.Limit
-	visitors  *api.Limit // of checks of providers
+	visitors  *api.Limit // rate limit for provider checks
 	board     *health.Board
 
 	indexers  backendSet // connections to the indexers
 	frontends backendSet // connections to the other frontends
 	closeIdle func()     // closes the idle connections of http
 
-	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers
-	lines      []admin.PoolLine                   // of the pool file; followMembers uses them, and assigned
-	assigned   []adstatus.Indexer                 // named by the assigners
-	completeAt time.Time                          // when an assigner last named all indexers; followMembers uses it
-	reload     chan struct{}                      // Reload was called; has room for one
-	polled     chan struct{}                      // an assigner was polled; has room for one
+	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers that are currently queried
+	lines      []admin.PoolLine                   // content of the pool file; owned by followMembers
+	assigned   []adstatus.Indexer                 // listed by the assigners; owned by followMembers
+	completeAt time.Time                          // when an assigner last listed all indexers; owned by followMembers
+	reload     chan struct{}                      // signalled by Reload; capacity 1
+	polled     chan struct{}                      // signalled after each poll of an assigner; capacity 1
 }
 
 // Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing yet.
@@ -182,7 +182,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
 	}
-	untraced := *hc // the tracing transport does not pass CloseIdleConnections on
+	untraced := *hc // the tracing transport does not forward CloseIdleConnections
 	f.closeIdle = untraced.CloseIdleConnections
 	if cfg.Tracers != nil {
 		tracing.Client(hc, cfg.Tracers)
@@ -225,7 +225,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	return f, f.findMembers(ctx)
 }
 
-// ID is the frontend's peer ID. It changes with each start.
+// ID returns the frontend's peer ID, which changes with each start.
 func (f *Frontend) ID() peer.ID { return f.id }
 
 // SetCacheFor replaces Config.CacheFor.
@@ -237,16 +237,16 @@ func (f *Frontend) SetClientLimit(limit api.LimitConfig) {
 	f.visitors.Set(checksOf(limit))
 }
 
-// checksOf is how many checks of providers each client may ask for.
+// checksOf returns the per-client rate limit for provider checks, with the same trusted proxies as limit.
 func checksOf(limit api.LimitConfig) api.LimitConfig {
 	return api.LimitConfig{Rate: reach.Rate, TrustedProxies: limit.TrustedProxies}
 }
 
-// Reload has a running frontend read the pool file now, changed or not. The log says what
-// became of it.
+// Reload makes a running frontend reread the pool file, even if it has not changed. It does not wait for the result,
+// which is logged.
 func (f *Frontend) Reload() { wait.Wake(f.reload) }
 
-// Run serves until ctx ends or a part fails, and returns when all has stopped.
+// Run serves until ctx ends or a component fails. It returns after all components have stopped.
 func (f *Frontend) Run(ctx context.Context) error {
 	defer f.Close()
 	f.started = time.Now() // Open may have waited for an assigner
@@ -278,23 +278,23 @@ func (f *Frontend) Run(ctx context.Context) error {
 
 // Close releases the listeners and connections of a frontend that was never run. After Run it does nothing.
 func (f *Frontend) Close() {
-	_ = f.cfg.Listener.Close() // Run has closed it already, or no client waits on it
+	_ = f.cfg.Listener.Close() // either Run has already closed it, or it was never served
 	if f.cfg.Metrics != nil {
-		_ = f.cfg.Metrics.Close() // as the other
+		_ = f.cfg.Metrics.Close() // likewise
 	}
 	f.indexers.keepOnly(nil)
 	f.frontends.keepOnly(nil)
 	f.closeIdle()
 }
 
-// ownPath has the find API of one frontend without the others: it asks the pool's indexers
-// itself. Frontends ask one another there. idPath has its ID.
+// ownPath serves a find API that always queries the indexers directly, and never forwards to another frontend.
+// Frontends forward lookups to one another at this path. idPath serves the frontend's ID.
 const (
 	ownPath = "/signpost/v1/own/"
 	idPath  = ownPath + "id"
 )
 
-// handler serves lookups, and the states of advertisements.
+// handler returns the handler for lookups and advertisement status.
 func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
 	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, nil)
@@ -315,12 +315,12 @@ func (f *Frontend) handler() http.Handler {
 	return forPages(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
 }
 
-// exposed are headers of answers, shared by all, that a web page may read.
+// exposed lists the response headers that cross-origin pages may read. All responses share the slice.
 var exposed = []string{"Location, Retry-After"}
 
-// forPages lets web pages of other sites ask h: it answers their preflight requests. A path that
-// begins with two slashes, as when the base URL ends in one, is read with one: a redirect would not
-// reach the page.
+// forPages wraps h with CORS support, and answers preflight requests. It also collapses leading slashes in the path,
+// which occur when a client's base URL ends in a slash. A redirect to the clean path would fail for a cross-origin
+// page.
 func forPages(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "//") {
@@ -345,7 +345,7 @@ func forPages(h http.Handler) http.Handler {
 	})
 }
 
-// poolFilters is a filter.Pool as fanout.Filters.
+// poolFilters adapts a filter.Pool to fanout.Filters.
 type poolFilters struct{ *filter.Pool }
 
 func (p poolFilters) Look(key uint64) ([]fanout.Filter, bool) {

@@ -19,24 +19,24 @@ import (
 )
 
 const (
-	// frontendGone is how long a frontend may be silent before the others take its keys.
+	// frontendGone is how long a frontend may be unresponsive before the others take over its regions.
 	frontendGone  = time.Minute
-	identifyAtMax = 32  // frontends that are asked at once
+	identifyAtMax = 32  // maximum number of frontends polled concurrently
 	maxFrontendID = 128 // bytes
 )
 
-// sharers knows which of the frontends that share the keys are there. One goroutine uses it.
+// sharers tracks which of the frontends that partition the key space are alive. It is not safe for concurrent use.
 type sharers struct {
-	id    string // of this frontend
+	id    string // ID of this frontend
 	http  *http.Client
 	lines []admin.PoolLine
 	names *members.Names
 	known map[string]sharer // by URL
 }
 
-// sharer is one of the frontends.
+// sharer is the last known state of one frontend.
 type sharer struct {
-	id    string // "": it has never answered
+	id    string // empty if it has never responded
 	heard time.Time
 }
 
@@ -53,7 +53,7 @@ func newSharers(cfg Config, id string, hc *http.Client) (s *sharers, err error) 
 	return s, err
 }
 
-// newNames returns names whose addresses stay for a while after they have vanished from DNS.
+// newNames returns a resolver that keeps an address for the duration stay() after it has disappeared from DNS.
 func (c Config) newNames(stay func() time.Duration) (*members.Names, error) {
 	ask, err := members.NewResolver(c.Resolver)
 	return &members.Names{
@@ -64,7 +64,7 @@ func (c Config) newNames(stay func() time.Duration) (*members.Names, error) {
 	}, err
 }
 
-// note logs what becomes of the pool file and of names.
+// note logs the outcome of reading the pool file or resolving a host name.
 func (c Config) note(text string, err error) {
 	if err != nil {
 		c.Logger.Error(text, "err", err)
@@ -73,15 +73,15 @@ func (c Config) note(text string, err error) {
 	c.Logger.Info(text)
 }
 
-// frontendLine is a URL as a line of a pool: its host's addresses are looked up unless a
-// certificate is for the name.
+// frontendLine converts a frontend's URL to a line of a pool file. The host name of a plain HTTP URL without a path is
+// expanded to all of its addresses. Other URLs are used unchanged, because a TLS certificate is issued for the name.
 func frontendLine(text string) (admin.PoolLine, error) {
 	base, err := api.ParseBaseURL(text)
 	if err != nil {
 		return admin.PoolLine{}, err
 	}
 	u := strings.TrimRight(base.String(), "/")
-	line := admin.PoolLine{PoolMember: admin.PoolMember{Find: u, Ingest: u, Admin: u}} // members differ in all
+	line := admin.PoolLine{PoolMember: admin.PoolMember{Find: u, Ingest: u, Admin: u}} // each URL must be unique
 	if _, err := netip.ParseAddr(base.Hostname()); err == nil || base.Scheme != "http" || strings.Trim(base.Path, "/") != "" {
 		return line, nil
 	}
@@ -94,9 +94,9 @@ func frontendLine(text string) (admin.PoolLine, error) {
 	return admin.PoolLine{DNS: base.Hostname(), FindPort: uint16(port), IngestPort: uint16(port), AdminPort: uint16(port)}, nil
 }
 
-// look asks all frontends for their IDs. It returns the URL of this one, empty if it is none of
-// them, and those of the others that were heard lately. A frontend with several addresses counts
-// once, by the first in order.
+// look polls all frontends for their IDs. It returns the URL of this frontend, or "" if it is not among them, and the
+// URLs of the others that have responded or first appeared within frontendGone. A frontend with several addresses is
+// listed once, under the URL that sorts first.
 func (s *sharers) look(ctx context.Context) (self string, others []string) {
 	s.names.LookUp(ctx, s.lines)
 	var urls []string

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// firstAnswers is how long a frontend that starts waits for its indexers.
+	// firstAnswers is the grace period after startup before indexers are reported as unresponsive.
 	firstAnswers = 10 * time.Second
-	// silentNamed is how many indexers a condition names.
+	// silentNamed is the maximum number of indexers that a health condition names.
 	silentNamed = 5
-	// filterPatience is how long an indexer's keys may be out of reach before that is a condition.
+	// filterPatience is how long updates of an indexer's filter may fail before a health condition is raised.
 	filterPatience = time.Minute
-	// wrongShown is how long a filter that was wrong is a condition.
+	// wrongShown is how long the health condition for a filter's false negative stays raised.
 	wrongShown = time.Hour
 )
 
@@ -46,7 +46,7 @@ func (f *Frontend) newBoard() *health.Board {
 				return filterTrouble(f.filters.Wrong(), func(x filter.Failure) bool { return now.Sub(x.Since) < wrongShown })
 			}},
 			health.Check{Code: health.FilterFailed, Look: func(now time.Time) string {
-				silent, _ := f.finder.Silent() // which has a condition of its own
+				silent, _ := f.finder.Silent() // unresponsive indexers have their own condition
 				return filterTrouble(f.filters.Failures(), func(x filter.Failure) bool {
 					return now.Sub(x.Since) >= filterPatience && !slices.Contains(silent, x.Node)
 				})
@@ -83,7 +83,7 @@ func (f *Frontend) ready() (bool, string) {
 	return f.finder.Ready()
 }
 
-// filterTrouble names the indexers of the failures that count, each with its cause.
+// filterTrouble describes the failures for which counts returns true, each with its indexer and cause.
 func filterTrouble(failures []filter.Failure, counts func(filter.Failure) bool) string {
 	var named []string
 	for _, f := range failures {

@@ -9,15 +9,15 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 )
 
-// This file decides which indexers a frontend asks when its assigners disagree. Asking one indexer too many costs
-// at most a 503, but asking one too few gives a wrong 404, so every doubt is resolved in favour of asking.
+// This file decides which indexers a frontend queries when its assigners disagree. Querying one indexer too many causes
+// at most a 503, but querying one too few causes a wrong 404, so an indexer is included when in doubt.
 
-// handover is how long the members of an unresponsive assigner are still asked. It gives the other assigner time to
-// learn of a member that was added just before the failure.
+// handover is how long the frontend keeps querying the members that an unresponsive assigner last listed. It gives the
+// other assigner time to learn of a member that was added just before the failure.
 const handover = 10 * time.Second
 
-// notKnown stands for indexers that the frontend or its assigners may not know. No server responds there, so a miss
-// is a 503 while it is among the members.
+// notKnown is a placeholder for indexers that the frontend or its assigners may not know. No server responds at this
+// URL, so a miss is a 503 while it is among the members.
 const notKnown = "http://members-that-the-assigner-lost.invalid."
 
 // followed reports whether the frontend relies on the assigner with state s. It relies on all active assigners, and on
@@ -29,7 +29,7 @@ func followed(s assignerState, all []assignerState) bool {
 	return s.responds() && !slices.ContainsFunc(all, func(o assignerState) bool { return o.active() && !o.pool.Incomplete })
 }
 
-// assignedIndexers returns the indexers to ask, given the states of all assigners and the previous result.
+// assignedIndexers returns the indexers to query, given the states of all assigners and the previous result.
 func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time.Time) []adstatus.Indexer {
 	if !slices.ContainsFunc(all, assignerState.responds) {
 		return previous
@@ -58,7 +58,7 @@ func withoutNotKnown(indexers []adstatus.Indexer) []adstatus.Indexer {
 	return slices.DeleteFunc(slices.Clone(indexers), func(ix adstatus.Indexer) bool { return ix.Find == notKnown })
 }
 
-// indexersOf converts pool members to the form in which the frontend asks them.
+// indexersOf returns the find and ingest URLs of pool members.
 func indexersOf(members []admin.PoolMember) []adstatus.Indexer {
 	indexers := make([]adstatus.Indexer, len(members))
 	for n, m := range members {

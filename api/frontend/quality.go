@@ -18,15 +18,15 @@ import (
 
 const (
 	sampleInterval = 2500 * time.Millisecond
-	// samplesKept makes all figures cover the last 15 seconds.
+	// samplesKept is chosen so that all figures cover the last 15 seconds.
 	samplesKept = 7
 
 	// Lookups are failing if at least this share and this number of them failed or were partial.
 	failingShare = 0.01
 	failingCount = 3
 
-	// An indexer is failing if it reached one of these limits in badSamples consecutive samples with lookups.
-	// A restart or a single slow query is shorter.
+	// An indexer is failing if it reached one of these limits in badSamples consecutive samples with lookups. A restart
+	// or a single slow query does not last that long.
 	badShare   = 0.1
 	badLatency = 250 * time.Millisecond // the mean
 	badSamples = 3
@@ -41,7 +41,7 @@ type quality struct {
 	bad map[string]int // consecutive bad samples, by find URL
 }
 
-// next returns the quality after another sample. last covers that sample, and window all that are kept.
+// next returns the quality after another sample. last covers only that sample, and window covers all retained samples.
 func (q quality) next(last, window metrics.Outcomes) quality {
 	next := quality{Outcomes: window, bad: make(map[string]int)}
 	for find := range window.Backends {
@@ -119,7 +119,7 @@ func (f *Frontend) failingLookups(now time.Time) string {
 	q := f.currentQuality()
 	cause := frontends.Cause(f.measuredIndexers(now), indexerName)
 	affected := q.Failed
-	if cause != "" { // otherwise partial answers were cut at the size limit, which is no failure
+	if cause != "" { // otherwise partial answers were truncated at the size limit, which is not a failure
 		affected += q.Partial
 	}
 	if affected < failingCount || affected < failingShare*q.Requests {
