@@ -21,14 +21,14 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// localFinder answers from this node's store. It never writes.
+// localFinder serves lookups from this indexer's store. It never writes.
 type localFinder struct {
 	ix *Indexer
 	// forRelay restricts lookups to relayed records. The policy does not apply to them, because storetheindex has its own.
 	forRelay bool
 }
 
-// Finder returns the node as a find.Finder.
+// Finder returns a find.Finder that reads the indexer's store.
 func (ix *Indexer) Finder() find.Finder { return localFinder{ix: ix} }
 
 // Find yields the results of Select for a query without restrictions.
@@ -42,7 +42,8 @@ func (f localFinder) Selects(other any) bool { return other == any(f) }
 // Select implements selection.Source. For each visible record that contains mh, it yields the record's provider and then
 // its extended providers. It uses q only if the multihash is popular.
 //
-// Finding nothing is an error where postings were lost, and everywhere until a restored indexer has caught up.
+// A miss is reported as an error if postings for mh may have been lost, or if the indexer was restored and has not
+// caught up yet.
 func (f localFinder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (omitted selection.Omitted, err error) {
@@ -101,18 +102,18 @@ func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResu
 	return found, nil
 }
 
-// shown are the addresses of a provider that clients can dial, maybe none.
+// shown parses a provider's addresses, and returns those that clients can dial. The result may be empty.
 func (ix *Indexer) shown(texts []string) []multiaddr.Multiaddr {
 	return slices.DeleteFunc(httpath.Parse(texts), func(a multiaddr.Multiaddr) bool {
 		if ip, err := manet.ToIP(a); err == nil && ip.To4() != nil {
-			a, _ = manet.FromIP(ip) // which may have been written as IPv6
+			a, _ = manet.FromIP(ip) // normalize an IPv4-mapped IPv6 address
 		}
 		return manet.IsIPUnspecified(a) || !ix.cfg.AllowPrivate && manet.IsPrivateAddr(a)
 	})
 }
 
-// Providers lists the providers this indexer answers for. An indexer that an assigner
-// manages leaves out those of publishers that are not assigned to it.
+// Providers returns the providers that this indexer serves. An indexer that an assigner manages omits providers whose
+// publishers are not assigned to it.
 func (f localFinder) Providers(context.Context) ([]find.ProviderInfo, error) {
 	all, err := f.ix.store.Providers()
 	if err != nil {
@@ -142,17 +143,18 @@ func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo
 	return new(f.ix.withReplica(f.ix.providerInfo(p))), nil
 }
 
-// extendedFor is how long the extended providers are remembered, since many ask for unknown peers.
+// extendedFor is how long the set of extended providers is cached. Building it scans all providers, and requests for
+// unknown peers are frequent.
 const extendedFor = 5 * time.Second
 
-// extendedPeers are the peers that are extended providers of others.
+// extendedPeers is the cached set of peers that are extended providers of other providers.
 type extendedPeers struct {
 	all map[peer.ID]find.ProviderInfo
 	err error
 }
 
-// extended returns what is known of a peer that provides only as an extended provider; nil for
-// other peers. Advertisements and publisher are those of the main provider.
+// extended returns the record of a peer that is listed as an extended provider, or nil for any other peer. The
+// advertisement and publisher fields are those of the main provider.
 func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
 	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
 	if info, ok := known.all[id]; ok && f.ix.policy.Load().allowed(id) {
@@ -193,8 +195,8 @@ func (f localFinder) Stats(context.Context) (find.Stats, error) {
 	}, nil
 }
 
-// hidden says whether a provider is left out of finds: it is not allowed, or
-// its publisher is inactive.
+// hidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
+// publisher is inactive.
 func (ix *Indexer) hidden(provider, publisher peer.ID) bool {
 	return !ix.policy.Load().allowed(provider) || ix.book.isInactive(publisher)
 }
@@ -203,8 +205,8 @@ func (ix *Indexer) listed(p store.Provider) bool {
 	return !ix.cfg.AssignedOnly || p.Publisher == "" || ix.isAssigned(p.Publisher)
 }
 
-// providerInfo renders a registry entry. LastAdvertisement is the publisher's
-// durable mark: this ad and all older ones are applied and on disk.
+// providerInfo converts a registry entry to its API form. LastAdvertisement is the publisher's durable checkpoint: that
+// advertisement and all older ones are applied and on disk.
 func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 	info := find.ProviderInfo{
 		AddrInfo:     peer.AddrInfo{ID: p.ID, Addrs: ix.shown(p.Addrs)},
@@ -213,7 +215,7 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 		LastError:    p.LastError, LastErrorTime: p.LastErrorTime,
 	}
 	if p.Publisher == "" {
-		// The reference's handoff crashes on a record without a publisher.
+		// The reference implementation crashes during a handoff if a record has no publisher.
 		info.Publisher = &peer.AddrInfo{ID: p.ID}
 	} else {
 		info.Inactive = ix.book.isInactive(p.Publisher)
@@ -263,7 +265,7 @@ func (ix *Indexer) extendedInfo(p store.Provider) *find.ExtendedProviders {
 	return out
 }
 
-// extendedLists returns two lists of equal length, as readers rely on.
+// extendedLists returns the providers of a set and their metadata. Clients rely on both lists having the same length.
 func (ix *Indexer) extendedLists(set *store.ExtendedSet) (providers []peer.AddrInfo, metadatas [][]byte) {
 	for _, x := range set.Providers {
 		providers = append(providers, peer.AddrInfo{ID: x.ID, Addrs: ix.shown(x.Addrs)})

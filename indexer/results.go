@@ -17,7 +17,7 @@ const maxSeenProviders = 1 << 14
 
 // seenProvider is a provider's registry entry in the form that results need. It is immutable.
 type seenProvider struct {
-	version    uint64 // of the store's providers, from before the entry was read
+	version    uint64 // version of the provider registry before the entry was read
 	known      bool
 	publisher  peer.ID
 	info       *peer.AddrInfo
@@ -31,7 +31,7 @@ type parsedSet struct {
 	infos []peer.AddrInfo // infos[i] belongs to Providers[i]
 }
 
-// parseExtended converts the addresses of a set with shown. It returns nil if set is nil.
+// parseExtended parses the addresses of a set by calling shown. It returns nil if set is nil.
 func parseExtended(set *store.ExtendedSet, shown func([]string) []multiaddr.Multiaddr) *parsedSet {
 	if set == nil {
 		return nil
@@ -152,8 +152,9 @@ func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, o
 	return dst
 }
 
-// newerPlace returns the place of the newer of the ads that wrote a record and its extended providers, or the zero Place
-// if they are not comparable. Any ad that a node has not seen is above both, so this place tells which node knows more.
+// newerPlace returns the place (chain and height) of the newer of two advertisements: the one that wrote a record, and
+// the one that wrote its extended providers. It returns the zero Place if they are not comparable. Any advertisement
+// that an indexer has not seen yet is above both, so the result shows which indexer is more up to date.
 func newerPlace(record, set store.Place) store.Place {
 	switch {
 	case set.Chain != record.Chain || set.Height == 0:
