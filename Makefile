@@ -1,35 +1,35 @@
 # Signpost. `make` lists the targets.
 GO      ?= go
-# The tag of the commit, or the commit: what the program says when go build makes it.
+# The commit's tag, or else its hash. A binary from plain go build reports the same version.
 VERSION ?= $(shell git describe --tags --exact-match --dirty 2>/dev/null || git describe --always --exclude '*' --abbrev=12 --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 FUZZTIME ?= 5s
 COUNT   ?= 1
 KUBO    ?= v0.42.0
-# The day of which npm takes the newest versions that Helia 7 wants.
+# npm installs the newest versions of Helia 7 and its dependencies as of this date.
 HELIA   ?= 2026-12-20
 HELM    ?= v4.3.2
 VULN    ?= v1.1.4
 VULNDB  ?= latest
-# A commit that side-by-side also measures, and its options, such as -size 40000.
+# OTHER is a commit that side-by-side also measures. FLAGS are options for side-by-side, such as -size 40000.
 OTHER   ?=
 FLAGS   ?=
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= 50c7eec
-# What bench and bench-long measure of the store: KIND/SIZE[/MEMORY[/WRITERS]],
-# each in a process and a directory of its own below TMPDIR.
+# The store benchmarks of bench and bench-long, as KIND/SIZE[/MEMORY[/WRITERS]].
+# Each case runs in its own process, and in its own directory below TMPDIR.
 BENCH_CASES      ?= store/1M plain/1M store/20M plain/20M ads10/200k ads100/50k
 BENCH_LONG_CASES ?= store/200M/4GiB/1 store/200M/1GiB/1 store/1e9/4GiB/2 store/1e9/1GiB/2
 
-# The Go that what is shipped is built with, whatever Go is installed.
+# The Go version for release builds, regardless of which Go is installed.
 TOOLCHAIN ?= $(shell sed -n 's/^toolchain //p' go.mod)
-# What is shipped: static binaries, without cgo, for each of these.
+# Releases contain a static binary, built without cgo, for each of these architectures.
 DIST_ARCHS ?= amd64 arm64
 DIST       ?= bin/dist
 DEBS       ?= bin
 IMAGE      ?= signpost:$(VERSION)
 RELEASE    ?= bin/release
-# The time of all files in packages.
+# The timestamp of all files in packages, for reproducible builds.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
 MAKEFLAGS += --no-print-directory
@@ -49,7 +49,7 @@ dist: ## build static binaries for Linux, and their checksums, in bin/dist
 	done
 	cd '$(DIST)' && sha256sum $(DIST_ARCHS:%=signpost-linux-%) >SHA256SUMS
 
-deb: dist ## build Debian packages of them, bin/signpost_VERSION_ARCH.deb
+deb: dist ## build Debian packages from those binaries: bin/signpost_VERSION_ARCH.deb
 	@command -v dpkg-deb >/dev/null || { echo 'this needs dpkg-deb; on Debian it is there, elsewhere install the package dpkg'; exit 1; }
 	for arch in $(DIST_ARCHS); do \
 	  cmd/signpost/deploy/debian/build.sh '$(DIST)'/signpost-linux-$$arch $$arch '$(VERSION)' '$(DEBS)' || exit 1; \
@@ -58,7 +58,7 @@ deb: dist ## build Debian packages of them, bin/signpost_VERSION_ARCH.deb
 image: ## build the container image IMAGE, from scratch, with docker
 	docker build -f cmd/signpost/deploy/Dockerfile --build-arg VERSION='$(VERSION)' -t '$(IMAGE)' .
 
-release: ## build what a release has, in bin/release: make release VERSION=v1.2.3; the same source gives the same bytes
+release: ## build all release artifacts reproducibly, in bin/release: make release VERSION=v1.2.3
 	@test -z "$$(git status --porcelain)" || { echo 'commit your changes first'; exit 1; }
 	@case '$(VERSION)' in v[0-9]*.*.*) ;; *) echo 'name the release: make release VERSION=v1.2.3'; exit 1;; esac
 	rm -rf '$(RELEASE)'
@@ -69,42 +69,42 @@ release: ## build what a release has, in bin/release: make release VERSION=v1.2.
 	cmd/signpost/deploy/helm/package.sh '$(VERSION)' '$(RELEASE)'
 	cd '$(RELEASE)' && sha256sum signpost* >SHA256SUMS
 
-units: ## have systemd check the units, on a machine that has it
+units: ## verify the systemd units; requires systemd
 	@dir=$$(mktemp -d) && trap 'rm -r "$$dir"' EXIT && \
 	for unit in cmd/signpost/deploy/systemd/*.service; do sed 's#/usr/bin/signpost#/bin/true#' $$unit >"$$dir"/$${unit##*/}; done && \
 	systemd-analyze verify --man=no "$$dir"/*.service
 
-chart: ## have Helm itself check and render the Helm chart; builds Helm first, some minutes
+chart: ## check and render the Helm chart with Helm; building Helm first takes a few minutes
 	@test -x bin/helm-$(HELM) || { tmp=$$(mktemp -d) && GOBIN=$$tmp $(GO) install helm.sh/helm/v4/cmd/helm@$(HELM) && \
 	  mkdir -p bin && mv $$tmp/helm bin/helm-$(HELM) && rmdir $$tmp; }
 	SIGNPOST_HELM=$(CURDIR)/bin/helm-$(HELM) $(GO) test -count 1 -run Helm -v ./cmd/signpost
 
-demo: build ## run a pool, publish this directory into it, find and fetch it, stay up
+demo: build ## start a pool, publish this directory, find and fetch it, and keep running
 	bin/signpost dev --demo .
 
 PLAIN = -gcflags=all=-dwarf=false
 
-# Half of the time a test waits, so twice as many packages run as there are
-# processors. Nobody debugs these binaries, so they have no symbols; lint has vetted them.
+# Tests spend about half of their time waiting, so two packages run per CPU. The test binaries
+# are stripped because they are not debugged, and vet is off because lint runs it.
 TEST = $(GO) test -p $$(expr 2 '*' $$(getconf _NPROCESSORS_ONLN)) -ldflags '-s -w' -vet=off
-# The packages that e2e tests from outside, those of the store first, as their tests
-# take longest; and of these the ones that the race detector has nothing to say of: no
-# goroutines, or only those of other packages.
+# UNITS is all packages except e2e, in reverse order so that the slow store tests start first.
+# NO_RACE matches the packages that gain nothing from the race detector, because they start
+# no goroutines of their own.
 UNITS   = $$($(GO) list ./... | grep -v '/e2e$$' | sort -r)
 NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|e2e/internal/mix|e2e/sidebyside|ingest/metadata|ingest/schema|internal/(branch|durable|filestamp|holdings|httpath|indexed|judge|look|rawio|text|userinput)|store/objects
-# What race leaves to unit: those, and the packages with tests that have a short form or that
-# race skips (internal/race).
+# REST is the packages that make test runs with unit, because race does not cover them fully: NO_RACE, and
+# LONG, whose tests have a short form or are skipped under the race detector (internal/race).
 LONG    = $$(grep -rlE 'testing\.Short\(\)|race\.(SkipSequential|Enabled)' --include='*_test.go' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)
 REST    = $$({ $(GO) list ./... | grep -E '/($(NO_RACE))$$'; $(GO) list $(LONG); } | sort -ru)
 
-# One build of all that Signpost uses, without cgo as what is shipped, serves the checks, the
-# tests and the processes that tests start. Debugging information would take a sixth of the
-# compiler's time.
+# These targets use the same build flags, so checks, tests and the processes that tests start share
+# one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
+# compile time.
 quick lint unit e2e kubernetes debian interop golden: export CGO_ENABLED := 0
 quick lint unit e2e kubernetes debian interop golden: export GOFLAGS += -trimpath $(PLAIN)
 
-# One after the other: on two processors stories and the race detector would keep each
-# other waiting, and save nothing.
+# The steps run sequentially. On two CPUs, the end-to-end tests and the race detector would compete
+# for CPU time, so running them in parallel would be no faster.
 test: ## run everything: lint, unit tests, race detector, real processes, interop
 	@$(MAKE) -j 4 tools modules std helia
 	@$(MAKE) lint
@@ -113,15 +113,15 @@ test: ## run everything: lint, unit tests, race detector, real processes, intero
 	@$(MAKE) e2e
 	@$(MAKE) interop
 
-modules: # all at once, which takes a third of the time that builds take to fetch them one by one
+modules: # download all modules up front, which takes a third of the time of fetching them during builds
 	@$(GO) mod download
 	@cd e2e/interop && $(GO) mod download
 
-std: # while modules come, which leaves processors idle
+std: # build the standard library while the CPUs are idle during the module download
 	@CGO_ENABLED=0 $(GO) build -trimpath $(PLAIN) std
 	@$(GO) build -race $(PLAIN) std
 
-# The slowest of the short tests, as patterns of -skip. Only quick leaves them out: race or unit runs each.
+# The slowest of the short tests, as patterns for -skip. Only quick skips them; race or unit runs each of them.
 SLOW  = TestCommandLine/^(config|misuse)$$
 SLOW += TestWhatIsReportedAsIndexedIsNeverLacked TestManyExpiringAtOnceAcrossAKill
 SLOW += TestAnIndexerWithManyPublishersLeavesInTime TestARestoredIndexerWaitsForNoPublisherInVain
@@ -135,20 +135,20 @@ SLOW += TestDamagedPagesAreSalvagedAndRemembered/^(first_page|last_page|index|em
 SLOW += TestLookupsBesideSettling TestLookupsWriteNothing
 SLOW += TestEachNodeIsNamedForItsKeys/^(in_memory|on_disk)$$ TestNoOrderOfEventsLosesAKey/^seed_[12]$$ TestRegionsComeInPages
 
-# About half of the time goes to the linker. The packages whose tests wait longest start first,
-# and more run at once than elsewhere. GOGC spares the tests most of their collections.
-quick: ## before a commit, in about a minute on two idle cores: gofmt, vet, the short unit tests but SLOW
+# Linking takes about half of the time. The packages whose tests wait longest start first, and more
+# packages run concurrently than in other targets. The higher GOGC avoids most garbage collections.
+quick: ## run before a commit: gofmt, vet, and the short unit tests except SLOW; about a minute on two idle cores
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
 	@GOGC=400 $(TEST) -p $$(expr 3 '*' $$(getconf _NPROCESSORS_ONLN)) -parallel 8 -short -skip "$$(echo '$(SLOW)' | tr ' ' '|')" ./indexer ./cmd/signpost $(UNITS)
 
-unit: ## the tests of all packages but e2e
+unit: ## run the tests of all packages except e2e
 	$(TEST) -timeout 10m $(UNITS)
 
-race: ## their short forms with the race detector, where something runs at once
+race: ## run the short tests of packages with concurrency under the race detector
 	$(TEST) $(PLAIN) -race -short -timeout 20m $$($(GO) list ./... | grep -vE '/($(NO_RACE)|e2e)$$' | sort -r)
 
-lint: ## gofmt, vet, staticcheck
+lint: ## run gofmt, vet and staticcheck
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
@@ -179,17 +179,17 @@ ifneq ($(OTHER),)
 endif
 	bin/bench/sidebyside -bin bin/bench $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
 
-rollback: ## take a pool back to the commit OLDER, as doc/manual/upgrade.md describes
+rollback: ## test rolling a pool back to the commit OLDER, as doc/manual/upgrade.md describes
 	@git cat-file -e '$(OLDER)^{commit}' || { echo 'this clone lacks commit $(OLDER): run git fetch --unshallow'; exit 1; }
 	rm -rf bin/older && mkdir -p bin/older && git archive $(OLDER) | tar -x -C bin/older
 	cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
 	rm -rf bin/older
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -count 1 -parallel 4 -run '^TestRollback' ./e2e
 
-bench-long: ## print the figures of a store of 200M and 1e9 multihashes; says first what it takes
+bench-long: ## benchmark stores of 200M and 1e9 multihashes; prints the required resources first
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'
 
-soak: tools kubo ## the long forms of all tests, all with the race detector, and Kubo
+soak: tools kubo ## run the long forms of all tests, all unit tests under the race detector, and the Kubo tests
 	$(GO) test -race -count 1 -timeout 4h $(UNITS)
 	$(GO) test -count 1 -timeout 4h ./store -soak
 	$(GO) test -count 1 -timeout 4h ./store/wal -soak
@@ -199,10 +199,10 @@ soak: tools kubo ## the long forms of all tests, all with the race detector, and
 	@$(MAKE) debian
 	@$(MAKE) kubernetes
 
-sim: ## pools in virtual time at full size: the tables and plots of doc/reference/scale.md
+sim: ## simulate full-size pools in virtual time, for the tables and plots of doc/reference/scale.md
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/sim -plots $(CURDIR)/doc/reference
 
-tools: ## install what e2e needs besides Go, or say how: Chromium, curl, nginx, HAProxy, Prometheus's promtool; for root, iproute2 and nftables
+tools: ## install the programs that e2e needs, or print how to: Chromium, curl, nginx, HAProxy, promtool; as root, also iproute2 and nftables
 	@has() { for name; do command -v $$name >/dev/null && return; done; false; }; need=; \
 	has chromium chromium-browser google-chrome || need="$$need chromium"; \
 	has curl || need="$$need curl"; \
@@ -221,30 +221,30 @@ tools: ## install what e2e needs besides Go, or say how: Chromium, curl, nginx, 
 	  echo "e2e needs the programs of these packages in PATH:$$need; on Debian, as root: $$install"; exit 1; \
 	fi
 
-e2e: tools ## stories on real processes of our binary, the front page in a real browser
+e2e: tools ## run end-to-end tests with real Signpost processes and a real browser
 	$(GO) test -count 1 -timeout 20m -parallel 12 ./e2e
 
-kubernetes: ## the stories of the Helm chart in a real cluster of two nodes; takes root, and micromamba for the programs
+kubernetes: ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
 	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v ./e2e
 
-debian: ## install, upgrade and remove the Debian package below a real systemd; takes root, mmdebstrap and systemd-nspawn
+debian: ## install, upgrade and remove the Debian package under a real systemd; requires root, mmdebstrap and systemd-nspawn
 	e2e/testdata/debian.sh $(GO) test -vet=off -count 1 -timeout 20m -run '^TestDebian$$' -v ./e2e
 
-interop: helia ## the reference implementation and Helia against our processes (a module of its own)
+interop: helia ## test the reference implementation and Helia against Signpost (a separate Go module)
 	cd e2e/interop && $(GO) vet ./... && SIGNPOST_HELIA=$$(ls $(CURDIR)/bin/helia-$(HELIA).js 2>/dev/null) $(GO) test -count 1 -timeout 20m ./...
 
-helia: # the page with which a browser uses Helia; where there is no npm, its test does nothing
+helia: # bundle Helia for the browser test; without npm, that test does nothing
 	@test -f bin/helia-$(HELIA).js || ! command -v npm >/dev/null || { mkdir -p bin && tmp=$$(mktemp -d) && cp e2e/interop/testdata/helia.js $$tmp && cd $$tmp && \
 	  npm install --silent --fetch-retries=5 --legacy-peer-deps --ignore-scripts --no-audit --no-fund --before=$(HELIA) helia@7 @helia/http@4 @helia/verified-fetch@8 esbuild@0 && \
 	  node_modules/.bin/esbuild helia.js --bundle --format=esm --log-level=warning --outfile=$(CURDIR)/bin/helia-$(HELIA).js && rm -rf $$tmp; }
 
-kubo: ## Kubo itself asks our frontend; builds it first, some minutes
+kubo: ## test Kubo against a frontend; building Kubo first takes a few minutes
 	@test -x bin/ipfs-$(KUBO) || { mkdir -p bin && tmp=$$(mktemp -d) && cd $$tmp && \
 	  from=$$($(GO) mod download -json github.com/ipfs/kubo@$(KUBO) | sed -n 's/^.*"Dir": "\(.*\)".*$$/\1/p') && \
 	  cp -r "$$from" src && chmod -R u+w src && cd src && $(GO) build -o $(CURDIR)/bin/ipfs-$(KUBO) ./cmd/ipfs && rm -rf $$tmp; }
 	cd e2e/interop && SIGNPOST_KUBO=$(CURDIR)/bin/ipfs-$(KUBO) $(GO) test -count 1 -run Kubo -v .
 
-vuln: ## known holes in what we use, by the Go that is shipped; their list comes as a module, or from what GOVULNDB names
+vuln: ## check dependencies and the release toolchain for known vulnerabilities; the database is a Go module unless GOVULNDB is set
 	@mkdir -p bin; db=$$GOVULNDB; test -n "$$db" || { \
 	  set -e; info=$$($(GO) mod download -json golang.org/x/vulndb@$(VULNDB)); \
 	  at() { printf '%s' "$$info" | sed -n "s/^.*\"$$1\": \"\(.*\)\".*$$/\1/p"; }; \
@@ -254,10 +254,10 @@ vuln: ## known holes in what we use, by the Go that is shipped; their list comes
 	GOTOOLCHAIN=$(TOOLCHAIN) $(GO) run golang.org/x/vuln/cmd/govulncheck@$(VULN) -db "$$db" -format json ./... >bin/vuln.json
 	$(GO) test -count 1 -run '^TestKnownHoles' ./doc -vuln $(CURDIR)/bin/vuln.json
 
-golden: ## write golden files anew, one from another; read the diff
+golden: ## regenerate the golden files in dependency order; review the diff afterwards
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./api/openapi
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./cmd/signpost
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./doc
 
-ci: test ## what CI runs: everything, and the tree is clean after it
+ci: test ## run what CI runs: all tests, then a check that the working tree is clean
 	@test -z "$$(git status --porcelain)" || { git status --porcelain; echo 'the tree is not clean after the tests'; exit 1; }
