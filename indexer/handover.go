@@ -55,7 +55,7 @@ func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 			return o, err
 		}
 		if !ok || p.Publisher != c.Publisher {
-			continue // the provider changed meanwhile
+			continue // the provider has changed since it was listed
 		}
 		b, err := json.Marshal(r.ix.providerInfo(p))
 		if err != nil {

@@ -254,7 +254,7 @@ func (j StoreJob) MarshalJSON() ([]byte, error) {
 	return json.Marshal(plain(j))
 }
 
-// removeProvider removes a provider. If the request says so, it blocks the provider first, so that
+// removeProvider removes a provider. If the block parameter is set, it blocks the provider first, so that
 // no new advertisement brings its content back.
 func (h *handler) removeProvider(r *http.Request, provider peer.ID) (any, error) {
 	block, err := yes(r, "block")

@@ -50,7 +50,7 @@ type lineLookup struct {
 	line    *line
 	id      uint32
 	leads   bool
-	started time.Time // zero if nobody will call Elapsed
+	started time.Time // zero if Elapsed will not be called
 	// signals receives true once the outcome is known, and false for a nudge. It has room for both.
 	signals chan bool
 

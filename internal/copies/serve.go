@@ -157,7 +157,7 @@ func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) e
 		err = h.postings(q.Hash, ids, p, send)
 	}
 	if err == nil {
-		has, err = h.has(q.Parts) // check again, because a part that was removed meanwhile is incomplete
+		has, err = h.has(q.Parts) // check again, because a part that was removed during the copy is incomplete
 	}
 	if err == nil {
 		err = send(frame{Has: &has})

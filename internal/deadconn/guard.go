@@ -37,7 +37,7 @@ func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err == nil || !discarded || r.GetBody == nil || r.Context().Err() != nil {
 			return resp, err
 		}
-		// Nothing was sent. The transport does not retry by itself if the write fails in the middle of a long body.
+		// Nothing was sent. The transport does not retry automatically if the write fails in the middle of a long body.
 		r = r.WithContext(r.Context())
 		if r.Body, err = r.GetBody(); err != nil {
 			return nil, err

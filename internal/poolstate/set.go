@@ -33,7 +33,7 @@ const (
 	maxStamp = 1 << 62
 )
 
-// PoolPrefix begins the keys that identify the pool to which a Set belongs. A Set has several of them if two
+// PoolPrefix is the prefix of the keys that identify the pool to which a Set belongs. A Set has several of them if two
 // assigners have chosen an identity independently.
 const PoolPrefix = "pool "
 

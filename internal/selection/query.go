@@ -82,7 +82,7 @@ func (q *Query) Wants(it Item) bool {
 		q.Filter.WantsAddrs(it.Provider.Addrs) && q.Filter.WantsMetadata(it.Metadata)
 }
 
-// Omitted says which records an answer lacks. Values are ordered, so max combines them.
+// Omitted describes which records were left out of an answer. Values are ordered, so max combines them.
 type Omitted uint8
 
 const (

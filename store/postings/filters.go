@@ -15,7 +15,7 @@ import (
 // arriving, a flush creates the filters of new buckets itself, which is cheaper than reading them back. An index
 // without lookups spends neither time nor memory on filters.
 //
-// A filter never lacks a hash that a lookup must find. It is built while holding the lock that excludes writers of
+// A filter has no false negatives. It is built while holding the lock that excludes writers of
 // the data that it covers, and later writers add their hashes to it before they make them visible.
 
 const (
@@ -130,7 +130,7 @@ func (x *Index) buildFilters() (err error) {
 		x.putting.Unlock()
 	}
 	for region := 0; region < regions && x.halted.Err() == nil; region++ {
-		if x.needsFilter(&x.meta.Load().regions[region]) { // avoids waiting for the lock in vain
+		if x.needsFilter(&x.meta.Load().regions[region]) { // checked first to avoid waiting for the lock unnecessarily
 			err = errors.Join(err, x.buildRegionFilter(region))
 		}
 	}

@@ -17,7 +17,7 @@ type shortage struct {
 	owned     int         // number of active owners, including those that this plan adds
 	sources   []placement // handoff sources: stopped and not yet taken over, the most advanced first
 	partial   int         // number of owners for which lacksBeginning is true
-	surplus   int         // number of owners beyond wish
+	surplus   int         // number of owners beyond the desired number
 	stale     bool        // the publisher never served an ad
 	stepped   bool        // this plan adds or closes an owner
 	waiting   Reason      // why a missing owner or replica cannot be added now
