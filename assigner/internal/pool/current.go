@@ -57,21 +57,38 @@ func (p *Pool) Complete() bool {
 // the intents, and after the process was suspended.
 func (p *Pool) AwaitCurrent(ctx context.Context) {
 	p.AwaitFirstPlan()
+	p.refreshIfOutdated(time.Now())
 	ctx, cancel := context.WithTimeout(ctx, firstLooks)
 	defer cancel()
 	for p.updating(time.Now()) && wait.For(ctx, 10*time.Millisecond) {
 	}
 }
 
+// refreshIfOutdated polls all members immediately if the member list is outdated, at most once per loss of contact.
+// Polls that timed out while the process was suspended would otherwise stay in backoff for longer than AwaitCurrent
+// waits.
+func (p *Pool) refreshIfOutdated(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.outdated(now) && p.refreshed.Sub(p.lastContact()) <= p.staleAfter() {
+		p.refresh(now)
+	}
+}
+
 func (p *Pool) updating(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.cfg.Pending() || p.outdated(now)
+}
+
+// outdated reports whether the other assigner may have changed the member list, and a poll is likely to find out. The
+// caller holds mu.
+func (p *Pool) outdated(now time.Time) bool {
 	age := now.Sub(p.lastContact())
-	// Members also appear to be down if their polls timed out while the process was suspended. The wait matters for as
+	// Members also appear to be down if their polls timed out while the process was suspended. A poll matters for as
 	// long as Complete would still vouch for the old list.
 	mayRespond := slices.ContainsFunc(p.members, (*Member).up) || age <= p.staleAfter()+takeoverTime
-	outdated := mayRespond && age > p.staleAfter()
-	return p.cfg.Pending() || outdated && p.cfg.Shared()
+	return mayRespond && age > p.staleAfter() && p.cfg.Shared()
 }
 
 // suspended reports whether members appear to be up only because they have not been polled for a long time. The caller
