@@ -141,7 +141,7 @@ func (f *Finder) find(
 }
 
 // gathering is the state of one lookup in flight. Only the calling goroutine modifies it. The goroutines that query
-// backends communicate through events and arrived.
+// backends communicate through events, arrived and finished.
 type gathering struct {
 	f        *Finder
 	ctx      context.Context // passed to the backends; once it is done, events is no longer read
@@ -151,6 +151,7 @@ type gathering struct {
 	events   chan event         // from backends queried in the background; nil if there are none
 	cancel   context.CancelFunc // cancels ctx; set together with events
 	arrived  atomic.Int32       // number of results and ends of answers received
+	finished atomic.Int32       // number of backends that have answered completely
 	errs     []error            // by backend; nil for a denial
 	denial   denial
 
@@ -312,8 +313,19 @@ func (g *gathering) ask(
 		took, omitted, err = g.pass(i, mh, started, give)
 		return err
 	})
+	if !failed(err) {
+		g.finished.Add(1)
+	}
 	g.f.observe(l.Name, took, err)
 	return omitted, err
+}
+
+// needsPatience reports whether a slow backend gets firstPatience instead of the usual wait. It does while no backend has
+// answered, because the whole pool may be slow. In a replicated pool it also does while another backend is missing, because
+// a short pause of the remaining replica would otherwise make the answer inconclusive.
+func (g *gathering) needsPatience() bool {
+	missing := len(g.backends) - int(g.finished.Load())
+	return g.arrived.Load() == 0 || missing > 1 && len(g.coverage.replicated) > 0
 }
 
 // pass streams the results of backend i to give until give returns false. It returns the time that the backend took,

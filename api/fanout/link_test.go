@@ -370,3 +370,30 @@ func TestAFindOnASilentLineEndsInTime(t *testing.T) {
 		})
 	}
 }
+
+// While one replica is down, a short pause of another backend must not turn a miss into a 503.
+func TestAPauseDuringAFailureCostsNoLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends, ds := dials("a", "b", "c")
+		f := New(Config{Backends: backends})
+		for range 20 {
+			oneFind(t, f)
+		}
+		now := time.Now()
+		f.SetHoldings([]Holdings{replica("a", now, "p[..]@5"), replica("b", now, "p[..]@5"), replica("c", now, "")})
+
+		ds[1].set("wait 500ms")
+		if took, missing := oneFind(t, f); took != leastPatience || len(missing) > 0 {
+			t.Errorf("with one slow backend: took %v and missed %v; want %v and none", took, missing, leastPatience)
+		}
+		ds[0].set("fail")
+		if took, missing := oneFind(t, f); took != 500*time.Millisecond || len(missing) > 0 {
+			t.Errorf("with a failed and a slow backend: took %v and missed %v; want 500ms and none", took, missing)
+		}
+		ds[1].set("hang")
+		if took, missing := oneFind(t, f); took != firstPatience || len(missing) != 2 {
+			t.Errorf("with a failed and a hung backend: took %v and missed %v; want %v and both", took, missing, firstPatience)
+		}
+		synctest.Wait()
+	})
+}

@@ -75,7 +75,7 @@ func (w *watch) ExpectLarge() {
 func (w *watch) ring() {
 	w.mu.Lock()
 	left := time.Until(w.due)
-	if w.g.arrived.Load() == 0 {
+	if w.g.needsPatience() {
 		left = max(left, min(firstPatience, w.g.f.timeout)-time.Since(w.asked))
 	}
 	late := !w.due.IsZero() && left <= 0
