@@ -189,6 +189,7 @@ rollback: ## test rolling a pool back to the commit OLDER, as doc/manual/upgrade
 bench-long: ## benchmark stores of 200M and 1e9 multihashes; prints the required resources first
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'
 
+soak: export SIGNPOST_SEED ?= random
 soak: tools kubo ## run the long forms of all tests, all unit tests under the race detector, and the Kubo tests
 	$(GO) test -race -count 1 -timeout 4h $(UNITS)
 	$(GO) test -count 1 -timeout 4h ./store -soak

@@ -7,9 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -18,17 +16,14 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestSelectionMatchesAModel compares the answers of an indexer and of a pool with a simple model, for random records,
-// denylists and queries. SIGNPOST_SEED repeats a run.
+// denylists and queries.
 func TestSelectionMatchesAModel(t *testing.T) {
 	t.Parallel()
-	seed, err := strconv.ParseUint(os.Getenv("SIGNPOST_SEED"), 10, 64)
-	if err != nil {
-		seed = rand.Uint64()
-	}
-	t.Logf("SIGNPOST_SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	for n := range uint64(10) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, n))
@@ -41,7 +36,7 @@ func TestSelectionMatchesAModel(t *testing.T) {
 			pool := poolOf(0, randomIndexers(t, rng, all, atIndexers)...)
 			front := frontendOf(denied(t, pool, true, atFrontend))
 			checkFindRoutes(t, rng, front, visible, true)
-			checkRouting(t, rng, front, visible)
+			checkRouting(t, rng, front, visible, len(visible) < len(all))
 		})
 	}
 }
@@ -202,7 +197,7 @@ func checkFindRoutes(t *testing.T, rng *rand.Rand, h http.Handler, visible []fin
 	}
 }
 
-func checkRouting(t *testing.T, rng *rand.Rand, h http.Handler, visible []find.ProviderResult) {
+func checkRouting(t *testing.T, rng *rand.Rand, h http.Handler, visible []find.ProviderResult, someDenied bool) {
 	t.Helper()
 	for _, accept := range []string{api.MediaJSON, api.MediaNDJSON} {
 		limit := map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 256}[accept]
@@ -215,6 +210,9 @@ func checkRouting(t *testing.T, rng *rand.Rand, h http.Handler, visible []find.P
 		}))
 		turns := modelTurns(queues)
 		got := lookUp(t, h, target, accept)
+		if got.status == http.StatusGone && someDenied && len(queues) == 0 {
+			continue // the client's filters and the denylist together leave no record
+		}
 		if got.status != http.StatusOK || len(got.records) < min(limit, len(queues)) || len(got.records) > limit {
 			t.Fatalf("%s: got status %d and %d records; the model has %d providers", target, got.status, len(got.records), len(queues))
 		}

@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -19,6 +18,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // lookupEcho tells what it was asked, or answers in the way that the path names.
@@ -134,10 +135,7 @@ func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 			t.Errorf("%.300q: net/http, then ours:\n%.2000s", raw, diff)
 		}
 	}
-	seed := rand.Uint64()
-	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = n
-	}
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	parts := []string{" ", "\r\n", "\n", "\r", ":", "/", "//", ".", "%", "?", "#", "\x00", "\x80", "\t", "Host: b\r\n", "host:\r\n", "X-A: 1\r\n", "x-a:2 \r\n", "X A: 1\r\n", "Connection: Keep-Alive\r\n",
 		"Connection: upgrade\r\n", "Expect: 100-continue\r\n", "Transfer-Encoding: chunked\r\n", "\r\n ", "GET ", "é", "[", "@", "_", "~"}
@@ -148,7 +146,7 @@ func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 			raw = raw[:at] + parts[rng.IntN(len(parts))] + raw[min(len(raw), at+rng.IntN(3)):]
 		}
 		if diff := cmp.Diff(talk(t, plain, raw), talk(t, quick, raw)); diff != "" {
-			t.Fatalf("SEED=%d: %q: net/http, then ours:\n%s", seed, raw, diff)
+			t.Fatalf("SIGNPOST_SEED=%d: %q: net/http, then ours:\n%s", seed, raw, diff)
 		}
 	}
 }

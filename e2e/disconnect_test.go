@@ -16,6 +16,8 @@ import (
 
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 const (
@@ -85,8 +87,7 @@ func TestDisconnectsFreeEverything(t *testing.T) {
 	if clients > 1000 {
 		l.often = 50
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 
 	l.waves(t, seed, min(clients, 200), true)
 	eventually(t, "all records after clients that stayed", whole)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // The steps of a handoff, as the logs of the two indexers tell them.
@@ -46,9 +47,8 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 		{"source", "right after the request", false, "", 0},
 		{"target", "right after the takeover", false, takenLine, 0},
 	}
-	seed := uint64(time.Now().UnixNano())
+	seed := seedtest.Seed(t)
 	if soak() {
-		t.Logf("seed %d", seed)
 		rng := rand.New(rand.NewPCG(seed, 2))
 		for len(kills) < 40 {
 			k := handoffKill{when: "somewhen", after: time.Duration(rng.Int64N(int64(40 * time.Millisecond)))}

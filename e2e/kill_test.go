@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // What a kill may cost, in blocks that are fetched again.
@@ -37,8 +39,7 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 	if soak() {
 		kills, delay, mean = 50, 15*time.Millisecond, 600*time.Millisecond
 	}
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	s := &killStory{
 		t: t, k: newKillChain(newChain(t, "kill"), seed), rng: rand.New(rand.NewPCG(seed, 1)),
 		fetched: newFetchLog(), indexed: make(map[int]bool),

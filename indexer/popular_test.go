@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/ipfs/go-cid"
@@ -19,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/store"
 )
@@ -147,11 +146,7 @@ func sameResult(a, b find.ProviderResult) bool {
 // The answer for a popular multihash is the one that results from listing all of its records and then choosing among them.
 func TestPopularSelectionMatchesModel(t *testing.T) {
 	t.Parallel()
-	seed, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64)
-	if err != nil {
-		seed = rand.Uint64()
-	}
-	t.Logf("SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	ix, mh := openIdle(t), digest("popular")
 	model := &popularModel{

@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -32,8 +33,7 @@ func crashRounds() int {
 // each cut every ad that was reported durable is fully found; at the end the
 // set is exact.
 func TestPowerLossAnywhere(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c := newTestChain(t)
 	want := make(map[string][]multihash.Multihash) // context -> multihashes at the end

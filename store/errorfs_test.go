@@ -129,7 +129,7 @@ func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 	r := &runner{world: newWorld(rng), cfg: testConfig(errorfs.Wrap(mem, f))}
 	fatal := func(what string, err error) {
 		t.Helper()
-		t.Fatalf("SEED=%d, operation %d failed, %s after %d operations, %d durable: %v", seed, f.n, what, len(r.ops), r.durable, err)
+		t.Fatalf("SIGNPOST_SEED=%d, operation %d failed, %s after %d operations, %d durable: %v", seed, f.n, what, len(r.ops), r.durable, err)
 	}
 	s, err := Open(r.cfg)
 	if err == nil {

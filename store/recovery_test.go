@@ -82,7 +82,7 @@ func fullAt(t *testing.T, seed uint64, n int64, steps int) (writes int64, hit, f
 	r.cfg.ReserveBytes = 1 << 20
 	fatal := func(what string, err error) {
 		t.Helper()
-		t.Fatalf("SEED=%d, full at write %d, %s after %d operations, %d durable: %v", seed, n, what, len(r.ops), r.durable, err)
+		t.Fatalf("SIGNPOST_SEED=%d, full at write %d, %s after %d operations, %d durable: %v", seed, n, what, len(r.ops), r.durable, err)
 	}
 	s, err := Open(r.cfg)
 	if err != nil {
@@ -294,7 +294,7 @@ func (r *runner) afterPowerLoss(t *testing.T, mem *vfs.MemFS, rng *rand.Rand, se
 		err = errors.Join(after.recovered(s), s.Close())
 	}
 	if err != nil {
-		t.Fatalf("SEED=%d, full at write %d, power loss %s after %d operations, %d durable: %v", seed, n, what, len(ops), r.durable, err)
+		t.Fatalf("SIGNPOST_SEED=%d, full at write %d, power loss %s after %d operations, %d durable: %v", seed, n, what, len(ops), r.durable, err)
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 var compare = cmp.Options{
@@ -36,8 +37,7 @@ var compare = cmp.Options{
 // different numbers of backends, with repetitions, in different orders and
 // with different delays.
 func TestAnswerDependsOnNothingButWhatIsKnown(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		var known []string

@@ -70,8 +70,7 @@ func (w *watch) ExpectLarge() {
 }
 
 // ring is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
-// Until some backend has responded to this lookup, the timeout is at least a second, because the entire pool may be
-// slow.
+// The timeout is at least a second while the lookup needsPatience.
 func (w *watch) ring() {
 	w.mu.Lock()
 	left := time.Until(w.due)

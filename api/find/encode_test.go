@@ -10,6 +10,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 func wantErr(t *testing.T, err error, text string) {
@@ -35,8 +37,7 @@ type (
 // TestEncoderWritesWhatEncodingJSONDoes compares random results, and strings
 // that need escaping.
 func TestEncoderWritesWhatEncodingJSONDoes(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	bytesOf := func(n int) []byte {
 		b := make([]byte, random.IntN(n))

@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // randomResults draws from few identities and few address lists, so that
@@ -36,8 +38,7 @@ func randomResults(random *rand.Rand, n int) []ProviderResult {
 // TestMergeIgnoresOrderRepetitionAndGrouping merges the same results in
 // different ways.
 func TestMergeIgnoresOrderRepetitionAndGrouping(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		results := randomResults(random, random.IntN(12))

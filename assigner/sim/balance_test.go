@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // balanced is a pool of ten nodes and Zipf's publishers, in which load has become
@@ -45,7 +46,7 @@ func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, sta
 }
 
 func TestLoadBecomesEvenAndStays(t *testing.T) {
-	cfg := Config{Seed: seed(t), Nodes: 10, Moves: assigner.DefaultMoves, Sample: 10 * time.Second, Tick: 10 * time.Second}
+	cfg := Config{Seed: seedtest.Seed(t), Nodes: 10, Moves: assigner.DefaultMoves, Sample: 10 * time.Second, Tick: 10 * time.Second}
 	table := &Table{Columns: []string{"s", "what", "max/mean", "at most", "even after", "moves", "at least"}}
 	exponents, publishers, stays := []float64{1.0}, 120, time.Hour
 	if soak() {

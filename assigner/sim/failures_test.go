@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // disturb has something happen to the pool: crashes (most return, some after the grace), losses,
@@ -94,7 +95,7 @@ func TestFailuresLeaveNoPublisherBehind(t *testing.T) {
 		days, publishers = 3, 300
 	}
 	table := failureTable()
-	cfg := Config{Seed: seed(t), Nodes: 12, Grace: assigner.DefaultGrace, Sample: 10 * time.Second, Tick: 10 * time.Second, Poll: 5 * time.Second}
+	cfg := Config{Seed: seedtest.Seed(t), Nodes: 12, Grace: assigner.DefaultGrace, Sample: 10 * time.Second, Tick: 10 * time.Second, Poll: 5 * time.Second}
 	failures(t, cfg, publishers, days, table, "one assigner")
 	cfg.Assigners = 2
 	failures(t, cfg, publishers, days, table, "two assigners")
@@ -111,7 +112,7 @@ func TestASlowNetworkLeavesNoPublisherBehind(t *testing.T) {
 		days, publishers = 1, 300
 	}
 	table := failureTable()
-	cfg := Config{Seed: seed(t), Nodes: 12, Grace: assigner.DefaultGrace, Sample: 10 * time.Second, Tick: 10 * time.Second, Poll: 5 * time.Second,
+	cfg := Config{Seed: seedtest.Seed(t), Nodes: 12, Grace: assigner.DefaultGrace, Sample: 10 * time.Second, Tick: 10 * time.Second, Poll: 5 * time.Second,
 		Network: Network{Lost: 0.1}, Assigners: 2}
 	failures(t, cfg, publishers, days, table, "slow network")
 	t.Logf("slow network\n%s", table)

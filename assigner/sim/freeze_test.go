@@ -3,6 +3,8 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestAFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes at once; the
@@ -12,7 +14,7 @@ func TestAFreezeWaveIsHandedOffWithinAMinute(t *testing.T) {
 	if soak() {
 		publishers = 10_000
 	}
-	w := NewWorld(Config{Seed: seed(t), Nodes: 10, Moves: -1, Sample: time.Second})
+	w := NewWorld(Config{Seed: seedtest.Seed(t), Nodes: 10, Moves: -1, Sample: time.Second})
 	for i, n := range w.nodes { // room of 0.7 to 1.5 times the mean
 		n.disk *= 0.7 + 0.8*float64(i%5)/4
 	}

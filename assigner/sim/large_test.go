@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // planTimes are the median and the longest of the plans since the from-th.
@@ -19,7 +21,7 @@ func TestALargePoolIsPlannedWithinAPoll(t *testing.T) {
 	if soak() {
 		nodes, publishers = 1_000, 100_000
 	}
-	w := NewWorld(Config{Seed: seed(t), Nodes: nodes, Assigners: 2, Grace: time.Minute, Sample: 2 * time.Second})
+	w := NewWorld(Config{Seed: seedtest.Seed(t), Nodes: nodes, Assigners: 2, Grace: time.Minute, Sample: 2 * time.Second})
 	w.AddPublishers(publishers, 1.0, 1e7, 0, 0)
 	table := &Table{Columns: []string{"nodes", "publishers", "what", "all have an owner after", "longest surplus owner", "plans", "median plan", "longest plan"}}
 	row := func(what string) {

@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"strconv"
 	"testing"
 )
 
@@ -22,19 +21,6 @@ func TestMain(m *testing.M) {
 
 // soak tells whether the full sizes are to be run.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") != "" }
-
-// seed is that of a run, and logged; SIGNPOST_SEED sets it.
-func seed(t *testing.T) uint64 {
-	n := uint64(1)
-	if text := os.Getenv("SIGNPOST_SEED"); text != "" {
-		var err error
-		if n, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("SIGNPOST_SEED=%d", n)
-	return n
-}
 
 // plot writes a plot if that was asked for.
 func plot(t *testing.T, p Plot, name string) {

@@ -4,13 +4,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestTheReferenceReadsAdsAlike: its own ones, and damaged ones.
 func TestTheReferenceReadsAdsAlike(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	const damage = "{}[]:,\"\\/ =\nA1\x00\x80"
 	vectors := adVectors(t)

@@ -14,6 +14,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/record"
 	"github.com/libp2p/go-libp2p/core/record/pb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // opensAsInLibp2p fails unless openEnvelope and libp2p agree, and returns their verdict.
@@ -44,8 +46,7 @@ func sealedWith(t testing.TB, keyType int) []byte {
 }
 
 func TestDamagedEnvelopesOpenAsInLibp2p(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for _, keyType := range crypto.KeyTypes {
 		sealed := sealedWith(t, keyType)

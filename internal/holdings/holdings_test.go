@@ -2,12 +2,11 @@ package holdings
 
 import (
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // spans makes ranges of words "from-to".
@@ -46,14 +45,7 @@ func TestCopiesAreWholeChains(t *testing.T) {
 // TestCopiesEqualTheNarrowestPlace: the number of paths is that of ranges whose
 // loss cuts the genesis off from the newest (Menger), found by trying all.
 func TestCopiesEqualTheNarrowestPlace(t *testing.T) {
-	seed := rand.Uint64()
-	if text := os.Getenv("SIGNPOST_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("SIGNPOST_SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	ads := []string{"", "1", "2", "3"}
 	for range 2000 {

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // randomPostings makes n sorted postings; shared is the part of hashes that
@@ -241,8 +242,7 @@ func BenchmarkBucket(b *testing.B) {
 
 // TestSorterIsASort: also where hashes are not evenly spread, have many IDs, or come twice.
 func TestSorterIsASort(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var s sorter
 	for range 500 {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestPowerLoss cuts the power at random points of puts, flushes, compactions
@@ -14,8 +15,7 @@ import (
 // more than was put, and with the rest put again all is well.
 func TestPowerLoss(t *testing.T) {
 	race.SkipSequential(t)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	disk := vfs.NewCrashableMem()
 	m := newModel(rng, Config{FS: disk, Dir: "data", MemoryBytes: 1, fill: 1})

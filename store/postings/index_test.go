@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 func TestPutIsFoundBeforeAndAfterFlush(t *testing.T) {
@@ -140,8 +142,7 @@ func TestIndexAgainstMap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := newModel(rng, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 1, fill: 1})
 	m.x = openTest(t, m.cfg)

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/seedtest"
 
 	"github.com/signpost-index/signpost/store/internal/database"
 )
@@ -84,8 +85,7 @@ func TestMergerUnderPebble(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	fs := vfs.NewMem()
 	dead := make(map[uint64]bool)

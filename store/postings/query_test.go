@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // findPlainly is the plain way: have Pebble unite the bucket, decode all of it and all pages of the region.
@@ -64,8 +65,7 @@ func (x *Index) findPlainly(t testing.TB, h Hash, limit int) (ids []uint64) {
 // compaction has made final.
 func TestLookupsAgreeWithThePlainWay(t *testing.T) {
 	race.SkipSequential(t)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var dead sync.Map
 	const hashes, records = 3000, 300

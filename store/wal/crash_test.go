@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestWhatSyncReportedSurvivesEveryCrash lets lives of one log end at random
@@ -17,7 +18,7 @@ import (
 // life finds.
 func TestWhatSyncReportedSurvivesEveryCrash(t *testing.T) {
 	race.SkipSequential(t)
-	seed := testSeed(t)
+	seed := seedtest.Seed(t)
 	want := 5000
 	if testing.Short() {
 		want = 300
@@ -29,7 +30,7 @@ func TestWhatSyncReportedSurvivesEveryCrash(t *testing.T) {
 	for run := uint64(0); points < want; run++ {
 		n, err := crashes(seed+run, 6)
 		if err != nil {
-			t.Fatalf("SEED=%d, life %d: %v", seed+run, n, err)
+			t.Fatalf("SIGNPOST_SEED=%d, life %d: %v", seed+run, n, err)
 		}
 		points += n
 	}
@@ -93,7 +94,7 @@ func unlessInjected(err error) error {
 // form takes every fifth n.
 func TestFailedOperationLosesNothingDurable(t *testing.T) {
 	race.SkipSequential(t)
-	seed := testSeed(t)
+	seed := seedtest.Seed(t)
 	stride := int64(1)
 	if testing.Short() {
 		stride = 5
@@ -106,7 +107,7 @@ func TestFailedOperationLosesNothingDurable(t *testing.T) {
 				for ; ; n += stride {
 					b := &breaking{n: n, all: all, kinds: kinds}
 					if err := failing(seed, b); err != nil {
-						t.Fatalf("SEED=%d, operation %d: %v", seed, n, err)
+						t.Fatalf("SIGNPOST_SEED=%d, operation %d: %v", seed, n, err)
 					}
 					if !b.hit() {
 						break

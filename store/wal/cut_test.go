@@ -7,13 +7,15 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestCutLeavesWhatStandsBeforeTheDamage: wherever a byte is changed or a
 // segment is missing, the log opens afterwards, replays a beginning of what was
 // appended, and what was there is aside.
 func TestCutLeavesWhatStandsBeforeTheDamage(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testSeed(t), 7))
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 7))
 	m, all := sample(t, rng, true)
 	names := slices.Sorted(maps.Keys(m))
 	step := 5

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // sample is a log of some segments: the third ends in a torn tail, the last
@@ -60,7 +62,7 @@ func TestDamageIsNeverAWrongFrame(t *testing.T) {
 	}
 	for _, closed := range []bool{true, false} {
 		t.Run(fmt.Sprintf("closed=%v", closed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(testSeed(t), 3))
+			rng := rand.New(rand.NewPCG(seedtest.Seed(t), 3))
 			good, want := sample(t, rng, closed)
 			last := slices.Max(slices.Collect(maps.Keys(good)))
 			if len(good) < 4 {
@@ -118,7 +120,7 @@ func damage(t *testing.T, good map[string][]byte, name string, damaged []byte, w
 
 // TestSegmentThatWasBegunButNotCompleteIsReplaced is a crash in rotation.
 func TestSegmentThatWasBegunButNotCompleteIsReplaced(t *testing.T) {
-	good, want := sample(t, rand.New(rand.NewPCG(testSeed(t), 4)), true)
+	good, want := sample(t, rand.New(rand.NewPCG(seedtest.Seed(t), 4)), true)
 	last := slices.Max(slices.Collect(maps.Keys(good)))
 	number, _ := segmentNumber(last)
 	end := Pos(0)

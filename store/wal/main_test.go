@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,17 +21,6 @@ func TestMain(m *testing.M) {
 		appendUntilKilled(dir)
 	}
 	goleak.VerifyTestMain(m)
-}
-
-// testSeed is SEED of the environment, or a new one, and is printed.
-func testSeed(t *testing.T) uint64 {
-	t.Helper()
-	seed := rand.Uint64()
-	if env, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = env
-	}
-	t.Logf("SEED=%d", seed)
-	return seed
 }
 
 // frame is one that was, or should be, replayed.

@@ -6,12 +6,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // TestSalvageReadsBothSidesOfTheDamage: whatever part of a log is damaged, Salvage gives all
 // frames before it, and those from the next mark on, as they were appended.
 func TestSalvageReadsBothSidesOfTheDamage(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testSeed(t), 8))
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 8))
 	m, all := sample(t, rng, true)
 	names := slices.Sorted(maps.Keys(m))
 	behind := 0

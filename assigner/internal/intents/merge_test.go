@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/poolstate"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 func numberedPeer(n int) peer.ID {
@@ -52,8 +53,7 @@ func exchange(t *testing.T, a, b *Store) {
 }
 
 func TestRandomCommandsAtTwoAssignersConverge(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	stores := []*Store{mustOpen(t, Config{}), mustOpen(t, Config{})}
 	for range 2000 {

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 // randomView makes a view with everything in it: few publishers on few
@@ -339,14 +339,7 @@ func (v View) whole(p, without peer.ID) int {
 
 // seeded is a random source whose seed is logged; SIGNPOST_SEED gives it again.
 func seeded(t *testing.T) *rand.Rand {
-	seed := rand.Uint64()
-	if text := os.Getenv("SIGNPOST_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("SIGNPOST_SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }
 

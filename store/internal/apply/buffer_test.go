@@ -2,11 +2,10 @@ package apply
 
 import (
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 
+	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
@@ -36,12 +35,8 @@ func TestDedupeKeepsTheFirstOfEach(t *testing.T) {
 	}
 }
 
-// seededBuffers is a source of numbers that the same SEED repeats.
+// seededBuffers is a source of numbers that the same SIGNPOST_SEED repeats.
 func seededBuffers(t *testing.T) *rand.Rand {
-	seed := rand.Uint64()
-	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = n
-	}
-	t.Logf("SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 1))
 }

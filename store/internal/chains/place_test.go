@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -58,8 +59,7 @@ func wantPlaces(t *testing.T, s *state.State, ads []rows.AdRef, first uint64) {
 // whatever order its ads were applied.
 func TestPlacesAreTheSameOnAllNodes(t *testing.T) {
 	race.SkipSequential(t)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 20 {
 		fs := vfs.NewCrashableMem()

@@ -2,10 +2,10 @@ package engine
 
 import (
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
 func TestDeadSet(t *testing.T) {
@@ -45,12 +45,8 @@ func TestDeadSet(t *testing.T) {
 	}
 }
 
-// seeded is a source of numbers that the same SEED repeats.
+// seeded is a source of numbers that the same SIGNPOST_SEED repeats.
 func seeded(t *testing.T) *rand.Rand {
-	seed := rand.Uint64()
-	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = n
-	}
-	t.Logf("SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 1))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -40,8 +41,7 @@ func get(t *testing.T, r engine.Reader, key []byte) (value []byte, ok bool) {
 // TestReadsMatchPebble runs random transactions, some of which are rolled back, on caches that wrap around often.
 func TestReadsMatchPebble(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	randomKey := func() []byte {
 		kinds := []byte{rows.PrefixScan, rows.PrefixLedger, rows.PrefixPending}

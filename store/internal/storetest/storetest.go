@@ -7,8 +7,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
@@ -19,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -220,14 +219,10 @@ func Positions(refs []rows.AdRef) (pos []rows.Position) {
 	return pos
 }
 
-// Rand returns a random source and logs its seed. Set the SEED environment variable to reproduce a run.
+// Rand returns a random source and logs its seed.
 func Rand(t testing.TB) *rand.Rand {
 	t.Helper()
-	seed := rand.Uint64()
-	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = n
-	}
-	t.Logf("SEED=%d", seed)
+	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 1))
 }
 
