@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"context"
+	"math/rand/v2"
 	"net"
 	"time"
 
@@ -32,6 +33,9 @@ const (
 	// askAgain is the longest that a newly announced publisher waits before it checks the limits again. Another
 	// publisher's success may have lifted them.
 	askAgain = time.Second
+	// announcedSpread is the time per unverified publisher over which newly announced ones spread their checks. It is
+	// much shorter than the interval between tokens, because a successful attempt returns its token.
+	announcedSpread = 2 * time.Millisecond
 	// lookupTimeout limits the DNS lookups for a publisher's addresses.
 	lookupTimeout = 5 * time.Second
 )
@@ -48,10 +52,10 @@ func newTryLimits(all, perHost rate.Limit) *tryLimits {
 	return &tryLimits{all: rate.NewLimiter(all, triesASecond), hosts: hosts, lookup: net.DefaultResolver.LookupHost}
 }
 
-// try admits an attempt if the global limiter has a token and each host has at least needed tokens. It then consumes
-// one token from each and returns 0. Otherwise it returns the minimum time to wait.
+// try admits an attempt if the global limiter and that of each host have at least needed tokens. It then consumes one
+// token from each and returns 0. Otherwise it returns the minimum time to wait.
 func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) time.Duration {
-	wait := until(l.all, 1, now)
+	wait := until(l.all, needed, now)
 	for host := range hosts {
 		wait = max(wait, until(l.hosts.Of(host), needed, now))
 	}
@@ -63,6 +67,17 @@ func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) ti
 		l.hosts.Of(host).AllowN(now, 1)
 	}
 	return 0
+}
+
+// recheckDelay returns the time after which a worker that was not admitted checks the limits again, given the minimum
+// wait and the number of unverified publishers. The delay is random and grows with that number. Otherwise all workers
+// would wake up for each token, and only one would get it.
+func recheckDelay(wait time.Duration, unverified int, announced bool) time.Duration {
+	if announced {
+		spread := min(time.Duration(unverified)*announcedSpread, askAgain)
+		return min(max(wait, rand.N(spread+1)), askAgain)
+	}
+	return wait + rand.N(time.Duration(unverified)*time.Second/triesASecond+1)
 }
 
 // until returns the time until l has the given number of tokens. The result is not positive if it already has them.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -19,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -100,6 +102,44 @@ func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	if wait := at("/ip4/192.0.2.99/tcp/80/http"); wait <= 0 || wait > 100*time.Millisecond {
 		t.Errorf("of all, one more in this second waits for %s, want 100ms", wait)
 	}
+}
+
+// Dead publishers that wait for a retry must neither wake up for each token nor take the token of a new publisher.
+func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
+	const dead, seconds = 1000, 20
+	synctest.Test(t, func(t *testing.T) {
+		waiting := &Ingester{ctx: t.Context(), unverified: make(map[peer.ID]*worker), limits: newTryLimits(triesASecond, rate.Inf)}
+		for n := range dead {
+			id := peer.ID(fmt.Sprint(n))
+			waiting.unverified[id] = newWorker(waiting, id)
+		}
+		var checks, attempts atomic.Int64
+		for _, w := range waiting.unverified {
+			go func() {
+				for wait.For(t.Context(), time.Until(w.again)) {
+					checks.Add(1)
+					if w.admit() {
+						attempts.Add(1)
+						return
+					}
+				}
+			}()
+		}
+		for range seconds {
+			time.Sleep(time.Second)
+			announced := newWorker(waiting, "new")
+			announced.fresh = true
+			if !announced.admit() {
+				t.Fatal("a new publisher waits behind the retries")
+			}
+		}
+		if got, limit := checks.Load(), int64(dead+5*seconds*triesASecond); got > limit {
+			t.Errorf("the workers checked the limits %d times, want at most %d", got, limit)
+		}
+		if got, least := attempts.Load(), int64(seconds*triesASecond/4); got < least {
+			t.Errorf("%d retries were admitted, want at least %d", got, least)
+		}
+	})
 }
 
 // TestALaterAnnounceCannotEvadeTheLimitOfItsAddress: the first one waits at another address.

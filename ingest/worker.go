@@ -258,6 +258,7 @@ func (w *worker) admit() bool {
 	now := time.Now()
 	w.i.mu.Lock()
 	announced, addrs := w.fresh, w.next.addrs
+	unverified := len(w.i.unverified)
 	w.i.mu.Unlock()
 	// A later announce may name other addresses.
 	if w.hosts == nil || !slices.EqualFunc(w.hostsOf, addrs, multiaddr.Multiaddr.Equal) {
@@ -273,9 +274,9 @@ func (w *worker) admit() bool {
 		w.hosts = nil
 		return true
 	case announced:
-		w.over = now.Add(min(wait, askAgain))
+		w.over = now.Add(recheckDelay(wait, unverified, true))
 	default:
-		w.again = now.Add(wait)
+		w.again = now.Add(recheckDelay(wait, unverified, false))
 	}
 	return false
 }
