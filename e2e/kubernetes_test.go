@@ -327,7 +327,12 @@ func TestKubernetes(t *testing.T) {
 		}
 	}
 	found()
-	load.during("two indexers fewer", 0, func() { helm("upgrade", "indexer.replicas=2", "frontend.replicas=2"); found(); copies() })
+	load.during("two indexers fewer", 0, func() {
+		helm("upgrade", "indexer.replicas=2", "frontend.replicas=2")
+		found()
+		copies()
+		time.Sleep(35 * time.Second) // keep up the load until the holds of the removed indexers have ended
+	})
 	eventually(t, "the pool forgets those that went, and may have them again", func() error {
 		var x struct {
 			Pool   struct{ Members []struct{ State string } }

@@ -25,6 +25,8 @@ const (
 	refresh = 10 * time.Second
 	// vanishedFor matches the time for which an assigner waits for an indexer that is down.
 	vanishedFor = 5 * time.Minute
+	// confirmedWithin covers several polls of an assigner, so that its member list is newer than a change in DNS.
+	confirmedWithin = 5 * time.Second
 	// fileEvery is the interval at which the pool file is checked and its host names are resolved again. An indexer
 	// that Kubernetes restarts gets a new address.
 	fileEvery = 2 * time.Second
@@ -114,13 +116,19 @@ func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 }
 
 // vanishedFor returns how long the frontend keeps querying an indexer whose address has disappeared from DNS. The
-// indexer may just be down, and content that only it has must not be reported as "not found". With an assigner the time
-// is short, because the assigner's next response tells whether the indexer is still a member.
+// indexer may just be down, and content that only it has must not be reported as "not found".
+//
+// With an assigner the time is short, because the assigner keeps listing such an indexer. If the assigner has just sent
+// a complete list, the time is shorter than the hold of an indexer that shuts down, so that scaling down causes no 503.
 func (f *Frontend) vanishedFor() time.Duration {
-	if len(f.assigned) > 0 {
+	switch {
+	case len(f.assigned) == 0:
+		return vanishedFor
+	case time.Since(f.completeAt) < confirmedWithin:
+		return confirmedWithin
+	default:
 		return 3 * refresh
 	}
-	return vanishedFor
 }
 
 // useAssigners updates f.assigned from the last responses of the assigners.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/multiformats/go-multihash"
@@ -175,6 +176,46 @@ func TestAPodAtTheOldAddressOfAnotherReplacesNone(t *testing.T) {
 		if missing == nil {
 			t.Errorf("DNS has %v, and a key that only a pod has which is gone is called absent", addrs)
 		}
+	}
+}
+
+// After scaling down, the frontend must stop querying a removed pod before that pod's hold of 30 seconds ends, but only
+// if the assigner confirms that it is no longer a member.
+func TestAnAddressThatLeftDNSAndThePoolIsDroppedQuickly(t *testing.T) {
+	for _, c := range []struct {
+		name, assigner string
+		wantQueried    bool
+	}{
+		{"removed", `{"Members":[{"Find":"http://10.0.0.1:80"}]}`, false},
+		{"still a member", `{"Members":[{"Find":"http://10.0.0.1:80"},{"Find":"http://10.0.0.2:80"}]}`, true},
+		{"incomplete list", `{"Members":[{"Find":"http://10.0.0.1:80"}],"Incomplete":true}`, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, err := open(t.Context(), Config{Assigner: "http://assigner"}, &http.Client{Transport: &emptyPool{assigner: c.assigner}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				f.lines, err = admin.ParsePoolLines(strings.NewReader("dns=p find-port=80 ingest-port=81 admin-port=82"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				dns := &pods{addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}}
+				f.names.Ask = dns
+				f.names.LookUp(t.Context(), f.lines)
+				dns.addrs = dns.addrs[:1]
+				for range 5 {
+					time.Sleep(fileEvery)
+					f.assigners.configured[0].pollPool(t.Context(), "")
+					f.useAssigners()
+					f.names.LookUp(t.Context(), f.lines)
+				}
+				queried := slices.ContainsFunc(f.members(), func(ix adstatus.Indexer) bool { return ix.Find == "http://10.0.0.2:80" })
+				if queried != c.wantQueried {
+					t.Errorf("the address is queried after 10 s: %v, want %v", queried, c.wantQueried)
+				}
+			})
+		})
 	}
 }
 
