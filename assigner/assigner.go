@@ -284,7 +284,7 @@ func (a *Assigner) connect(m admin.PoolMember) (pool.Client, error) {
 		return a.links.connect(m, "")
 	}
 	if a.cfg.ReadToken == nil {
-		return nil, fmt.Errorf("token file %s: no way to read it was configured", m.TokenFile)
+		return nil, fmt.Errorf("cannot read token file %s: Config.ReadToken is not set", m.TokenFile)
 	}
 	token, err := a.cfg.ReadToken(m.TokenFile)
 	if err != nil {

@@ -463,7 +463,7 @@ func TestTwoMembersThatAreOneIndexerAreToldApart(t *testing.T) {
 	if !slices.Equal(states, []State{StateActive, StateUnknown}) {
 		t.Errorf("states %v", states)
 	}
-	if !bytes.Contains(log.Bytes(), []byte("is in the pool already")) {
+	if !bytes.Contains(log.Bytes(), []byte("is already in the pool")) {
 		t.Errorf("log does not say so:\n%s", &log)
 	}
 }

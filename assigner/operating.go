@@ -108,7 +108,7 @@ func (a *Assigner) openOperating() error {
 		},
 		NoteFile: a.noteRoster(EventPoolFile), NoteName: a.noteRoster(EventMember),
 		Failures: promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{Namespace: "signpost", Subsystem: "assigner", Name: "dns_failures_total",
-			Help: "Failed DNS look-ups of names in the pool. If it grows, check the names and --resolver."}), Logger: a.cfg.Logger,
+			Help: "Failed DNS lookups of names in the pool. If it grows, check the names and --resolver."}), Logger: a.cfg.Logger,
 	}, linesOf(a.cfg.Members))
 	return err
 }
@@ -170,7 +170,7 @@ type AnnounceConfig struct {
 
 func (c AnnounceConfig) validate(gossip bool) error {
 	if c.ForwardGossip && !gossip {
-		return errors.New("assigner: announces cannot be published without gossip")
+		return errors.New("assigner: cannot republish announces on gossip, because gossip is disabled")
 	}
 	seen := make(map[string]bool)
 	for _, u := range c.ForwardURLs {
@@ -184,7 +184,7 @@ func (c AnnounceConfig) validate(gossip bool) error {
 	}
 	if c.StandbyFor != "" {
 		if _, err := api.ParseBaseURL(c.StandbyFor); err != nil {
-			return fmt.Errorf("assigner: stand by: %w", err)
+			return fmt.Errorf("assigner: URL of the primary: %w", err)
 		}
 	}
 	return nil

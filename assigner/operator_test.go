@@ -113,11 +113,11 @@ func TestTheOperatorsWishesAreKept(t *testing.T) {
 	}{
 		{"drain", func() (Done, error) { return c.Drain(ctx, x, why) }, "indexer " + x + " gives its 1 publisher to others"},
 		{"drain by URL", func() (Done, error) { return c.Drain(ctx, url("admin", "y"), why) }, "indexer " + y},
-		{"undrain", func() (Done, error) { return c.Undrain(ctx, y, why) }, "takes publishers again"},
+		{"undrain", func() (Done, error) { return c.Undrain(ctx, y, why) }, "accepts publishers again"},
 		{"replication", func() (Done, error) { return c.SetReplication(ctx, ot.p, 3, why) }, "3 copies"},
 		{"move", func() (Done, error) { return c.Move(ctx, ot.p, x, y, why) }, "moves from " + x + " to " + y},
 		{"deny all", func() (Done, error) { return c.SetAllowed(ctx, "", false, why) }, "all publishers are refused"},
-		{"allow one", func() (Done, error) { return c.SetAllowed(ctx, ot.p, true, why) }, "are taken"},
+		{"allow one", func() (Done, error) { return c.SetAllowed(ctx, ot.p, true, why) }, "are accepted"},
 		{"no rebalance", func() (Done, error) { return c.SetRebalance(ctx, false, why) }, "no longer moved"},
 		{"add", func() (Done, error) { return c.Add(ctx, poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), why) }, "added to the pool: find=http://h:1"},
 		{"remove", func() (Done, error) { return c.Remove(ctx, y, false, why) }, y + " at http://admin.y is removed"},
@@ -219,13 +219,13 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	}
 	read("head")
 	done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{})
-	if err != nil || done.Note != "other indexers follow its 1 publisher" {
+	if err != nil || done.Note != "other indexers take over its 1 publisher" {
 		t.Errorf("%+v, %v", done, err)
 	}
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{}); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "still has a part in 1 publisher") {
+	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "it owns or holds 1 publisher") {
 		t.Errorf("before its drain is over: %+v, %v", done, err)
 	}
 }

@@ -60,7 +60,7 @@ func TestASecondOperatorHasToConfirm(t *testing.T) {
 		{"upgrade", func(c *Client) (Done, error) { return c.Upgrade(ctx, upgrade, []string{x}, why) }, func() bool { return len(o.operators.Requested()) == 1 }},
 	} {
 		asked, err := step.ask(o.alice)
-		if err != nil || asked.Proposal == "" || asked.Text != "waits for a second operator; confirm with signpost pool confirm "+asked.Proposal || step.done() {
+		if err != nil || asked.Proposal == "" || asked.Text != "waiting for a second operator; confirm with signpost pool confirm "+asked.Proposal || step.done() {
 			t.Fatalf("%s: %+v, %v, done %v", step.name, asked, err, step.done())
 		}
 		if again, err := step.ask(o.bob); err != nil || again != asked {
@@ -125,7 +125,7 @@ func TestAProposalWaitsOnDisk(t *testing.T) {
 	}
 	found, _ := o.events.Find(EventQuery{Limit: 2})
 	last := found[0]
-	if !strings.Contains(last.Text, "no second operator has confirmed it within a day: indexer "+o.x.id.String()+" gives its 1 publisher") {
+	if !strings.Contains(last.Text, "no second operator confirmed it within a day: indexer "+o.x.id.String()+" hands off its 1 publisher") {
 		t.Errorf("the event is %+v", last)
 	}
 }

@@ -65,8 +65,8 @@ func TestIndexerThatCannotBeUsedIsNamedWithItsRemedy(t *testing.T) {
 		state   State
 		remedy  string
 	}{
-		{locked, "A ours\nB ours", StateRefusing, "it refuses our token: its line in the pool needs a token-file"},
-		{locked, "A\nB", StateRefusing, "it refuses our token"},
+		{locked, "A ours\nB ours", StateRefusing, "it rejects the assigner's token: set token-file in its pool line"},
+		{locked, "A\nB", StateRefusing, "it rejects the assigner's token"},
 		{alone, "A ours\nB ours", StateStandalone, "start it with --assigned-only"},
 		{alone, "A\nB", StateStandalone, "set Discovery.UseAssigner in its configuration"},
 	} {
@@ -137,7 +137,7 @@ func TestOutagesAreEvents(t *testing.T) {
 		s.said(&since)
 		s.setMode("B", isDown)
 		s.pass(2 * time.Minute)
-		s.mustSay(s.said(&since), "admin.B is down: connection refused; its publishers go to others at 00:05:")
+		s.mustSay(s.said(&since), "admin.B is down: connection refused; its publishers move to other indexers at 00:05:")
 		s.setMode("B", up)
 		s.pass(30 * time.Second)
 		back := s.said(&since)
@@ -149,8 +149,8 @@ func TestOutagesAreEvents(t *testing.T) {
 		s.pass(10 * time.Minute)
 		s.setMode("B", locked)
 		s.pass(2 * time.Minute)
-		s.mustSay(s.said(&since), "admin.B is down: no answer in time", "admin.B is lost", "it refuses our token")
-		if said := s.silence(); !strings.HasSuffix(said, "; its publishers go to others") {
+		s.mustSay(s.said(&since), "admin.B is down: request timed out", "admin.B is lost", "it rejects the assigner's token")
+		if said := s.silence(); !strings.HasSuffix(said, "; its publishers are moving to other indexers") {
 			t.Errorf("after the grace health says %q", said)
 		}
 	})
@@ -193,16 +193,16 @@ func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 	}
 	for _, tc := range []struct{ url, token, want string }{
 		{gone.URL, "", "connection refused"},
-		{answers(hangs), "", "no answer in time"},
-		{answers(indexer), "wrong", "it refuses our token: its line"},
-		{answers(says(http.StatusForbidden, "not you")), "", "a proxy or firewall before it answers 403 Forbidden: let"},
-		{answers(indexer), "right", "it was started without --assigned-only: start"},
+		{answers(hangs), "", "request timed out"},
+		{answers(indexer), "wrong", "it rejects the assigner's token: set token-file"},
+		{answers(says(http.StatusForbidden, "not you")), "", "a proxy or firewall in front of it responds with 403 Forbidden: allow"},
+		{answers(indexer), "right", "it was started without --assigned-only: restart"},
 		{answers(says(http.StatusInternalServerError, "broken disk")), "", "broken disk (500 Internal Server Error from http://"},
 		{answers(says(http.StatusInternalServerError, "")), "", "500 Internal Server Error from http://"},
 	} {
 		hc := &http.Client{Transport: new(http.Transport)}
 		timeout := 10 * time.Second
-		if tc.want == "no answer in time" {
+		if tc.want == "request timed out" {
 			timeout = time.Millisecond
 		}
 		cfg := Config{Listener: newIdleListener(), Members: []admin.PoolMember{{Find: tc.url, Ingest: tc.url, Admin: tc.url}}, Replication: 1, CallTimeout: timeout}
@@ -230,7 +230,7 @@ func TestPublisherNeverFetchedIsToldWithTheCause(t *testing.T) {
 		})
 		s.pass(pool.RefreshFacts + DefaultPollInterval)
 		x := s.assigner.explain("p")
-		if len(x.Places) != 1 || !x.Places[0].NeverFetched || x.Waiting != "its head could not be fetched yet: no route to it" {
+		if len(x.Places) != 1 || !x.Places[0].NeverFetched || x.Waiting != "the publisher's head has not been fetched yet: no route to it" {
 			t.Errorf("explained as %+v", x)
 		}
 		if members, _, _ := s.assigner.members(time.Now()); members[0].Unfetched != 1 {
@@ -254,7 +254,7 @@ func TestRemovalOfADeadIndexerDoesNotAskToDrainIt(t *testing.T) {
 			m, _ := s.assigner.pool.Find(url("admin", "B"), "")
 			return s.assigner.operators.Removable(m)
 		}
-		if err := removable(); err == nil || strings.Contains(err.Error(), "drain") || !strings.Contains(err.Error(), "they go to others at 00:05:") {
+		if err := removable(); err == nil || strings.Contains(err.Error(), "drain") || !strings.Contains(err.Error(), "its publishers move to other indexers at 00:05:") {
 			t.Errorf("within the grace: %v", err)
 		}
 		s.pass(DefaultGrace)

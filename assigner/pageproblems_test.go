@@ -78,7 +78,7 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	for _, want := range []string{
 		"critical: admin.x: A write failed | " + "admin.x" + ": write /secret/dir -> look at the disk",
 		"admin.x is full and ingests no new content | " + "admin.x" + ": the quota is used up -> add an indexer",
-		"admin.y refuses the assigner | " + "admin.y" + ": it refuses our token -> its line in the pool needs a token-file",
+		"admin.y refuses the assigner | " + "admin.y" + ": it rejects the assigner's token -> set token-file in its pool line",
 		"admin.z has never responded | " + "admin.z",
 		"| frontend 10.0.0.9:3000: ",
 		"info: admin.x: Something new",

@@ -246,7 +246,7 @@ func TestARemovedIndexerThatOthersReplaceIsGoneAtOnce(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("y", rt.y.id, 2)
 	done, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{})
-	if err != nil || done.Note != "other indexers follow its 1 publisher; "+operators.NotKept || rt.hosts() != "y z" {
+	if err != nil || done.Note != "other indexers take over its 1 publisher; "+operators.NotKept || rt.hosts() != "y z" {
 		t.Errorf("%+v, %v, pool %s", done, err, rt.hosts())
 	}
 }

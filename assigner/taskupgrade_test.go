@@ -113,7 +113,7 @@ func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 		for range 100 {
 			u.tick(true)
 		}
-		if task, _ := u.operators.ActiveTask(); u.states() != "running: pending pending pending" || !strings.Contains(task.Steps[0].Text, "out of service") {
+		if task, _ := u.operators.ActiveTask(); u.states() != "running: pending pending pending" || !strings.Contains(task.Steps[0].Text, "unavailable indexer") {
 			t.Errorf("while another is down: %s, %q", u.states(), task.Steps[0].Text)
 		}
 		other.set(func() { other.mode, other.frozen = up, false })

@@ -70,7 +70,7 @@ func TestCurioLearnsWhatBecameOfAPiece(t *testing.T) {
 	if a, err := get(p.frontend+"/provider/"+bad.String(), ""); err != nil || !strings.Contains(string(a.body), "refused it") {
 		t.Errorf("the page for providers: %v\n%s", err, a.body)
 	}
-	if r := command(t, "status", b.id.String(), "--find", p.frontend); r.code != 0 || !strings.Contains(r.stdout, "Refused lately") {
+	if r := command(t, "status", b.id.String(), "--find", p.frontend); r.code != 0 || !strings.Contains(r.stdout, "Recently refused") {
 		t.Errorf("signpost status: %d\n%s%s", r.code, r.stdout, r.stderr)
 	}
 

@@ -202,7 +202,7 @@ func (s *pageStory) provider(t *testing.T) {
 	checkKeyboard(tb)
 	tb.screenshot(s.artefacts, "provider-desk")
 	tb.load("try the publisher", chromedp.Click(chromedp.CSS("form[method=post] button")))
-	sees(tb, `An indexer has just tried the publisher, and can fetch its chain`)
+	sees(tb, `An indexer has just tested the publisher, and can fetch its chain`)
 	tb.load("look for providers", chromedp.Navigate(s.front+"/provider/"))
 	sees(tb, `Is my advertisement indexed\?`)
 	checkPage(tb, 1280)
@@ -393,7 +393,7 @@ func (s *pageStory) indexerHangs(t *testing.T) {
 		ctx, cancel := context.WithTimeout(tb.ctx, patience)
 		defer cancel()
 		text, err := chromedp.Run(ctx, chromedp.Text(pageBody)) // fails while the page is replaced
-		if err == nil && !strings.Contains(text, "did not answer: ") {
+		if err == nil && !strings.Contains(text, "did not respond: ") {
 			err = errors.New(text)
 		}
 		return err

@@ -233,11 +233,11 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	tells(tb, `Unfreeze `+hostport(s.owner.Admin)+`\? It resumes ingesting`)
 	tb.screenshot(s.artefacts, "pool-asking")
 	tb.do("say why, and yes", chromedp.KeyEvent("there is room now"), chromedp.KeyEvent("\r"))
-	tells(tb, `indexer `+hostport(s.owner.Admin)+` takes content again Undo`)
+	tells(tb, `indexer `+hostport(s.owner.Admin)+` is unfrozen Undo`)
 	s.state(tb, s.owner, "active")
 	// Before a drain the page says where the publishers go.
 	tb.do("ask for a drain", chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`document.querySelector("tr[data-node='%s'] button[data-do*='/drain']").click()`, s.other.ID)), chromedp.WaitVisible(yesButton))
-	tells(tb, hostport(s.other.Admin)+` gives its 1 publisher to others: 1 to `+hostport(s.owner.Admin)+` \(then [0-9.]+ [KMGT]iB from full\)`)
+	tells(tb, hostport(s.other.Admin)+` hands off its 1 publisher: 1 to `+hostport(s.owner.Admin)+` \(leaving [0-9.]+ [KMGT]iB until full\)`)
 	tb.screenshot(s.artefacts, "pool-drain")
 	tb.do("think better of it", chromedp.KeyEvent("\x1b"))
 	tells(tb, `(?s)Events.*there is room now`)
@@ -294,7 +294,7 @@ func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb.screenshot(s.artefacts, "pool-down")
 	s.other.extra = append(s.other.extra, "--admin-token-file", s.file)
 	s.other.restart()
-	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*refuses our token.*What to do.*token-file`)
+	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*rejects the assigner's token.*What to do.*token-file`)
 	tb.stayedAt(s.announce)
 }
 

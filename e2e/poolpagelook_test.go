@@ -52,7 +52,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		p.Nodes = append(p.Nodes, n)
 	}
 	p.Problems = []page.Problem{
-		{Severity: "critical", Code: "store-failed", Text: "indexer-2.storage.example:3002: A write failed; lookups continue, but nothing is stored", Remedy: "check the disk; the indexer retries every 30 seconds", Since: now.Add(-time.Hour),
+		{Severity: "critical", Code: "store-failed", Text: "indexer-2.storage.example:3002: A write failed; lookups continue, but nothing is stored", Remedy: "check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds", Since: now.Add(-time.Hour),
 			Places: []page.Trouble{{Name: p.Nodes[1].Name, Text: "write /var/lib/signpost/store/postings/000123.sst: input/output error"}}},
 		{Severity: "warning", Code: "pool-node-silent", Text: "indexer-5.storage.example:3002 is down", Remedy: "restart it", Effects: []string{"155 publishers are under-replicated"}, Since: now.Add(-time.Minute),
 			Places: []page.Trouble{{Name: p.Nodes[4].Name, Text: "connection refused", Missing: 17, Moves: now.Add(4 * time.Minute)}}},
@@ -77,7 +77,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	}
 	p.Events[4].Error = "503 Service Unavailable from http://indexer-5.storage.example:3002/signpost/v1/release"
 	p.Actions = []page.Action{{Label: "Add an indexer", Do: "POST /m"}, {Label: "Delete surplus replicas", Do: "PUT /c"}}
-	d := &page.Detail{ID: publishers[0], Standing: p.Worst[0].Standing, Explained: true, Wished: 2, Whole: 1, Waiting: "the indexer to go on from cannot be reached", Next: p.Next[1:], Events: p.Events[:3], Actions: p.Actions,
+	d := &page.Detail{ID: publishers[0], Standing: p.Worst[0].Standing, Explained: true, Wished: 2, Whole: 1, Waiting: "the previous owner is unreachable", Next: p.Next[1:], Events: p.Events[:3], Actions: p.Actions,
 		Places: []page.Place{{Node: nodes[0], State: "active", Role: "owner", Since: now.Add(-50 * time.Hour), Height: 12_345, Lag: 3, Rate: 120, LastError: p.Worst[0].LastError}, {Node: nodes[2], State: "frozen", Role: "holder", Continued: nodes[4], Height: 9000}}}
 	return p, d
 }

@@ -186,7 +186,7 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`,
 			`Time until full\s+\d.*\s+for `+filling+`.*\s+entire pool: (in|not within) `,
 			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+no response from `+hung, `(?s)Example Storage\s+Not reached.*?1 ad\b`,
-			`(?s)`+hung+` is down.*bound to it stay.*2 publishers cannot be found\.`, `Stale figures`)
+			`(?s)`+hung+` is down.*pinned to it stay.*2 publishers cannot be found\.`, `Stale figures`)
 		says("signpost health", told, `^1 critical(, 1 warning)?\n`, hung+` is down`, `backend-down`, `% of lookups fail`)
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
 			`slowest publisher is `+gone+`, waiting for `, `at most `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)

@@ -77,7 +77,7 @@ func TestAReindexOfAPoolBringsBackWhatARepairHasLost(t *testing.T) {
 	p.assigner.kill()
 	p.restartAssigner(t)
 	eventually(t, "it is known again how far it is", func() error {
-		return p.tasksSay(t, "reindex-1  running", p.indexers[0].ID+"  running", "1 publisher yet to be applied again", p.indexers[1].ID+"  pending")
+		return p.tasksSay(t, "reindex-1  running", p.indexers[0].ID+"  running", "1 publisher left to reprocess", p.indexers[1].ID+"  pending")
 	})
 	if n, err := p.indexers[1].api().Node(t.Context()); err != nil || n.Reindexing == nil || *n.Reindexing != 0 {
 		t.Errorf("the second one is at it, too: %+v, %v", n.Reindexing, err)

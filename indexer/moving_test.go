@@ -228,7 +228,7 @@ func TestStatusRecoversAfterAMove(t *testing.T) {
 	a.index(n)
 	a.away.Store(true)
 	n.ix.book.sync(peer.AddrInfo{ID: a.info.ID})
-	n.wantStatus(a, "visit to the publisher failed")
+	n.wantStatus(a, "sync with the publisher failed")
 	a.moveToHTTP("")
 	a.index(n)
 	n.wantStatus(a, "Clients find all of its content.")

@@ -246,7 +246,7 @@ func readCallers(path string) (callers, error) {
 		}
 		c, err := parseCaller(words)
 		if err == nil && names[c.Name] {
-			err = fmt.Errorf("%s is named twice", c.Name)
+			err = fmt.Errorf("%s is listed twice", c.Name)
 		}
 		if err == nil && len(cs) == maxCallers {
 			err = fmt.Errorf("more than %d callers", maxCallers)
@@ -258,7 +258,7 @@ func readCallers(path string) (callers, error) {
 		cs = append(cs, c)
 	}
 	if len(cs) == 0 {
-		return nil, fmt.Errorf("token file %s: it names nobody", path)
+		return nil, fmt.Errorf("token file %s: it lists no callers", path)
 	}
 	if slices.ContainsFunc(cs, func(c Caller) bool { return c.cert == "" }) { // the names of certificates are not secret
 		secretfile.Protect(path)
@@ -289,11 +289,11 @@ func parseCaller(words []string) (Caller, error) {
 		c.token = sha256.Sum256([]byte(value))
 	case "cert":
 		if value == "" {
-			return c, fmt.Errorf("certificate of %s: want a name that is in it", c.Name)
+			return c, fmt.Errorf("certificate of %s: want a name from the certificate after cert=", c.Name)
 		}
 		c.cert = value
 	default:
-		return c, fmt.Errorf("of %s: want token=TOKEN or cert=NAME", c.Name)
+		return c, fmt.Errorf("credential of %s: want token=TOKEN or cert=NAME", c.Name)
 	}
 	return c, nil
 }
@@ -303,7 +303,7 @@ func checkToken(token string) error {
 	case len(token) < minToken:
 		return fmt.Errorf("want at least %d characters; for example from: openssl rand -hex 32", minToken)
 	case len(token) > maxTokenBytes || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return fmt.Errorf("want one line of printable ASCII without blanks, at most %d characters", maxTokenBytes)
+		return fmt.Errorf("want one line of printable ASCII without spaces, at most %d characters", maxTokenBytes)
 	}
 	return nil
 }
@@ -319,8 +319,8 @@ func CheckListen(addr string, hasAuth, insecure bool) error {
 	if hasAuth || insecure || userinput.LocalHost(host) {
 		return nil
 	}
-	return fmt.Errorf("admin address %q can be reached from other machines, and without a token anyone there could command this daemon: "+
-		"give --admin-token-file a file with a secret, listen on 127.0.0.1, or say --insecure-admin if the network is trusted", addr)
+	return fmt.Errorf("admin address %q can be reached from other machines, and without a token anyone there could control this daemon: "+
+		"set --admin-token-file, listen on 127.0.0.1, or use --insecure-admin if the network is trusted", addr)
 }
 
 const (

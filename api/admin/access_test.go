@@ -124,8 +124,8 @@ func TestAWrongFileOfCallersIsRefused(t *testing.T) {
 		"operator alice secret=" + actToken: "token=TOKEN or cert=NAME",
 		"root alice token=" + actToken:      "viewer or operator",
 		"viewer a cert=":                    "certificate of a",
-		"viewer a cert=x\nviewer a cert=y":  "line 2: a is named twice",
-		"# nobody\n# at all":                "names nobody",
+		"viewer a cert=x\nviewer a cert=y":  "line 2: a is listed twice",
+		"# nobody\n# at all":                "lists no callers",
 		"operator alice token=" + actToken + "\x01 ": "alice",
 	} {
 		_, err := OpenCallers(callersFile(t, text), nil)

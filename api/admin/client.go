@@ -223,7 +223,7 @@ func notOurs(err error) error {
 func askBatch[Out any](ctx context.Context, c *Client, path string, body any, n int) (out []Out, err error) {
 	err = notOurs(c.call(ctx, http.MethodPost, path, nil, body, &out))
 	if err == nil && len(out) != n {
-		err = fmt.Errorf("%w: answer about %d publishers, asked about %d", ErrUnavailable, len(out), n)
+		err = fmt.Errorf("%w: the response has results for %d publishers, want %d", ErrUnavailable, len(out), n)
 	}
 	return out, err
 }

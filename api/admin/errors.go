@@ -29,7 +29,7 @@ var (
 	// ErrDiskFull means that the indexer cannot be unfrozen because its disk usage is above the limit.
 	ErrDiskFull = errors.New("disk is above the limit")
 	// ErrHeld means that the indexer must stay frozen until a hold expires. See Node.Hold.
-	ErrHeld = errors.New("the indexer is held")
+	ErrHeld = errors.New("the indexer is in a maintenance hold")
 	// ErrSyncRunning means that a manual sync of the publisher is running.
 	ErrSyncRunning = errors.New("sync in progress")
 	// ErrBusy means that another operation on the store must finish first.
@@ -48,7 +48,7 @@ var (
 	// ErrUnauthorized means that the token is missing or wrong.
 	ErrUnauthorized = errors.New("token missing or wrong: the server wants the token of its --admin-token-file")
 	// ErrForbidden means that a viewer sent a request that requires an operator.
-	ErrForbidden = errors.New("viewers may look only: this takes an operator's token or certificate")
+	ErrForbidden = errors.New("viewers have read-only access: this request requires an operator's token or certificate")
 )
 
 // kinds maps each sentinel to its wire representation. If an error matches several sentinels, the first one wins.

@@ -157,7 +157,7 @@ func hold(n Node, r *http.Request) error {
 	}
 	reason := r.URL.Query().Get("reason")
 	if len(reason) > maxHoldReason {
-		return fmt.Errorf("%w: a reason of %d bytes, at most %d", ErrBadRequest, len(reason), maxHoldReason)
+		return fmt.Errorf("%w: the reason has %d bytes, want at most %d", ErrBadRequest, len(reason), maxHoldReason)
 	}
 	return n.Hold(r.Context(), time.Duration(seconds*float64(time.Second)), api.PlainText(reason, 0))
 }
@@ -393,13 +393,13 @@ func adAction(r *http.Request, op IngestOperator) error {
 		query := r.URL.Query()
 		publisher, err := userinput.PeerID(query.Get("publisher"))
 		if err != nil {
-			return kindError{ErrBadRequest, "give the publisher of the chain: ?publisher=<peer ID>"}
+			return kindError{ErrBadRequest, "specify the publisher of the chain: ?publisher=<peer ID>"}
 		}
 		reason := query.Get("reason")
 		if reason == "" || len(reason) > maxReason {
-			return kindError{ErrBadRequest, "give a reason of at most 500 bytes: ?reason=<text>"}
+			return kindError{ErrBadRequest, "specify a reason of at most 500 bytes: ?reason=<text>"}
 		}
 		return op.Skip(r.Context(), publisher, ad, reason)
 	}
-	return kindError{ErrNotFound, "an advertisement can be told requeue or skip"}
+	return kindError{ErrNotFound, "unknown action for an advertisement: want requeue or skip"}
 }

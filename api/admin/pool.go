@@ -227,7 +227,7 @@ func parsePoolLines(r io.Reader, required requiredAPIs) ([]PoolLine, error) {
 		}
 		for _, u := range []string{l.Name(), l.Find, l.Ingest, l.Admin} {
 			if first := lineOf[u]; u != "" && first != 0 && first != n+1 {
-				return nil, fmt.Errorf("line %d: %s is used in line %d already: each indexer has URLs of its own", n+1, u, first)
+				return nil, fmt.Errorf("line %d: %s is already used in line %d: each indexer needs its own URLs", n+1, u, first)
 			}
 			lineOf[u] = n + 1
 		}
@@ -264,7 +264,7 @@ func (l *PoolLine) set(key, value string) (err error) {
 	case "token-file":
 		l.TokenFile = value
 	default:
-		err = fmt.Errorf("unknown word: want %s", poolForm)
+		err = fmt.Errorf("unknown field: want %s", poolForm)
 	}
 	return err
 }
@@ -286,7 +286,7 @@ func (l *PoolLine) complete(given map[string]bool, required requiredAPIs) error 
 	}
 	for _, key := range refuse {
 		if given[key] {
-			return fmt.Errorf("%s does not go with the rest of the line: want %s", key, form)
+			return fmt.Errorf("%s conflicts with the rest of the line: want %s", key, form)
 		}
 	}
 	for _, key := range want {
@@ -296,7 +296,7 @@ func (l *PoolLine) complete(given map[string]bool, required requiredAPIs) error 
 	}
 	same := func(a, b uint16) bool { return a != 0 && a == b }
 	if same(l.FindPort, l.IngestPort) || same(l.FindPort, l.AdminPort) || same(l.IngestPort, l.AdminPort) {
-		return errors.New("two ports are the same: each API of an indexer has a port of its own")
+		return errors.New("two ports are the same: each API of an indexer needs its own port")
 	}
 	return nil
 }

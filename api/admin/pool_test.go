@@ -43,14 +43,14 @@ func TestParsePool(t *testing.T) {
 		{"no find", "\ningest=a:1 admin=a:2", nil, "line 2: no find: add find=URL"},
 		{"no ingest", "find=a:1 admin=a:2", nil, "line 1: no ingest: add ingest=URL"},
 		{"no admin", "find=a:1 ingest=a:2", nil, "line 1: no admin: add admin=URL"},
-		{"unknown word", one + " weight=3", nil, "line 1: weight: unknown word: want find=URL"},
+		{"unknown word", one + " weight=3", nil, "line 1: weight: unknown field: want find=URL"},
 		{"unknown flag", one + " stanby", nil, `line 1: "stanby": want find=URL`},
 		{"flag with value", one + " standby=yes", nil, `line 1: "standby=yes": want find=URL`},
 		{"no value", "find= ingest=a:1 admin=a:2", nil, `line 1: "find=": want`},
 		{"twice", one + " find=b:1", nil, "line 1: find is given twice"},
 		{"bad URL", "find=ftp://a ingest=a:1 admin=a:2", nil, "line 1: find: base URL"},
 		{"bad peer", one + " preset=" + p + ",nonsense", nil, `line 1: preset: "nonsense"`},
-		{"URL of another line", one + "\n\nfind=b:1 ingest=b:2 admin=a:3002/", nil, "line 3: http://a:3002 is used in line 1 already"},
+		{"URL of another line", one + "\n\nfind=b:1 ingest=b:2 admin=a:3002/", nil, "line 3: http://a:3002 is already used in line 1"},
 		{"long line", one + "\n" + strings.Repeat("x", maxPoolLine+1), nil, "line 2: longer than"},
 		{"too much", strings.Repeat("#"+strings.Repeat("x", 1000)+"\n", maxPoolBytes/1000), nil, "more than"},
 	}
@@ -91,8 +91,8 @@ func TestParsePoolLines(t *testing.T) {
 
 		{"no admin port", "dns=p find-port=1 ingest-port=2", nil, "line 1: no admin-port: add admin-port=N"},
 		{"no find port", "srv=p ingest-port=2", nil, "line 1: no find-port: add find-port=N"},
-		{"ports with URLs", "find=a:1 ingest=a:2 admin=a:3 find-port=1", nil, "line 1: find-port does not go with"},
-		{"URLs with a name", "dns=p find-port=1 ingest-port=2 admin-port=3 find=a:1", nil, "line 1: find does not go with"},
+		{"ports with URLs", "find=a:1 ingest=a:2 admin=a:3 find-port=1", nil, "line 1: find-port conflicts with"},
+		{"URLs with a name", "dns=p find-port=1 ingest-port=2 admin-port=3 find=a:1", nil, "line 1: find conflicts with"},
 		{"two names", "dns=p srv=q find-port=1 ingest-port=2", nil, "line 1: dns and srv in one line"},
 		{"one port for all", "dns=p find-port=1 ingest-port=1 admin-port=1", nil, "line 1: two ports are the same"},
 		{"port 0", "dns=p find-port=0", nil, "line 1: find-port: \"0\": want a port"},
@@ -100,7 +100,7 @@ func TestParsePoolLines(t *testing.T) {
 		{"address for a name", "dns=10.0.0.1", nil, "line 1: dns: \"10.0.0.1\": want a DNS name"},
 		{"URL for a name", "dns=http://p", nil, "line 1: dns: \"http://p\": want a DNS name"},
 		{"empty label", "dns=a..b", nil, "line 1: dns: \"a..b\""},
-		{"name twice", names.String() + "\n" + names.String(), nil, "line 2: pool.example is used in line 1 already"},
+		{"name twice", names.String() + "\n" + names.String(), nil, "line 2: pool.example is already used in line 1"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -90,7 +90,7 @@ func telemetryOf(r *http.Request, reg Registry) (any, error) {
 
 func (h *handler) reloadConfig(*http.Request) error {
 	if h.cfg.Reload == nil {
-		return kindError{ErrNotSupported, "this indexer cannot read its settings again: restart it"}
+		return kindError{ErrNotSupported, "this indexer cannot reload its settings: restart it"}
 	}
 	return h.cfg.Reload()
 }
@@ -131,7 +131,7 @@ func (h *handler) setLogLevel(r *http.Request) error {
 			return badRequest(err)
 		}
 		if !re.MatchString(Subsystem) {
-			return kindError{ErrBadRequest, fmt.Sprintf("no subsystem is called %s: the only one is %s", expr, Subsystem)}
+			return kindError{ErrBadRequest, fmt.Sprintf("no subsystem matches %s: the only one is %s", expr, Subsystem)}
 		}
 		if err := level.UnmarshalText([]byte(text)); err != nil {
 			return badRequest(fmt.Errorf("%w: use debug, info, warn or error", err))

@@ -183,7 +183,7 @@ func readJSON(r *http.Request, v any) error {
 		return badRequest(err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return badRequest(errors.New("something follows the JSON value"))
+		return badRequest(errors.New("unexpected data after the JSON value"))
 	}
 	return nil
 }

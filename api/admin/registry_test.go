@@ -151,7 +151,7 @@ func TestRegistryOverHTTP(t *testing.T) {
 		{"POST", "/importproviders", `{"indexer":"eDp5"}`, 400, "indexer", ""},
 		{"DELETE", "/removeprovider/" + p + "?block=t", "", 200, "", "block " + p},
 		{"POST", "/reloadconfig", "", 501, "restart it", ""},
-		{"POST", "/config/log/level?find=debug", "", 400, "no subsystem is called find", ""},
+		{"POST", "/config/log/level?find=debug", "", 400, "no subsystem matches find", ""},
 		{"POST", "/config/log/level?(=debug", "", 400, "error parsing regexp", ""},
 		{"POST", "/config/log/level?.*=loud", "", 400, "use debug", ""},
 		{"POST", "/config/log/level?.*=debug", "", 200, "", ""},

@@ -373,7 +373,7 @@ func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]
 
 func checkBatch[T any](list []T) error {
 	if len(list) > MaxBatch {
-		return fmt.Errorf("batch of %d publishers, at most %d", len(list), MaxBatch)
+		return fmt.Errorf("batch of %d publishers, want at most %d", len(list), MaxBatch)
 	}
 	return nil
 }
@@ -381,7 +381,7 @@ func checkBatch[T any](list []T) error {
 func checkTakeOver(t TakeOver) error {
 	for _, o := range t.Offers {
 		if len(o.Applied) > MaxOfferedAds {
-			return fmt.Errorf("%d applied advertisements of %s, at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
+			return fmt.Errorf("%d applied advertisements of %s, want at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
 		}
 	}
 	return checkBatch(t.Offers)

@@ -126,7 +126,7 @@ func merge(ad cid.Cid, answers []Ad, all bool) Ad {
 	if all || best.Indexed || best.State == Pending {
 		return best
 	}
-	return Ad{Ad: ad.String(), State: Unknown, Reason: "an indexer that may know more did not answer"}
+	return Ad{Ad: ad.String(), State: Unknown, Reason: "an indexer that may know more did not respond"}
 }
 
 func better(a, b Ad) bool {

@@ -84,7 +84,7 @@ func TestIndexedAnywhereIsIndexed(t *testing.T) {
 		"the first to have it counts":           {[]Source{shelf{anAd: {State: Indexed, Indexed: true, IndexedTime: late}}, shelf{anAd: indexed}}, indexed},
 		"one still works on it":                 {[]Source{shelf{anAd: refused}, shelf{anAd: waits}}, waits},
 		"refused by all that know it":           {[]Source{shelf{anAd: refused}, shelf{}}, refused},
-		"refused, and one does not answer":      {[]Source{shelf{anAd: refused}, nil}, Ad{State: Unknown, Reason: "an indexer that may know more did not answer"}},
+		"refused, and one does not answer":      {[]Source{shelf{anAd: refused}, nil}, Ad{State: Unknown, Reason: "an indexer that may know more did not respond"}},
 		"skipped while frozen is not refused":   {[]Source{shelf{anAd: refused}, shelf{anAd: frozen}}, frozen},
 		"no indexer has heard of it":            {[]Source{shelf{}, shelf{}}, Ad{State: Unknown}},
 		"another indexer has taken its content": {[]Source{shelf{anAd: {State: Unknown, Verdict: "marked-done"}}, shelf{anAd: indexed}}, indexed},

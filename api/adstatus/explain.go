@@ -49,13 +49,13 @@ var (
 	isIndexed = mood{"ok", "Indexed", http.StatusOK}
 	isFound   = mood{"ok", "Found", http.StatusOK}
 	isWaiting = mood{"calm", "Waiting", http.StatusOK}
-	isSilent  = mood{"bad", "Not reached", http.StatusOK}
+	isSilent  = mood{"bad", "Unreachable", http.StatusOK}
 	isRefused = mood{"bad", "Refused", http.StatusOK}
 	isDenied  = mood{"idle", "Taken down", http.StatusGone}
-	isUnknown = mood{"idle", "Not known", http.StatusNotFound}
-	isOpen    = mood{"warn", "Not decided", http.StatusServiceUnavailable}
-	isFailed  = mood{"warn", "Not decided", http.StatusInternalServerError}
-	isNoKey   = mood{"warn", "Not understood", http.StatusBadRequest}
+	isUnknown = mood{"idle", "Unknown", http.StatusNotFound}
+	isOpen    = mood{"warn", "Inconclusive", http.StatusServiceUnavailable}
+	isFailed  = mood{"warn", "Inconclusive", http.StatusInternalServerError}
+	isNoKey   = mood{"warn", "Invalid query", http.StatusBadRequest}
 )
 
 // Fact is a value with its name.
@@ -81,13 +81,13 @@ func Explain(ctx context.Context, finder find.Finder, source Source, query strin
 	c, _, noCID := find.ParseCID(query[:min(len(query), maxQuery)])
 	switch ad, noAd := ParseAd(query); {
 	case len(query) > maxQuery:
-		r = Report{Title: "This is no peer ID or CID", Problem: "It is too long.", mood: isNoKey}
+		r = Report{Title: "This is not a peer ID or CID", Problem: "It is too long.", mood: isNoKey}
 	case noPeer == nil:
 		r.publisher(ctx, finder, source, id)
 	case noAd == nil && ad.Type() == cid.DagJSON:
 		r.ad(ctx, source, ad)
 	case noCID != nil:
-		r = Report{Title: "This is no peer ID or CID", Problem: noCID.Error() + ".", mood: isNoKey}
+		r = Report{Title: "This is not a peer ID or CID", Problem: noCID.Error() + ".", mood: isNoKey}
 	case c.Type() == cid.DagCBOR && knownAd(ctx, source, c):
 		r.ad(ctx, source, c)
 	default:
@@ -108,7 +108,7 @@ func (r *Report) partial(err error) (missing int, ok bool) {
 	var partial *find.PartialError
 	if errors.As(err, &partial) {
 		r.missing = strings.NewReplacer("http://", "", "https://", "").Replace(strings.Join(partial.Missing, ", "))
-		r.Partial = "An indexer that may know more did not answer: " + api.PlainText(r.missing, maxText) + "."
+		r.Partial = "An indexer that may know more did not respond: " + api.PlainText(r.missing, maxText) + "."
 		return max(len(partial.Missing), 1), true
 	}
 	return 0, err == nil
@@ -118,7 +118,7 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	r.Title = "Advertisement"
 	states, err := source.Ads(ctx, []cid.Cid{ad})
 	if _, ok := r.partial(err); !ok {
-		r.Problem, r.mood = "No answer. Try again later.", isFailed
+		r.Problem, r.mood = "The status could not be read. Try again later.", isFailed
 		return
 	}
 	a := states[0]
@@ -139,16 +139,16 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 		r.is(isRefused, "The pool refused it "+humanize.Time(a.SkippedTime)+": "+api.PlainText(a.SkipReason, maxText)+".")
 		r.say(refusalRemedy(a.SkipReason))
 	case a.Frozen:
-		r.is(isWaiting, "It came while the indexer took no new content. Another indexer of the pool fetches it, or this one does when it has space again.")
+		r.is(isWaiting, "It arrived while the indexer was frozen. Another indexer will fetch it, or this one will when it is unfrozen.")
 	case a.Replicating:
 		r.is(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, or in a minute at the latest.")
 	case a.State == Pending:
-		r.is(isWaiting, "It waits to be indexed.")
+		r.is(isWaiting, "It is waiting to be indexed.")
 		if a.Reason != "" {
-			r.say("The last try failed: " + text.Cause(api.PlainText(a.Reason, maxText)) + ".")
+			r.say("The last attempt failed: " + text.Cause(api.PlainText(a.Reason, maxText)) + ".")
 		}
 		if !a.NextTry.IsZero() {
-			r.say("The next try is " + upcoming(a.NextTry) + ", or when the publisher announces again.")
+			r.say("The next attempt is " + upcoming(a.NextTry) + ", or when the publisher announces again.")
 		}
 	case r.Partial != "":
 		r.is(isOpen, "Try again in a few seconds.")
@@ -211,7 +211,7 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	r.is(mood{j.State.Shade(), j.State.Word(), http.StatusOK}, j.Sentence())
 	if j.Cause != "" && (last == nil || last.Error == "") {
 		r.say("The last error: " + text.Cause(api.PlainText(j.Cause, maxText)) +
-			". The pool tries again by itself, and at once when the publisher announces.")
+			". The pool retries automatically, and immediately when the publisher announces.")
 	}
 }
 
@@ -230,12 +230,12 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	asked.Wait()
 	var denied *find.DeniedError
 	if errors.As(err, &denied) {
-		r.is(isDenied, "A denylist of the pool forbids answers about this provider: "+api.PlainText(denied.Reason, maxText)+".")
+		r.is(isDenied, "This provider is on the pool's denylist: "+api.PlainText(denied.Reason, maxText)+".")
 		return
 	}
 	r.Known = info != nil
 	if _, ok := r.partial(err); !ok && !errors.Is(err, find.ErrNotFound) {
-		r.Partial = "An indexer that may know more did not answer."
+		r.Partial = "An indexer that may know more did not respond."
 	}
 	if info != nil && info.Publisher != nil && info.Publisher.ID != id {
 		raw, unread = source.Publisher(ctx, info.Publisher.ID)
@@ -257,34 +257,34 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	if info != nil {
 		addrs := text.All(info.AddrInfo.Addrs[:min(len(info.AddrInfo.Addrs), maxLines)])
 		if len(addrs) == 0 {
-			addrs = []string{"none: clients cannot fetch, unless they know the peer otherwise"}
+			addrs = []string{"none: clients cannot retrieve content unless they find the peer's address elsewhere"}
 		}
 		r.Lists = append(r.Lists, List{"Addresses that clients get", addrs})
 	}
 	if !r.Known && r.Partial != "" {
 		r.is(isOpen, "Try again in a few seconds.")
 	} else if !r.Known {
-		r.is(isUnknown, "No indexer knows this peer. Announce your publisher to the pool; then ask here again.")
+		r.is(isUnknown, "No indexer knows this peer. Announce your publisher to the pool, then check again.")
 	}
 }
 
 func (s syncs) tell(r *Report) {
 	if last := s.lastRun(); last != nil {
 		if last.Error != "" {
-			r.say("The last visit to the publisher failed: " + text.Cause(api.PlainText(last.Error, maxText)) + ".")
+			r.say("The last sync with the publisher failed: " + text.Cause(api.PlainText(last.Error, maxText)) + ".")
 		}
 		r.tellIndexTimes(s.IndexTimes)
-		r.fact("last visit to the publisher", clock(last.StartTime))
+		r.fact("last sync", clock(last.StartTime))
 	}
 	if !s.NextTry.IsZero() {
-		r.fact("next visit", upcoming(s.NextTry)+", or when the publisher announces")
+		r.fact("next sync", upcoming(s.NextTry)+", or when the publisher announces")
 	}
 	var refused []string
 	for _, ad := range s.Refused {
 		refused = append(refused, ad.Ad+", "+humanize.Time(ad.Time)+": "+api.PlainText(ad.Reason, maxText)+". "+refusalRemedy(ad.Reason))
 	}
 	if len(refused) > 0 {
-		r.Lists = append(r.Lists, List{"Refused lately", refused[:min(len(refused), maxLines)]})
+		r.Lists = append(r.Lists, List{"Recently refused", refused[:min(len(refused), maxLines)]})
 	}
 }
 
@@ -300,11 +300,11 @@ func (r *Report) content(ctx context.Context, finder find.Finder, c cid.Cid) {
 		case errors.As(err, &denied):
 			r.is(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
 		default:
-			r.is(isOpen, "An indexer that may know it did not answer. Try again in a few seconds.")
+			r.is(isOpen, "An indexer that may have it did not respond. Try again in a few seconds.")
 		}
 		return
 	}
-	r.is(isUnknown, "No provider is known. Has its provider published it? An advertisement is indexed soon after its announce. What holds it up is said of the provider: ask with its peer ID.")
+	r.is(isUnknown, "No provider is known. Check that its provider has published it. An advertisement is normally indexed soon after its announce. To see what is delaying it, look up the provider's peer ID.")
 }
 
 // upcoming formats the time of a scheduled event, which may be overdue.

@@ -123,8 +123,8 @@ type attempt struct {
 }
 
 var (
-	isReached  = mood{"ok", "Reached", http.StatusOK}
-	isNotTried = mood{"warn", "Not tried", http.StatusOK}
+	isReached  = mood{"ok", "Reachable", http.StatusOK}
+	isNotTried = mood{"warn", "Not tested", http.StatusOK}
 )
 
 // probe asks an indexer to probe the publisher, and describes the result.
@@ -136,9 +136,9 @@ func (p *page) probe(ctx context.Context, id peer.ID) *attempt {
 	case err != nil:
 		return &attempt{isNotTried, sentence(noneAnswered) + "."}
 	case found.OK:
-		return &attempt{isReached, "An indexer has just tried the publisher, and can fetch its chain."}
+		return &attempt{isReached, "An indexer has just tested the publisher, and can fetch its chain."}
 	}
-	return &attempt{isSilent, "An indexer has just tried the publisher. " + remedy(found.Problem)}
+	return &attempt{isSilent, "An indexer has just tested the publisher. " + remedy(found.Problem)}
 }
 
 // An indexer reports the latency from announce to indexed for the last week, in periods of six hours.

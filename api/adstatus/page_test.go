@@ -94,13 +94,13 @@ func TestAProviderReadsWhatBecameOfIt(t *testing.T) {
 		status      int
 		want        []string
 	}{
-		{"GET", somebody, Probed{}, nil, 200, []string{"The content of 3 advertisements cannot be fetched", "pub.example.com", anAd, "Last visit", "Not fetched", "The last error: fetch entries: 404 Not Found",
+		{"GET", somebody, Probed{}, nil, 200, []string{"The content of 3 advertisements cannot be fetched", "pub.example.com", anAd, "Last sync", "Not fetched", "The last error: fetch entries: 404 Not Found",
 			"420 ms; at most 1.3 s in the last week", "<figcaption>max 1.3 s<", "provider&#39;s own key"}},
 		{"GET", anAd, Probed{}, nil, 200, []string{"It was indexed", "42 ms after its announce"}},
 		{"GET", otherAd, Probed{}, nil, 200, []string{"refused it", "wrong &lt;b&gt;signature"}},
 		{"GET", content, Probed{}, nil, 200, []string{"Clients find it", `href="../?q=` + content}},
 		{"GET", "ipfs:%2F%2F" + content, Probed{}, nil, 200, []string{"Clients find it"}},
-		{"GET", unknown, Probed{}, nil, 404, []string{"No provider is known", "ask with its peer ID"}},
+		{"GET", unknown, Probed{}, nil, 404, []string{"No provider is known", "look up the provider"}},
 		{"GET", "12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X", Probed{}, nil, 404, []string{"No indexer knows this peer"}},
 		{"GET", "nonsense", Probed{}, nil, 400, []string{"nonsense"}},
 		{"GET", strings.Repeat("b", 600), Probed{}, nil, 400, []string{"too long"}},
@@ -109,7 +109,7 @@ func TestAProviderReadsWhatBecameOfIt(t *testing.T) {
 		{"POST", somebody, Probed{Problem: "refused"}, nil, 200, []string{"refuses connections"}},
 		{"POST", somebody, Probed{Problem: "new-kind"}, nil, 200, []string{"new kind"}},
 		{"POST", somebody, Probed{}, ErrTooSoon, 200, []string{"within the last minute"}},
-		{"POST", somebody, Probed{}, errors.New("10.0.0.1 said no"), 200, []string{"No indexer of the pool answered"}},
+		{"POST", somebody, Probed{}, errors.New("10.0.0.1 said no"), 200, []string{"No indexer of the pool responded"}},
 	} {
 		source.found, source.err = tc.found, tc.err
 		w := httptest.NewRecorder()
@@ -181,8 +181,8 @@ func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
 				t.Errorf("%q took %v", query, took)
 			}
 			first := query == ""
-			if !strings.Contains(w.Body.String(), "Last visit") || strings.Contains(w.Body.String(), "Waiting for hung:3000, which") != first || (w.Header().Get("Refresh") != "") != first ||
-				strings.Contains(w.Body.String(), "did not answer: hung:3000.") == first {
+			if !strings.Contains(w.Body.String(), "Last sync") || strings.Contains(w.Body.String(), "Waiting for hung:3000, which") != first || (w.Header().Get("Refresh") != "") != first ||
+				strings.Contains(w.Body.String(), "did not respond: hung:3000.") == first {
 				t.Errorf("%q: %v %s", query, w.Header(), w.Body)
 			}
 		}

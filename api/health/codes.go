@@ -95,7 +95,7 @@ var definitions = []Definition{
 	{NoSpace, Critical, "indexer", "free disk space is below --disk-reserve, so ingestion has stopped",
 		"free space on the store's file system; the indexer resumes automatically"},
 	{StoreFailed, Critical, "indexer", "a write failed; lookups continue, but nothing is stored",
-		"check the disk; the indexer retries every 30 seconds"},
+		"check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds"},
 	{StoreDamaged, Critical, "indexer", "index entries may be missing, so lookups that find nothing fail",
 		"follow the detail, or replace the failing disk and run signpost store reindex and mark-whole"},
 	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",

@@ -163,7 +163,7 @@ func (b *Board) look(now time.Time) {
 			b.cfg.Logger.Log(context.Background(), levels[c.Severity], "condition begins", "code", c.Code, "severity", c.Severity, "detail", detail, "remedy", c.Remedy)
 		case detail == "" && was:
 			delete(b.present, check.Code)
-			b.cfg.Logger.Info("condition is over", "code", check.Code, "elapsed", now.Sub(c.Since).Round(time.Second))
+			b.cfg.Logger.Info("condition ends", "code", check.Code, "elapsed", now.Sub(c.Since).Round(time.Second))
 			continue
 		case detail == "":
 			continue

@@ -265,13 +265,13 @@ func TestEventsAreInPlainWords(t *testing.T) {
 		{Time: now.Add(-time.Minute), Kind: "assign", Publisher: newID(t), Indexer: b, Text: "nobody has it"},
 		{Time: now.Add(-time.Hour), Kind: "member", Indexer: a, Text: "restarted"},
 		{Time: now.Add(-25 * time.Hour), Kind: "member", Indexer: b, Text: "frozen: the disk is full"},
-		{Time: now.Add(-25 * time.Hour), Kind: "operator", Indexer: a, Text: "indexer " + a.String() + " takes content again"},
+		{Time: now.Add(-25 * time.Hour), Kind: "operator", Indexer: a, Text: "indexer " + a.String() + " is unfrozen"},
 		{Time: now.Add(-25 * time.Hour), Kind: "member", Text: "indexer at http://c:3002 joins the pool"},
 	}}
 	body := regexp.MustCompile(`<[^>]*>`).ReplaceAllString(textOf(t, get(t, Operate, p, nil, "part=live")), "")
 	for _, want := range []string{
 		"12:00:00 UTC 2 publishers assigned to b:3002: nobody has it\n", "12:00:00 UTC a:3002 restarted 2 times since 11:00:00 UTC\n",
-		"3 Mar 11:00 UTC b:3002 is frozen: the disk is full\n", "Operator: indexer a:3002 takes content again\n", "indexer at c:3002 joins the pool\n",
+		"3 Mar 11:00 UTC b:3002 is frozen: the disk is full\n", "Operator: indexer a:3002 is unfrozen\n", "indexer at c:3002 joins the pool\n",
 	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)

@@ -72,7 +72,7 @@ var states = map[string]state{
 	"crashing":       {0, "bad", "crashing"},
 	"refusing-token": {0, "bad", "token refused"},
 	"standalone":     {0, "bad", "standalone"},
-	"unknown":        {1, "idle", "not read yet"},
+	"unknown":        {1, "idle", "no response yet"},
 	"frozen":         {2, "calm", "frozen"},
 	"draining":       {3, "calm", "draining"},
 	"resting":        {3, "calm", "resting"},

@@ -42,7 +42,7 @@ func servePool(t *testing.T, answers map[string]string) (url string, asked *[]st
 }
 
 func TestPoolCommandsAskTheAssigner(t *testing.T) {
-	done := `{"Text":"done","Note":"not kept: no --intents file"}`
+	done := `{"Text":"done","Note":"not saved: the assigner has no --intents file"}`
 	answers := make(map[string]string)
 	for _, path := range strings.Fields("members drain freeze unfreeze replication pin policy rebalance tasks advice proposals") {
 		answers["/signpost/v1/pool/"+path] = done
@@ -82,7 +82,7 @@ func TestPoolCommandsAskTheAssigner(t *testing.T) {
 		if got := strings.Join(*asked, "\n"); code != 0 || got != tc.want {
 			t.Errorf("%s: status %d, asked %q, want %q", tc.args, code, got, tc.want)
 		}
-		if errs.String() != "done (not kept: no --intents file)\n" || out.Len() > 0 {
+		if errs.String() != "done (not saved: the assigner has no --intents file)\n" || out.Len() > 0 {
 			t.Errorf("%s: prints %q and %q", tc.args, out.String(), errs.String())
 		}
 	}

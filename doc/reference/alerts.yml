@@ -60,7 +60,7 @@ groups:
           code: store-failed
           doc: doc/reference/health.md#store-failed
           summary: "a write failed; lookups continue, but nothing is stored"
-          remedy: "check the disk; the indexer retries every 30 seconds"
+          remedy: "check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds"
       - alert: SignpostStoreDamaged
         expr: signpost_health_condition{code="store-damaged"} == 1
         for: 1m

@@ -121,10 +121,10 @@ func unavailable(reason, text string) *Error {
 
 // Errors for announces that cannot be accepted now.
 var (
-	ErrNoRoom      = unavailable("no_room", "too many publishers wait for an indexer: announce again later")
-	ErrJournalFull = unavailable("journal_full", "the assigner's journal is full of announces that no indexer has taken: announce again later; its operator should look at the indexers")
-	ErrNotTaken    = unavailable("not_taken", "no indexer has taken the announce yet: announce again later")
-	errPassive     = unavailable("passive", "this assigner stands by for another, which cannot take the announce now: announce again later")
+	ErrNoRoom      = unavailable("no_room", "too many publishers are waiting for an indexer: announce again later")
+	ErrJournalFull = unavailable("journal_full", "the assigner's journal is full of announces that no indexer has accepted: announce again later; the pool's operator should check the indexers")
+	ErrNotTaken    = unavailable("not_taken", "no indexer has accepted the announce yet: announce again later")
+	errPassive     = unavailable("passive", "this assigner is a standby, and the primary cannot accept the announce now: announce again later")
 )
 
 // Run receives announces from gossip, delivers announces to receivers outside the pool, and runs the standby's health
@@ -244,7 +244,7 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 	case errors.Is(err, message.ErrNotAllowed):
 		return true, message.ErrNotAllowed
 	case answered(err):
-		t.log.Debug("the other assigner does not take an announce", "publisher", an.Publisher.ID, "err", err)
+		t.log.Debug("primary assigner refused an announce", "publisher", an.Publisher.ID, "err", err)
 		return true, errPassive
 	}
 	return false, nil

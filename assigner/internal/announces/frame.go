@@ -86,7 +86,7 @@ func readHeader(b []byte) (s salt, err error) {
 		return s, errors.New("journal's header is damaged")
 	}
 	if format := binary.BigEndian.Uint32(b[8:]); format != formatVersion {
-		return s, fmt.Errorf("%w (%d, this version knows %d)", errNewer, format, formatVersion)
+		return s, fmt.Errorf("%w (%d, this version supports %d)", errNewer, format, formatVersion)
 	}
 	copy(s[:], b[12:20])
 	return s, nil
@@ -145,7 +145,7 @@ func encode(an message.Announce, at time.Time) ([]byte, error) {
 		b[16] = flagDirect
 	}
 	if len(b)+len(body) > maxRecordBytes {
-		return nil, fmt.Errorf("announce of %s: %d bytes are too many", an.Head, len(body))
+		return nil, fmt.Errorf("announce of %s is too large: %d bytes", an.Head, len(body))
 	}
 	return append(b, body...), nil
 }
@@ -161,7 +161,7 @@ func number(put []byte, seq uint64, stranger bool) {
 // decode parses the payload of a put record. stranger is true if the publisher was unassigned when it was written.
 func decode(b []byte) (e *entry, stranger bool, err error) {
 	if len(b) < 17 {
-		return nil, false, fmt.Errorf("record of %d bytes", len(b))
+		return nil, false, fmt.Errorf("record of %d bytes is too short", len(b))
 	}
 	m, err := message.DecodeCBOR(b[17:])
 	if err != nil {

@@ -72,7 +72,7 @@ func (t *Table) openJournal() error {
 	var err error
 	if j.lock, err = durable.Lock(filepath.Join(j.Dir, "lock")); err != nil {
 		if errors.Is(err, durable.ErrLocked) {
-			err = errors.New("another assigner uses it: give each a directory of its own")
+			err = errors.New("another assigner is using it: give each assigner its own directory")
 		}
 		return fmt.Errorf("journal %s: %w", j.Dir, err)
 	}
@@ -100,7 +100,7 @@ func (t *Table) load() error {
 		return err
 	}
 	if info.Size() > int64(max(t.journal.Bytes, journalBytes)) {
-		return fmt.Errorf("%s has %d bytes, which no journal has: move it away", path, info.Size())
+		return fmt.Errorf("%s has %d bytes, too many for a journal: move it away", path, info.Size())
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -153,7 +153,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 			"file", t.journal.path(), "damaged", damaged+bad)
 	}
 	if torn > 0 {
-		t.log.Info("torn tail of the journal cut off", "file", t.journal.path(), "bytes", torn)
+		t.log.Info("discarded an incomplete record at the end of the journal", "file", t.journal.path(), "bytes", torn)
 	}
 	for id, e := range t.by {
 		if !t.cfg.Allowed(id) {
@@ -262,11 +262,11 @@ func (t *Table) sync() {
 	if err != nil {
 		m.failures.Inc()
 		if !j.failed {
-			t.log.Error("journal cannot be written: announces are answered when an indexer has them, and otherwise 503; see to the disk",
+			t.log.Error("cannot write the journal, so announces fail with 503 unless an indexer accepts them in time; check the disk",
 				"dir", j.Dir, "err", err)
 		}
 	} else if j.failed {
-		t.log.Info("journal is written again", "dir", j.Dir)
+		t.log.Info("journal is writable again", "dir", j.Dir)
 	}
 	j.failed = err != nil
 	if err == nil && waited {

@@ -343,7 +343,7 @@ func TestJournalRecoversFromADiskThatFails(t *testing.T) {
 		if _, got := openedWith(t, file); !slices.Equal(got, []string{"0@before", "1@during", "2@after"}) {
 			t.Errorf("found %v", got)
 		}
-		if !bytes.Contains(c.log.Bytes(), []byte("written again")) {
+		if !bytes.Contains(c.log.Bytes(), []byte("writable again")) {
 			t.Errorf("log %s", c.log.String())
 		}
 	})

@@ -34,7 +34,7 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 			return
 		}
 	}
-	t.log.Info("indexer is asked to poll its publishers", "indexer", ix.Name(), "publishers", len(owned))
+	t.log.Info("asking an indexer to poll its publishers", "indexer", ix.Name(), "publishers", len(owned))
 	for _, publisher := range owned {
 		t.poll(ix, publisher, nil)
 		if !wait.For(ctx, pollSpread/time.Duration(len(owned))) {
@@ -54,7 +54,7 @@ func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
 			call, cancel := context.WithTimeout(ctx, t.cfg.CallTimeout)
 			_, err := ix.Poll(call, publisher, t.address(publisher))
 			cancel()
-			t.log.Debug("indexer asked to try again what it could not fetch", "publisher", publisher, "indexer", ix.Name(), "err", err)
+			t.log.Debug("asked an indexer to retry a failed fetch", "publisher", publisher, "indexer", ix.Name(), "err", err)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (t *Table) sendPoll(ctx context.Context, ix Indexer, publisher peer.AddrInf
 		result, err = "running", nil
 	case err != nil:
 		result = "failed"
-		t.log.Debug("indexer does not poll a publisher", "publisher", publisher.ID, "indexer", ix.Name(), "err", pool.WithCause(err))
+		t.log.Debug("request to poll a publisher failed", "publisher", publisher.ID, "indexer", ix.Name(), "err", pool.WithCause(err))
 		if refused := (*api.StatusError)(nil); errors.As(err, &refused) && !errors.Is(err, admin.ErrUnavailable) {
 			err = nil // a permanent refusal, for example because it has no address for the publisher
 		}

@@ -48,7 +48,7 @@ func (t *Table) awaitOwner(ctx context.Context, publisher peer.ID) (string, erro
 		case url != "":
 			return "", errors.New("the indexer that has this publisher is down: try again when it is back, or when another indexer has taken over")
 		case !wait.For(ctx, ownerLook):
-			return "", errors.New("no indexer has taken the publisher yet: try again in a minute, or ask the operator of the pool")
+			return "", errors.New("the publisher is not assigned to an indexer yet: try again in a minute, or ask the operator of the pool")
 		}
 	}
 }

@@ -255,14 +255,14 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		log := q.t.log.With("publisher", it.publisher, "to", q.name, "err", err)
 		switch {
 		case responds && q.outside:
-			log.Debug("receiver does not take an announce")
+			log.Debug("receiver refused an announce")
 		case responds && it.logged:
-			log.Debug("indexer does not take an announce")
+			log.Debug("indexer refused an announce")
 		case responds:
 			it.logged = true
-			log.Log(context.Background(), q.refusals.Fail(slog.LevelWarn), "indexer does not take an announce")
+			log.Log(context.Background(), q.refusals.Fail(slog.LevelWarn), "indexer refused an announce")
 		case !q.silent:
-			log.Warn("announces do not reach their receiver")
+			log.Warn("cannot deliver announces: the receiver is not responding")
 		}
 	}
 	q.silent = !responds && (q.silent || !it.poll)

@@ -82,7 +82,7 @@ func (s *Standby) Wait(ctx context.Context) bool {
 // run checks the primary's health until ctx is canceled.
 func (s *Standby) run(ctx context.Context) {
 	log := s.cfg.Logger.With("primary", redacted(s.cfg.Primary))
-	log.Info("assigner stands by: it acts when the other one does not answer")
+	log.Info("assigner is on standby: it takes over if the primary stops responding")
 	for range wait.Ticks(ctx, checkEvery) {
 		one, cancel := context.WithTimeout(ctx, checkEvery)
 		err := s.cfg.Healthy(one, s.cfg.Primary)
@@ -93,10 +93,10 @@ func (s *Standby) run(ctx context.Context) {
 		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) { // a primary stays active while it shuts down
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
-				log.Warn("assigner becomes active: the other one does not answer", "err", pool.Cause(err))
+				log.Warn("assigner becomes active: the primary is not responding", "err", pool.Cause(err))
 			} else {
 				s.cfg.Metrics.passive.Set(1)
-				log.Info("assigner becomes passive: the other one answers again")
+				log.Info("assigner becomes passive: the primary is responding again")
 			}
 		}
 	}
@@ -126,7 +126,7 @@ const Leaving = "assigner shutting down"
 const CutOffHeader = "X-Signpost-Cut-Off"
 
 // ErrCutOff is returned by Healthy for an assigner that responds with CutOffHeader.
-var ErrCutOff = errors.New("it reaches no indexer")
+var ErrCutOff = errors.New("it cannot reach any indexer")
 
 // Healthy returns an error unless the daemon at baseURL reports that it is healthy and not cut off.
 func Healthy(ctx context.Context, hc *http.Client, baseURL string) error {

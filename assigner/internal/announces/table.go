@@ -213,7 +213,7 @@ func (t *Table) keepFor() time.Duration {
 func (t *Table) drop(e *entry) {
 	if e.part != &t.taken {
 		t.cfg.Metrics.expired.Inc()
-		t.log.Debug("announce given up: no owner has taken it", "publisher", e.Publisher.ID, "head", e.Head)
+		t.log.Debug("announce dropped before an owner accepted it", "publisher", e.Publisher.ID, "head", e.Head)
 		t.writeDone(e)
 	}
 	e.part.remove(e)

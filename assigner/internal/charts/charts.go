@@ -51,7 +51,7 @@ func Open(intentsFile string, log *slog.Logger) *Day {
 		d.file = intentsFile + suffix
 		var kept saved
 		if err := durable.ReadJSON(d.file, &kept); err != nil {
-			log.Warn("charts of the pool page begin anew", "file", d.file, "err", err)
+			log.Warn("cannot read the charts of the pool page; starting with empty charts", "file", d.file, "err", err)
 		} else if kept.Every >= sampleEvery && kept.Count <= most && time.Until(kept.Next) <= kept.Every {
 			d.saved = kept
 			d.reach(time.Now())

@@ -67,7 +67,7 @@ func (f *file) write(e Event) error {
 		return err
 	}
 	if len(line) >= maxLine {
-		return fmt.Errorf("event of %d bytes", len(line))
+		return fmt.Errorf("event of %d bytes is too large", len(line))
 	}
 	if info, err := os.Stat(f.path); err == nil && info.Size() > 0 && info.Size()+int64(len(line)) >= f.limit {
 		if err := os.Rename(f.path, f.path+".old"); err != nil {

@@ -200,11 +200,11 @@ const (
 func (in *Requests) Add(l admin.PoolLine) error {
 	for _, old := range in.Added {
 		if old.String() == l.String() || l.Admin != "" && old.Admin == l.Admin || l.Name() != "" && old.Name() == l.Name() {
-			return fmt.Errorf("%w: it was added already, as %s", admin.ErrRefused, old)
+			return fmt.Errorf("%w: the member was already added, as %s", admin.ErrRefused, old)
 		}
 	}
 	if len(in.Added) >= maxAddedLines {
-		return fmt.Errorf("%w: %d members were added already: write them into the pool file", admin.ErrRefused, maxAddedLines)
+		return fmt.Errorf("%w: the limit of %d added members is reached: move them to the pool file", admin.ErrRefused, maxAddedLines)
 	}
 	in.Added = append(slices.Clone(in.Added), l)
 	in.Removed = without(in.Removed, func(r Removal) bool { return l.Admin != "" && r.Admin == l.Admin })
@@ -229,7 +229,7 @@ func (in *Requests) Remove(r Removal, elsewhere bool) error {
 		return nil
 	}
 	if len(in.Removed) >= maxRequests {
-		return fmt.Errorf("%w: %d members are removed already: take them out of the pool file", admin.ErrRefused, maxRequests)
+		return fmt.Errorf("%w: the limit of %d removed members is reached: delete them from the pool file", admin.ErrRefused, maxRequests)
 	}
 	r.Wish = Plain(r.Wish)
 	in.Removed = append(slices.Clone(in.Removed), r)
@@ -248,7 +248,7 @@ func (in *Requests) Drain(d Drain) error {
 // Undrain ends a drain.
 func (in *Requests) Undrain(indexer peer.ID) error {
 	if !drop(&in.Drains, indexer) {
-		return fmt.Errorf("%w: indexer %s is not drained", admin.ErrNotFound, indexer)
+		return fmt.Errorf("%w: no drain was requested for indexer %s", admin.ErrNotFound, indexer)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (in *Requests) Undrain(indexer peer.ID) error {
 func (in *Requests) PauseDrain(indexer peer.ID, paused bool) error {
 	d, ok := in.DrainOf(indexer)
 	if !ok {
-		return fmt.Errorf("%w: indexer %s is not drained", admin.ErrNotFound, indexer)
+		return fmt.Errorf("%w: no drain was requested for indexer %s", admin.ErrNotFound, indexer)
 	}
 	d.Paused = paused
 	return put(&in.Drains, d)
@@ -284,7 +284,7 @@ func (in *Requests) SetCopies(publisher peer.ID, copies int) error {
 		drop(&in.Copies, publisher)
 		return nil
 	case copies < 0 || copies > MaxCopies:
-		return fmt.Errorf("%w: %d copies: want 1 to %d, or 0 for the pool's setting", admin.ErrBadRequest, copies, MaxCopies)
+		return fmt.Errorf("%w: %d replicas: want 1 to %d, or 0 for the pool's default", admin.ErrBadRequest, copies, MaxCopies)
 	}
 	return put(&in.Copies, Copies{publisher, copies})
 }
@@ -309,7 +309,7 @@ func (in *Requests) SetName(n Name) error {
 		drop(&in.Names, n.Publisher)
 		return nil
 	case len(n.Name) > maxName:
-		return fmt.Errorf("%w: a name of %d bytes, at most %d", admin.ErrBadRequest, len(n.Name), maxName)
+		return fmt.Errorf("%w: the name has %d bytes, want at most %d", admin.ErrBadRequest, len(n.Name), maxName)
 	}
 	return put(&in.Names, n)
 }
@@ -339,9 +339,9 @@ func (in *Requests) Propose(p Proposal) (Proposal, error) {
 	}
 	switch {
 	case len(p.Ask) > maxAsk:
-		return p, fmt.Errorf("%w: the request is too long to wait for a second operator", admin.ErrBadRequest)
+		return p, fmt.Errorf("%w: the request is too large to store for a second operator", admin.ErrBadRequest)
 	case len(in.Proposals) >= maxProposals:
-		return p, fmt.Errorf("%w: %d requests wait for a second operator already", admin.ErrRefused, maxProposals)
+		return p, fmt.Errorf("%w: %d requests are already waiting for a second operator: confirm or withdraw some first", admin.ErrRefused, maxProposals)
 	}
 	p.Text, p.Wish = PlainText(p.Text), Plain(p.Wish)
 	in.Proposals = append(slices.Clone(in.Proposals), p)
@@ -352,14 +352,14 @@ func (in *Requests) Propose(p Proposal) (Proposal, error) {
 func (in *Requests) TakeProposal(id string) (Proposal, error) {
 	n := slices.IndexFunc(in.Proposals, func(p Proposal) bool { return p.ID == id })
 	if n < 0 {
-		return Proposal{}, fmt.Errorf("%w: no request %.100q waits for a second operator; signpost pool list shows those that do", admin.ErrNotFound, id)
+		return Proposal{}, fmt.Errorf("%w: no request %.100q is waiting for a second operator; signpost pool list shows the pending requests", admin.ErrNotFound, id)
 	}
 	p := in.Proposals[n]
 	in.Proposals = slices.Delete(slices.Clone(in.Proposals), n, n+1)
 	return p, nil
 }
 
-var errFull = fmt.Errorf("%w: there are %d such requests already, which is all there is room for", admin.ErrRefused, maxRequests)
+var errFull = fmt.Errorf("%w: the limit of %d intents of this kind is reached: remove some first", admin.ErrRefused, maxRequests)
 
 // put replaces *list with a copy that contains t, overwriting any element with the same peer ID.
 func put[T about](list *[]T, t T) error {

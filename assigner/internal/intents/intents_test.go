@@ -281,17 +281,17 @@ func TestHostileIntentsFilesAreRefused(t *testing.T) {
 	id := announcetest.Publisher(1).String()
 	head := version + "\n"
 	for name, test := range map[string]struct{ text, err string }{
-		"empty":              {"", "it is empty"},
+		"empty":              {"", "the file is empty"},
 		"other version":      {"# signpost intents 2\n", "line 1:"},
 		"half a line":        {head + "drain 12D3Koo", "line 2: drain:"},
-		"unknown word":       {head + "\n# c\nexplode " + id, "line 4: explode: unknown word"},
+		"unknown word":       {head + "\n# c\nexplode " + id, "line 4: explode: unknown keyword"},
 		"unknown key":        {head + "drain " + id + " until=x", `line 2: drain: unknown word "until"`},
 		"bad time":           {head + "drain " + id + " since=yesterday", "line 2: drain:"},
 		"open quote":         {head + "drain " + id + ` reason="x y`, "line 2: drain:"},
 		"copies":             {head + "replication " + id + " 0", "line 2: replication:"},
 		"pin to nobody":      {head + "pin " + id, "line 2: pin:"},
 		"bad pool line":      {head + "add find=a:1", "line 2: add: no ingest"},
-		"late policy":        {head + "except " + id + "\npolicy deny", "line 3: policy: it has to come before"},
+		"late policy":        {head + "except " + id + "\npolicy deny", "line 3: policy: the policy must precede"},
 		"long line":          {head + strings.Repeat("x", MaxLine+1), "line 2: longer than"},
 		"binary":             {"\xff\x01\x00", "line 1:"},
 		"UTF-16":             {"\xff\xfe#\x00 \x00", "save it as UTF-8"},

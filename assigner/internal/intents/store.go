@@ -69,7 +69,7 @@ func OpenConfig(cfg Config) (*Store, error) {
 	f, err := os.Open(cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Dir(cfg.File)); err != nil {
-			return nil, fmt.Errorf("intents file: %w; make the directory first", err)
+			return nil, fmt.Errorf("intents file: %w; create the directory first", err)
 		}
 		return s, nil
 	}
@@ -247,7 +247,7 @@ func (s *Store) commit(entries poolstate.Set, in *Requests) error {
 		next.requests = *in
 	}
 	if err := s.write(next); err != nil {
-		return fmt.Errorf("%w: the request cannot be kept, and is not in force: intents file: %w", admin.ErrUnavailable, err)
+		return fmt.Errorf("%w: the request was not applied, because it cannot be saved: intents file: %w", admin.ErrUnavailable, err)
 	}
 	s.now.Store(next)
 	if in != nil {

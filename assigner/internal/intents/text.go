@@ -95,7 +95,7 @@ func parse(r io.Reader) (in Requests, err error) {
 		}
 	}
 	if number == 0 {
-		return in, fmt.Errorf("it is empty: want at least the line %q", version)
+		return in, fmt.Errorf("the file is empty: want at least the line %q", version)
 	}
 	return in, nil
 }
@@ -143,14 +143,14 @@ func (in *Requests) read(word, rest string) error {
 	case "policy", "rebalance":
 		return in.readSwitch(word + " " + strings.ToLower(rest))
 	}
-	return errors.New("unknown word: want add, remove, drain, replication, pin, name, policy, except, rebalance, exempt or proposal")
+	return errors.New("unknown keyword: want add, remove, drain, replication, pin, name, policy, except, rebalance, exempt or proposal")
 }
 
 func (in *Requests) readSwitch(line string) error {
 	switch line {
 	case "policy allow", "policy deny":
 		if len(in.Policy.Except) > 0 {
-			return errors.New("it has to come before its exceptions")
+			return errors.New("the policy must precede its except lines")
 		}
 		in.Policy.Deny = line == "policy deny"
 	case "rebalance on", "rebalance off":
@@ -240,7 +240,7 @@ func read[T any, P request[T]](rest string, change func(T) error) error {
 		}
 		n := slices.IndexFunc(fields, func(f field) bool { return f.key == key })
 		if n < 0 {
-			return fmt.Errorf("unknown word %q", cmp.Or(key, word))
+			return fmt.Errorf("unknown field %q", cmp.Or(key, word))
 		}
 		if err := set(fields[n].value, text); err != nil {
 			return err
@@ -249,7 +249,7 @@ func read[T any, P request[T]](rest string, change func(T) error) error {
 		rest = strings.TrimSpace(tail)
 	}
 	if slices.ContainsFunc(fields, func(f field) bool { return f.key == "" }) {
-		return errors.New("the line is too short")
+		return errors.New("a required field is missing")
 	}
 	return change(t)
 }

@@ -153,7 +153,7 @@ func (o *Operators) askExplain(hr *http.Request) (any, error) {
 	}
 	x := o.Explain(id)
 	if len(x.Places) == 0 && x.Waiting == "" && len(x.Steps) == 0 {
-		return nil, fmt.Errorf("%w: no indexer has publisher %s, and no announce of it has come", admin.ErrNotFound, id)
+		return nil, fmt.Errorf("%w: no indexer has publisher %s, and no announce from it has arrived", admin.ErrNotFound, id)
 	}
 	return x, nil
 }
@@ -199,7 +199,7 @@ func (o *Operators) Look(id peer.ID) Explanation {
 			Height: r.Height, Pending: r.Pending, Filling: r.Filling, Load: r.MultihashesPerSecond, NeverFetched: r.NeverFetched, LastError: r.LastError,
 		})
 		if r.NeverFetched {
-			x.Waiting = "its head could not be fetched yet: " + r.LastError
+			x.Waiting = "the publisher's head has not been fetched yet: " + r.LastError
 		}
 	}
 	slices.SortFunc(x.Places, func(a, b Place) int { return cmp.Compare(a.Indexer, b.Indexer) })
@@ -216,13 +216,13 @@ func (o *Operators) clean(r *request) (Done, error) {
 	steps := plan.Surplus(o.Pool.Peek(time.Now()))
 	if !dry {
 		o.Pool.Clean()
-		return Done{Text: fmt.Sprintf("%d parts of chains are freed that others hold too", len(steps))}, nil
+		return Done{Text: fmt.Sprintf("releasing %s", text.Count(len(steps), "surplus replica"))}, nil
 	}
 	var names []string
 	for _, s := range steps {
 		names = append(names, fmt.Sprintf("%s on %s", s.Publisher, s.Indexer))
 	}
-	said := fmt.Sprintf("%d parts of chains would be freed: %s", len(steps), text.Some(names, maxNamed, ", "))
+	said := fmt.Sprintf("would release %s: %s", text.Count(len(steps), "surplus replica"), text.Some(names, maxNamed, ", "))
 	return Done{DryRun: true, Text: strings.TrimSuffix(said, ": ")}, nil
 }
 

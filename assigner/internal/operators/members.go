@@ -51,7 +51,7 @@ func (o *Operators) wantMembers(r *request, f func(*intents.Requests) error) err
 // be read, the roster retries every two seconds.
 func (o *Operators) inForce() error {
 	if err := o.Roster.Update(); err != nil {
-		return fmt.Errorf("%w: the request is kept, and not in force yet: %w", admin.ErrUnavailable, err)
+		return fmt.Errorf("%w: the request is stored, but has not taken effect yet: %w", admin.ErrUnavailable, err)
 	}
 	return nil
 }
@@ -64,10 +64,10 @@ func (o *Operators) addable(l admin.PoolLine) error {
 			return fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 		}
 		if m, ok := o.Pool.Find(l.Admin, ""); ok {
-			return fmt.Errorf("%w: the indexer at %s is in the pool already", admin.ErrRefused, m.Admin)
+			return fmt.Errorf("%w: the indexer at %s is already in the pool", admin.ErrRefused, m.Admin)
 		}
 	} else if slices.ContainsFunc(o.Roster.Lines(), func(f admin.PoolLine) bool { return f.Name() == l.Name() }) {
-		return fmt.Errorf("%w: %s is in the pool file already", admin.ErrRefused, l.Name())
+		return fmt.Errorf("%w: %s is already in the pool file", admin.ErrRefused, l.Name())
 	}
 	if l.TokenFile == "" {
 		return nil
@@ -75,7 +75,7 @@ func (o *Operators) addable(l admin.PoolLine) error {
 	poolFile, err := filepath.Abs(o.PoolFile)
 	beside := err == nil && o.PoolFile != "" && filepath.IsAbs(l.TokenFile) && filepath.Dir(l.TokenFile) == filepath.Dir(poolFile)
 	if !beside && !slices.ContainsFunc(o.Roster.Lines(), func(f admin.PoolLine) bool { return f.TokenFile == l.TokenFile }) {
-		return fmt.Errorf("%w: token-file %s: give the whole path of a file that lies beside the pool file or is named in it", admin.ErrNotAllowed, l.TokenFile)
+		return fmt.Errorf("%w: token-file %s: use the absolute path of a file that is in the pool file's directory or is named in the pool file", admin.ErrNotAllowed, l.TokenFile)
 	}
 	if o.ReadToken == nil {
 		return fmt.Errorf("%w: token files are not configured", admin.ErrBadRequest)
@@ -103,16 +103,16 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	missed := o.Pool.Missed(m.ID(), time.Now())
 	switch {
 	case m.LostDisk:
-		done.Note = fmt.Sprintf("the pool gives up what only it had of %s", text.Count(missed, "publisher"))
+		done.Note = fmt.Sprintf("the pool abandons the content of %s that only this indexer had", text.Count(missed, "publisher"))
 	case missed > 0:
 		done.Note = missedNote(missed)
 	case m.Publishers() > 0:
-		done.Note = fmt.Sprintf("other indexers follow its %s", text.Count(m.Publishers(), "publisher"))
+		done.Note = fmt.Sprintf("other indexers take over its %s", text.Count(m.Publishers(), "publisher"))
 	}
 	if dry {
 		// Scripts repeat a dry run until the drain is complete. The Helm chart does so before it stops the pod.
 		if m.Up && m.Publishers() > 0 && o.Requests.Current().Drained(m.ID()) {
-			return done, fmt.Errorf("%w: indexer %s is drained, and still has a part in %s", admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
+			return done, fmt.Errorf("%w: indexer %s is still draining: it owns or holds %s", admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
 		}
 		return done, nil
 	}
@@ -131,8 +131,8 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 
 // missedNote explains what happens to publishers that have content only on removed indexers.
 func missedNote(publishers int) string {
-	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers fetch it now; until they have it, "+
-		"signpost pool list shows the removed indexer as lost, and lookups that find nothing are 503; to give that content up, remove the indexer again",
+	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it; until they have it, "+
+		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503; to abandon that content, remove the indexer again",
 		text.Count(publishers, "publisher"))
 }
 
@@ -183,11 +183,11 @@ func (o *Operators) Removable(m pool.Seen) error {
 		}
 		return nil
 	}
-	first := "drain it first (signpost pool drain), and remove it when it holds none"
+	first := "drain it first (signpost pool drain), and remove it when it is drained"
 	if !m.Up {
-		first = "it cannot be read, so they go to others at " + pool.Clock(m.LostAt) + ": remove it after that, or start it again to keep them there"
+		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) + ": remove it after that, or restart it to keep them there"
 	}
-	return fmt.Errorf("%w: without indexer %s there are fewer copies than wished of %s (%s): %s",
+	return fmt.Errorf("%w: removing indexer %s would leave too few replicas of %s (%s): %s",
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxNamed, ", "), first)
 }
 
@@ -208,10 +208,10 @@ func standaloneRemovable(m pool.Seen) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%w: indexer %s runs standalone, and its store cannot be checked for content (%s): "+
-			"try again, or stop it to give its content up", admin.ErrRefused, m.Name(), pool.Cause(err))
+			"try again, or stop it to abandon its content", admin.ErrRefused, m.Name(), pool.Cause(err))
 	}
 	return fmt.Errorf("%w: indexer %s runs standalone and has content that would disappear from lookups: "+
-		"restart it with --assigned-only and drain it, or stop it to give that content up", admin.ErrRefused, m.Name())
+		"restart it with --assigned-only and drain it, or stop it to abandon that content", admin.ErrRefused, m.Name())
 }
 
 // callMember returns an action that makes one call to an indexer. done describes the indexer's state after the call.
@@ -245,7 +245,7 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 		err = o.inForce()
 	}
 	if err != nil {
-		o.Logger.Warn("members of a pool map are not in force yet", "err", err)
+		o.Logger.Warn("cannot add the members from a pool map yet", "err", err)
 	}
 	for _, mm := range m.Members {
 		_, member := o.Pool.Find(mm.Admin, mm.ID)
@@ -253,7 +253,7 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 			continue
 		}
 		o.Events.Add(events.Event{Kind: pool.EventMember, Indexer: mm.ID, Text: fmt.Sprintf(
-			"an indexer with %s is in the pool map and not in the pool: if it still runs, add it with signpost pool add find=%s ingest=URL admin=%s",
+			"an indexer with %s is in the pool map but not in the pool: if it is still running, add it with signpost pool add find=%s ingest=URL admin=%s",
 			text.Count(len(mm.Publishers), "publisher"), mm.Find, mm.Admin)})
 	}
 	o.mapMerged = true

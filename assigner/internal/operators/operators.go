@@ -145,7 +145,7 @@ type Done struct {
 const catchUpTimeout = 2 * time.Second
 
 // NotKept is the note for a change that is stored neither in a file nor at an indexer.
-const NotKept = "not kept: no --intents file"
+const NotKept = "not saved: the assigner has no --intents file"
 
 // methods maps the HTTP methods of a path to their handlers.
 type methods map[string]func(*http.Request) (any, error)
@@ -162,7 +162,7 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(DrainPath, o.answer(methods{http.MethodPut: o.setting(drain), http.MethodDelete: o.setting(undrain)}))
 	mux.HandleFunc(ProposalsPath, o.answer(methods{http.MethodPut: o.action(o.confirm), http.MethodDelete: o.action(o.withdraw)}))
 	mux.HandleFunc(FreezePath, o.answer(methods{http.MethodPut: o.action(o.callMember("is frozen", pool.Client.Freeze))}))
-	mux.HandleFunc(UnfreezePath, o.answer(methods{http.MethodPut: o.action(o.callMember("takes content again", pool.Client.Unfreeze))}))
+	mux.HandleFunc(UnfreezePath, o.answer(methods{http.MethodPut: o.action(o.callMember("is unfrozen", pool.Client.Unfreeze))}))
 	mux.HandleFunc(CleanPath, o.answer(methods{http.MethodPut: o.action(o.clean)}))
 	mux.HandleFunc(ReplicationPath, o.answer(methods{http.MethodPut: o.setting(replication)}))
 	mux.HandleFunc(PinPath, o.answer(methods{http.MethodPut: o.setting(pin)}))
@@ -189,7 +189,7 @@ func (o *Operators) answer(by methods) http.HandlerFunc {
 			return
 		}
 		if !admin.WriteError(w, err) && r.Context().Err() == nil {
-			o.Logger.Error("operator's request failed", "method", r.Method, "path", r.URL.Path, "err", err)
+			o.Logger.Error("operator request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 		}
 	}
 }
@@ -333,12 +333,12 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 // anyMember returns the member with the given peer ID or admin URL. If there is none, it sets r.err.
 func (r *request) anyMember(indexer string) pool.Seen {
 	if indexer == "" {
-		r.bad("no indexer: give its peer ID or admin URL")
+		r.bad("missing indexer: specify its peer ID or admin URL")
 	}
 	id, _ := intents.DecodePeer(indexer) // empty for a URL
 	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
 	if !ok {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: give the peer ID or admin URL of one that signpost pool list shows", admin.ErrNotFound, indexer))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list", admin.ErrNotFound, indexer))
 	}
 	return m
 }
@@ -347,7 +347,7 @@ func (r *request) anyMember(indexer string) pool.Seen {
 func (r *request) member(indexer string) pool.Seen {
 	m := r.anyMember(indexer)
 	if m.ID() == "" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s was never read, and who it is is not known: try again when it is up", admin.ErrUnavailable, m.Admin))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s has never responded, so its peer ID is unknown: try again when it is up", admin.ErrUnavailable, m.Admin))
 	}
 	return m
 }

@@ -19,7 +19,7 @@ import (
 const ProposalAge = 24 * time.Hour
 
 // errSecond is returned by a command that needs a second operator's approval.
-var errSecond = errors.New("this takes a second operator")
+var errSecond = errors.New("this command requires a second operator")
 
 // together returns errSecond if r has to wait for a second operator.
 func (o *Operators) together(r *request) error {
@@ -32,7 +32,7 @@ func (o *Operators) together(r *request) error {
 // propose stores r as a proposal for another operator to confirm. text describes the command.
 func (o *Operators) propose(r *request, text string) (Done, error) {
 	if admin.NameOf(r.Request) == "" {
-		return Done{}, fmt.Errorf("%w: this takes two operators with names, and yours is not known: show the token of an operator that the assigner's --admin-token-file names", admin.ErrRefused)
+		return Done{}, fmt.Errorf("%w: this command requires two named operators, and your token has no name: use the token of a named operator in the assigner's --admin-token-file", admin.ErrRefused)
 	}
 	q := r.URL.Query()
 	for _, key := range []string{"by", "reason", "dry-run"} {
@@ -49,7 +49,7 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	return Done{Text: "waits for a second operator; confirm with signpost pool confirm " + p.ID, Note: p.Text, Proposal: p.ID}, nil
+	return Done{Text: "waiting for a second operator; confirm with signpost pool confirm " + p.ID, Note: p.Text, Proposal: p.ID}, nil
 }
 
 // confirm executes another operator's proposal. With override and a reason, operators can confirm their own.
@@ -93,13 +93,13 @@ func (o *Operators) takeProposal(r *request, refused func(intents.Proposal) erro
 func confirmable(p intents.Proposal, name string, override bool, reason string) error {
 	switch {
 	case time.Since(p.Since) >= ProposalAge:
-		return fmt.Errorf("%w: %s asked for this more than a day ago: ask again", admin.ErrNotFound, p.By)
+		return fmt.Errorf("%w: the request from %s expired after a day: repeat the command", admin.ErrNotFound, p.By)
 	case name == "":
-		return fmt.Errorf("%w: your name is not known: show the token of an operator that the assigner's --admin-token-file names", admin.ErrRefused)
+		return fmt.Errorf("%w: your token has no name: use the token of a named operator in the assigner's --admin-token-file", admin.ErrRefused)
 	case override && strings.TrimSpace(reason) == "":
-		return fmt.Errorf("%w: to do without a second operator, say why", admin.ErrBadRequest)
+		return fmt.Errorf("%w: overriding the second approval requires a reason", admin.ErrBadRequest)
 	case !override && intents.PlainText(name) == p.By:
-		return fmt.Errorf("%w: you asked for this yourself: another operator has to confirm it, or in an emergency override with a reason", admin.ErrRefused)
+		return fmt.Errorf("%w: you cannot confirm your own request: ask another operator, or in an emergency override with a reason", admin.ErrRefused)
 	}
 	return nil
 }
@@ -123,13 +123,13 @@ func (o *Operators) doProposal(r *request, p intents.Proposal, why intents.Wish)
 	case http.MethodPost + " " + TasksPath:
 		return o.beginTask(r)
 	}
-	return Done{}, fmt.Errorf("%w: this version knows no request %.100q", admin.ErrBadRequest, p.Ask)
+	return Done{}, fmt.Errorf("%w: this version does not support the request %.100q", admin.ErrBadRequest, p.Ask)
 }
 
 // withdraw deletes a proposal.
 func (o *Operators) withdraw(r *request) (Done, error) {
 	p, err := o.takeProposal(r, func(intents.Proposal) error { return nil })
-	return Done{Text: "withdrawn, and not done: " + p.Text}, err
+	return Done{Text: "request withdrawn: " + p.Text}, err
 }
 
 // ExpireProposals deletes the proposals that are older than ProposalAge.
@@ -145,7 +145,7 @@ func (o *Operators) ExpireProposals(now time.Time) {
 	})
 	for _, p := range waiting {
 		if err == nil && old(p) { // after an error, the next call retries
-			o.Events.Add(events.Event{Kind: EventOperator, Text: "not done, as no second operator has confirmed it within a day: " + p.Text + " (" + p.By + ")"})
+			o.Events.Add(events.Event{Kind: EventOperator, Text: "request expired, because no second operator confirmed it within a day: " + p.Text + " (" + p.By + ")"})
 		}
 	}
 }

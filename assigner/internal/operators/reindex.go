@@ -42,22 +42,22 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 			silent = o.began
 		}
 		if !silent.IsZero() && min(now.Sub(silent), now.Sub(s.Since)) > t.Reindex.BackWithin {
-			return to(StepFailed, "it has not answered for %v", t.Reindex.BackWithin)
+			return to(StepFailed, "the indexer has not responded for %v", t.Reindex.BackWithin)
 		}
-		return to(s.State, "it does not answer")
+		return to(s.State, "the indexer is not responding")
 	}
 	switch left := m.Facts.Node.Reindexing; {
 	case m.Facts.Frozen && asked:
-		return to(StepPending, "it was frozen before it was done: it is asked again when it takes content")
+		return to(StepPending, "the indexer froze before it finished; the re-index restarts when it is unfrozen")
 	case m.Facts.Frozen:
-		return to(StepPending, "it is frozen: nothing that was lost would come back")
+		return to(StepPending, "the indexer is frozen and cannot restore lost postings; unfreeze it")
 	case left == nil:
-		return to(StepFailed, "it does not tell how far it is: it is no indexer of ours, or an older one")
+		return to(StepFailed, "the indexer does not report re-index progress: it is not a Signpost indexer, or its version is too old")
 	case !asked:
 		s.Lost = m.Facts.Node.LostShare
 		return askReindex(ctx, m, s, t.Reindex.BackWithin, now)
 	case *left > m.Facts.Node.ReindexPassedOver:
-		return to(StepRunning, "%s yet to be applied again", text.Count(*left, "publisher"))
+		return to(StepRunning, "%s left to reprocess", text.Count(*left, "publisher"))
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.CallTimeout)
 	defer cancel()
@@ -72,11 +72,11 @@ func askReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Durati
 	switch {
 	case err == nil:
 		s.PassedOver = done.PassedOver
-		return s.to(StepRunning, now, "it applies its ads again")
+		return s.to(StepRunning, now, "the indexer is reprocessing its ads")
 	case errors.Is(err, admin.ErrUnavailable) && now.Sub(s.Since) <= within:
-		return s.to(StepPending, now, "%s", intents.PlainText("it could not be asked: "+pool.Cause(err)))
+		return s.to(StepPending, now, "%s", intents.PlainText("cannot start the re-index: "+pool.Cause(err)))
 	}
-	return s.to(StepFailed, now, "%s", intents.PlainText("it was asked, and refused: "+pool.Cause(err)))
+	return s.to(StepFailed, now, "%s", intents.PlainText("the indexer refused the re-index: "+pool.Cause(err)))
 }
 
 // endReindex finishes a step if a fresh status confirms that the indexer is done. The pool's facts are not sufficient,
@@ -89,15 +89,15 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 	s.PassedOver = max(s.PassedOver, node.ReindexPassedOver)
 	over := ""
 	if s.PassedOver > 0 {
-		over = fmt.Sprintf("passed over: %s; what was lost of these has not come back", text.Count(s.PassedOver, "publisher"))
+		over = fmt.Sprintf("skipped %s, whose lost postings were not restored", text.Count(s.PassedOver, "publisher"))
 	}
 	switch {
 	case node.LostShare > s.Lost:
-		return s.to(StepFailed, now, "more was lost meanwhile: look at its disk, and have it repaired before another try")
+		return s.to(StepFailed, now, "the indexer lost more postings during the re-index: check its disk and repair the store before you retry")
 	case !set.MarkWhole:
 		return s.to(StepDone, now, "%s", over)
 	case over != "":
-		return s.to(StepFailed, now, "%s, so it is not marked as whole; signpost store mark-whole --force at that indexer does it anyway", over)
+		return s.to(StepFailed, now, "%s, so the index is not marked as complete; to mark it anyway, run signpost store mark-whole --force at that indexer", over)
 	}
 	// Use force, because any syncs that are still running are unrelated to the lost postings.
 	if err := m.Client.MarkWhole(ctx, true); err != nil {
@@ -105,7 +105,7 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		if errors.Is(err, admin.ErrUnavailable) {
 			state = s.State
 		}
-		return s.to(state, now, "%s", intents.PlainText("it could not be marked as whole: "+pool.Cause(err)))
+		return s.to(state, now, "%s", intents.PlainText("cannot mark the index as complete: "+pool.Cause(err)))
 	}
-	return s.to(StepDone, now, "marked as whole")
+	return s.to(StepDone, now, "marked as complete")
 }

@@ -53,9 +53,9 @@ func drain(r *request) setting {
 	s := setting{second: true, change: func(in *intents.Requests) error {
 		return in.Drain(intents.Drain{Indexer: m.ID(), Wish: r.why()})
 	}}
-	s.said = fmt.Sprintf("indexer %s has no publishers, and gets none", m.Name())
+	s.said = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
 	if m.Publishers() > 0 {
-		s.said = fmt.Sprintf("indexer %s gives its %s to others%s; it is drained when signpost pool list says so", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.whereTo(m.ID()))
+		s.said = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.whereTo(m.ID()))
 	}
 	return s
 }
@@ -80,7 +80,7 @@ func (o *Operators) whereTo(id peer.ID) string {
 		if n := to[ix.ID]; n > 0 {
 			room := ""
 			if ix.Room >= 0 {
-				room = fmt.Sprintf(" (then %s from full)", humanize.IBytes(uint64(max(ix.Room-int64(n)*each, 0))))
+				room = fmt.Sprintf(" (leaving %s until full)", humanize.IBytes(uint64(max(ix.Room-int64(n)*each, 0))))
 			}
 			said = append(said, fmt.Sprintf("%d to %s%s", n, ix.ID, room))
 		}
@@ -97,7 +97,7 @@ func undrain(r *request) setting {
 		r.o.Pool.Asked(id, "", r.why())
 	}
 	return setting{
-		said:   fmt.Sprintf("indexer %s takes publishers again; what it gave away stays where it is", id),
+		said:   fmt.Sprintf("indexer %s accepts publishers again; those that have already moved do not return", id),
 		change: func(in *intents.Requests) error { return in.Undrain(id) },
 	}
 }
@@ -105,7 +105,7 @@ func undrain(r *request) setting {
 func exempt(r *request) setting {
 	m := r.indexer()
 	return setting{
-		said: fmt.Sprintf("indexer %s is never said to be one that the pool could do without", m.Name()),
+		said: fmt.Sprintf("indexer %s will not be suggested for removal", m.Name()),
 		change: func(in *intents.Requests) error {
 			return in.AddExemption(intents.Exemption{Indexer: m.ID(), Wish: r.why()})
 		},
@@ -115,7 +115,7 @@ func exempt(r *request) setting {
 func unexempt(r *request) setting {
 	m := r.indexer()
 	return setting{
-		said:   fmt.Sprintf("indexer %s may be said to be one that the pool could do without", m.Name()),
+		said:   fmt.Sprintf("indexer %s may be suggested for removal", m.Name()),
 		change: func(in *intents.Requests) error { return in.DropExemption(m.ID()) },
 	}
 }
@@ -127,11 +127,11 @@ func replication(r *request) setting {
 		r.bad("copies=%q: want a number", r.value("copies"))
 	}
 	s := setting{
-		said:   fmt.Sprintf("publisher %s is to have %d copies", publisher, n),
+		said:   fmt.Sprintf("publisher %s is set to %s", publisher, text.Count(n, "replica")),
 		change: func(in *intents.Requests) error { return in.SetCopies(publisher, n) },
 	}
 	if n == 0 {
-		s.said = fmt.Sprintf("publisher %s is to have as many copies as the pool's setting says, %d", publisher, r.o.Replication)
+		s.said = fmt.Sprintf("publisher %s uses the pool's default of %s", publisher, text.Count(r.o.Replication, "replica"))
 	}
 	return s
 }
@@ -144,11 +144,11 @@ func pin(r *request) setting {
 		return move(r, publisher, from, to)
 	}
 	s := setting{
-		said:   fmt.Sprintf("publisher %s goes to %s and to no other indexer", publisher, intents.PeerList(to)),
+		said:   fmt.Sprintf("publisher %s is pinned to %s", publisher, intents.PeerList(to)),
 		change: func(in *intents.Requests) error { return in.Pin(publisher, to) },
 	}
 	if len(to) == 0 {
-		s.said = fmt.Sprintf("publisher %s goes wherever there is room", publisher)
+		s.said = fmt.Sprintf("publisher %s is unpinned, and can be assigned to any indexer", publisher)
 	} else {
 		r.event.Indexer = to[0]
 	}
@@ -158,7 +158,7 @@ func pin(r *request) setting {
 func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 	m := r.member(from)
 	if len(to) != 1 || to[0] == m.ID() {
-		r.bad("a move has one indexer to go to, another one than it comes from")
+		r.bad("a move requires exactly one target indexer, which must differ from the source")
 		return setting{}
 	}
 	r.event.Indexer, r.event.From = to[0], m.ID()
@@ -169,7 +169,7 @@ func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 		}
 	}
 	return setting{
-		said: fmt.Sprintf("publisher %s moves from %s to %s, and stays bound to it", publisher, m.ID(), to[0]),
+		said: fmt.Sprintf("publisher %s moves from %s to %s, and is pinned there", publisher, m.ID(), to[0]),
 		change: func(in *intents.Requests) error {
 			at := slices.Clone(in.PinnedTo(publisher))
 			if at == nil {
@@ -191,7 +191,7 @@ const AllPublishers = "all"
 func name(r *request) setting {
 	publisher := r.publisher()
 	is := intents.Name{Publisher: publisher, Name: r.value("name")}
-	s := setting{said: fmt.Sprintf("publisher %s has got its name, %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
+	s := setting{said: fmt.Sprintf("publisher %s is now named %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
 	if is.Name == "" {
 		s.said = fmt.Sprintf("publisher %s has no name", publisher)
 	}
@@ -203,7 +203,7 @@ func policy(r *request) setting {
 	if (allow == "") == (deny == "") {
 		r.bad("want allow or deny with a publisher's peer ID, or %q", AllPublishers)
 	}
-	word := "are taken"
+	word := "are accepted"
 	if deny != "" {
 		word = "are refused"
 	}
@@ -216,19 +216,19 @@ func policy(r *request) setting {
 	id := r.peer("", allow+deny)
 	r.event.Publisher = id
 	return setting{
-		second: true, said: fmt.Sprintf("announces of publisher %s %s", id, word),
+		second: true, said: fmt.Sprintf("announces from publisher %s %s", id, word),
 		change: func(in *intents.Requests) error { return in.SetAllowed(id, deny == "") },
 	}
 }
 
 func rebalance(r *request) setting {
 	on := r.yes("on", false)
-	s := setting{said: "publishers are no longer moved to even out load", change: func(in *intents.Requests) error {
+	s := setting{said: "rebalancing is off: publishers are no longer moved to balance load", change: func(in *intents.Requests) error {
 		in.NoRebalance = !on
 		return nil
 	}}
 	if on {
-		s.said = "publishers are moved to even out load"
+		s.said = "rebalancing is on: publishers are moved to balance load"
 	}
 	return s
 }

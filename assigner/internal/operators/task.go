@@ -125,9 +125,9 @@ func (t Task) settled(now time.Time) Task {
 func (t Task) check() error {
 	switch {
 	case t.Kind != TaskUpgrade && t.Kind != TaskReindex:
-		return fmt.Errorf("%.100q is of a kind that this version does not know: %.100q", t.ID, t.Kind)
+		return fmt.Errorf("task %.100q has a kind that this version does not support: %.100q", t.ID, t.Kind)
 	case t.Kind == TaskUpgrade && t.Settings == nil, t.Kind == TaskReindex && t.Reindex == nil:
-		return fmt.Errorf("%.100q has no settings", t.ID)
+		return fmt.Errorf("task %.100q has no settings", t.ID)
 	}
 	return nil
 }

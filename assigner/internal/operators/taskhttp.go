@@ -74,7 +74,7 @@ func (r *request) time(key string, or time.Duration) time.Duration {
 	text := cmp.Or(r.value(key), or.String())
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d > maxTimes {
-		r.bad("%s=%q: want a time from 1s to %v", key, text, maxTimes)
+		r.bad("%s=%q: want a duration from 1s to %v", key, text, maxTimes)
 	}
 	return d
 }
@@ -100,11 +100,11 @@ func (o *Operators) changeTask(r *request) (Done, error) {
 func pauseDrain(r *request, indexer, do string) setting {
 	id := r.peer("", indexer)
 	if do != "pause" && do != "resume" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can be paused and resumed; signpost pool undrain ends it", admin.ErrRefused))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can only be paused or resumed; to cancel it, run signpost pool undrain", admin.ErrRefused))
 	}
 	r.event.Indexer = id
 	return setting{
-		said:   fmt.Sprintf("the drain of indexer %s: %s", id, do),
+		said:   fmt.Sprintf("the drain of indexer %s is %sd", id, do),
 		change: func(in *intents.Requests) error { return in.PauseDrain(id, do == "pause") },
 	}
 }

@@ -29,8 +29,8 @@ type work struct {
 }
 
 var works = map[TaskKind]work{
-	TaskUpgrade: {(*Operators).upgrade, "restarted", "no other indexer goes out of service", "the others are not restarted"},
-	TaskReindex: {(*Operators).reindex, "re-indexed", "no other indexer is asked to apply its ads again", "what an indexer was asked for it finishes by itself"},
+	TaskUpgrade: {(*Operators).upgrade, "restarted", "no further indexer will be restarted", "the remaining indexers will not be restarted"},
+	TaskReindex: {(*Operators).reindex, "re-indexed", "no further indexer will start to re-index", "an indexer that has started to re-index will still finish"},
 }
 
 // Run advances tasks and expires proposals until ctx is canceled.
@@ -71,7 +71,7 @@ func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 	}
 	level := o.taskFailures.Level(err, slog.LevelError)
 	if err != nil {
-		o.Logger.Log(ctx, level, "task cannot go on", "task", t.ID, "err", err)
+		o.Logger.Log(ctx, level, "cannot save the progress of a task", "task", t.ID, "err", err)
 		return
 	}
 	if s.State != was.State {
@@ -101,7 +101,7 @@ func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 			continue
 		}
 		if m.ID() == "" {
-			return t, fmt.Errorf("%w: the indexer at %s was never read: try again when it is up, or name the others", admin.ErrUnavailable, m.Admin)
+			return t, fmt.Errorf("%w: the indexer at %s has never responded: try again when it is up, or list the other indexers explicitly", admin.ErrUnavailable, m.Admin)
 		}
 		t.Steps = append(t.Steps, TaskStep{Indexer: m.ID(), Find: m.Find, Ingest: m.Ingest, Admin: m.Admin, State: StepPending})
 	}
@@ -110,7 +110,7 @@ func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 		t.State, t.Wish = TaskRunning, intents.Plain(t.Wish)
 		return t, nil
 	case len(only) == 0 && t.Kind == TaskReindex:
-		return t, fmt.Errorf("%w: no indexer says that it has lost postings: name those that are to apply all ads again", admin.ErrBadRequest)
+		return t, fmt.Errorf("%w: no indexer reports lost postings: list the indexers to re-index explicitly", admin.ErrBadRequest)
 	}
 	return t, fmt.Errorf("%w: there is no such indexer", admin.ErrBadRequest)
 }
@@ -137,7 +137,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error)
 			from, to := TaskRunning, TaskPaused
 			said = t.ID + " is paused: " + works[t.Kind].paused
 			if c.Do == "resume" {
-				from, to, said = to, from, t.ID+" goes on"
+				from, to, said = to, from, t.ID+" is resumed"
 			}
 			if t.State != from {
 				return t, fmt.Errorf("%w: %s is %s", admin.ErrRefused, t.ID, t.State)
@@ -156,7 +156,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error)
 		s := t.Steps[n]
 		switch c.Do {
 		case "retry":
-			said = fmt.Sprintf("%s: indexer %s is tried again", t.ID, s.Indexer)
+			said = fmt.Sprintf("%s: retrying indexer %s", t.ID, s.Indexer)
 			s, err = o.retry(s, now)
 		case "skip":
 			said = fmt.Sprintf("%s: indexer %s is skipped", t.ID, s.Indexer)
@@ -175,7 +175,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error)
 // retry resumes a failed step. An indexer that has already been restarted is not restarted again.
 func (o *Operators) retry(s TaskStep, now time.Time) (TaskStep, error) {
 	if s.State != StepFailed {
-		return s, fmt.Errorf("%w: the step of %s has not failed, it is %s", admin.ErrRefused, s.Indexer, s.State)
+		return s, fmt.Errorf("%w: only a failed step can be retried, and the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
 	}
 	if m, _ := o.Pool.Find("", s.Indexer); s.restarted(m) {
 		return s.to(StepThawing, now, ""), nil
@@ -188,7 +188,7 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	reason = strings.TrimSpace(intents.PlainText(reason))
 	switch {
 	case reason == "":
-		return s, fmt.Errorf("%w: say why the step is skipped", admin.ErrBadRequest)
+		return s, fmt.Errorf("%w: skipping a step requires a reason", admin.ErrBadRequest)
 	case s.over():
 		return s, fmt.Errorf("%w: the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
 	case s.State == StepAway || s.State == StepThawing:
@@ -222,7 +222,7 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 		m := members[at]
 		s, owned := &t.Steps[0], m.Facts.Owned()
 		s.Admin = m.Admin
-		s.Text = fmt.Sprintf("it still owns %s and holds something of %d", text.Count(owned, "publisher"), m.Publishers()-owned)
+		s.Text = fmt.Sprintf("the indexer still owns %s and holds content of %d more", text.Count(owned, "publisher"), m.Publishers()-owned)
 		if m.Up && m.Publishers() == 0 {
 			t.State, s.State = TaskDone, StepDone
 		}
@@ -263,16 +263,16 @@ func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 	if publishers == 0 {
 		return t, false
 	}
-	words := fmt.Sprintf("older ads of %s are fetched", text.Count(publishers, "publisher"))
+	words := fmt.Sprintf("fetching older ads of %s", text.Count(publishers, "publisher"))
 	if at := slices.IndexFunc(n.Facts.Node.Copies, func(c admin.Copy) bool { return c.To == n.Facts.ID }); at >= 0 {
 		c := n.Facts.Node.Copies[at]
-		words += fmt.Sprintf("; what %s has is copied, %.0f %% are here", c.From, 100*c.Done)
+		words += fmt.Sprintf("; copying from %s, %.0f %% done", c.From, 100*c.Done)
 		if c.SecondsLeft > 0 {
 			words += fmt.Sprintf(", about %s left", (time.Duration(c.SecondsLeft) * time.Second).Round(time.Second))
 		}
 	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && done < all && rate > 0 { // backfill totals include newer content
 		left := time.Duration(min(float64(all-done)/rate, 1e9) * float64(time.Second))
-		words += fmt.Sprintf(", %d %% are here, about %s left", done*100/all, left.Round(time.Second))
+		words += fmt.Sprintf(", %d %% done, about %s left", done*100/all, left.Round(time.Second))
 	}
 	return Task{ID: string(TaskFill) + "-" + n.Facts.ID.String(), Kind: TaskFill, State: TaskRunning,
 		Steps: []TaskStep{{Indexer: n.Facts.ID, Admin: n.Admin, State: StepRunning, Since: since, Text: words}}}, true

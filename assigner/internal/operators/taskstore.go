@@ -53,7 +53,7 @@ func (s *taskStore) open(store *intents.Store, file string) error {
 		err = errors.Join(err, t.check())
 	}
 	if err != nil {
-		return fmt.Errorf("tasks file %s: %w; move the file away: then running tasks are forgotten", file, err)
+		return fmt.Errorf("tasks file %s: %w; move the file away to start without its tasks", file, err)
 	}
 	if len(old.Tasks) > 0 && len(s.Requested()) == 0 {
 		if err := s.change(func([]Task) ([]Task, error) { return old.Tasks, nil }); err != nil {
@@ -147,7 +147,7 @@ func firstUnfinished(tasks []Task) (Task, bool) {
 func (s *taskStore) Begin(t Task) (Task, error) {
 	err := s.change(func(tasks []Task) ([]Task, error) {
 		if a, ok := firstUnfinished(tasks); ok {
-			return nil, fmt.Errorf("%w: %s is %s: go on with it, or end it (signpost pool tasks end %s)",
+			return nil, fmt.Errorf("%w: %s is %s: finish it first, or end it (signpost pool tasks end %s)",
 				admin.ErrRefused, a.ID, a.State, a.ID)
 		}
 		last := 0

@@ -69,17 +69,17 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 		return o.thaw(ctx, set, s, m, now)
 	case s.State == StepAway:
 		if now.Sub(s.Since) > set.BackWithin {
-			return to(StepFailed, "it has not come back as another process within %v", set.BackWithin)
+			return to(StepFailed, "the indexer did not come back from a restart within %v", set.BackWithin)
 		}
-		return to(StepAway, "it is being restarted")
+		return to(StepAway, "the indexer is restarting")
 	case m.Facts == nil || m.Hinted:
-		return to(s.State, "it has not been read yet")
+		return to(s.State, "the indexer has not been polled yet")
 	case !m.Up && s.State == StepReady:
-		return to(StepAway, "it is down")
+		return to(StepAway, "the indexer is down")
 	case t.State != TaskRunning:
 		return to(StepPending, "")
 	}
-	waits := "it does not answer"
+	waits := "the indexer is not responding"
 	if m.Up {
 		waits = o.blocked(m, set, now)
 	}
@@ -87,11 +87,11 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 	case waits != "":
 		return to(StepPending, "%s", waits)
 	case s.State == StepReady && set.Exec && now.Sub(s.Since) > set.BackWithin:
-		return to(StepFailed, "it was not restarted within %v", set.BackWithin)
+		return to(StepFailed, "the indexer was not restarted within %v", set.BackWithin)
 	case s.State != StepReady:
 		s.Started = m.Facts.Node.Started
 	}
-	return to(StepReady, "it may be restarted now")
+	return to(StepReady, "the indexer may be restarted now")
 }
 
 // restarted reports whether m is up and has been restarted since the step became ready.
@@ -101,7 +101,7 @@ func (s TaskStep) restarted(m pool.Seen) bool {
 
 // thaw advances the step of a restarted indexer. The step is done when the indexer's /health reports that it is ready.
 func (o *Operators) thaw(ctx context.Context, set UpgradeSettings, s TaskStep, m pool.Seen, now time.Time) TaskStep {
-	waits, limit := "it does not answer", set.BackWithin+set.DownFor
+	waits, limit := "the indexer is not responding", set.BackWithin+set.DownFor
 	if m.Up {
 		ctx, cancel := context.WithTimeout(ctx, o.CallTimeout)
 		defer cancel()
@@ -109,7 +109,7 @@ func (o *Operators) thaw(ctx context.Context, set UpgradeSettings, s TaskStep, m
 		if err == nil {
 			return s.to(StepDone, now, "")
 		}
-		waits = intents.PlainText("it is not as before: " + pool.Cause(err))
+		waits = intents.PlainText("the indexer is not ready yet: " + pool.Cause(err))
 	}
 	if now.Sub(s.Since) > limit {
 		return s.to(StepFailed, now, "after %v: %s", limit, waits)
@@ -124,11 +124,11 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 	others := slices.DeleteFunc(members, func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
 	switch {
 	case m.Facts.Plain || m.Facts.Node.Started.IsZero():
-		return "it is no indexer that says goodbye"
+		return "the indexer does not support planned restarts: it is not a Signpost indexer, or its version is too old"
 	case err != nil:
 		return err.Error()
 	case len(others)+1 > most:
-		return fmt.Sprintf("%d others are out of service, such as %s, and %d may be at once", len(others), others[0].Name(), most)
+		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time", text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
 	}
 	v := o.Pool.Peek(now)
 	for _, ix := range v.Indexers {
@@ -142,7 +142,7 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 	if len(publishers) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s with fewer than %d whole copies on other indexers that answer, such as %s",
+	return fmt.Sprintf("%s with fewer than %d complete replicas on other responding indexers, such as %s",
 		text.Count(len(publishers), "publisher"), set.MinCopies, strings.ReplaceAll(intents.PeerList(publishers[:min(len(publishers), 3)]), ",", ", "))
 }
 
@@ -157,7 +157,7 @@ const (
 func (t Task) command(s TaskStep, result, text string, now time.Time) (TaskStep, error) {
 	switch {
 	case t.Kind != TaskUpgrade || s.over() || s.State == StepPending:
-		return s, fmt.Errorf("%w: indexer %s must not be restarted now: it is %s", admin.ErrRefused, s.Indexer, s.State)
+		return s, fmt.Errorf("%w: indexer %s must not be restarted now: its step is %s", admin.ErrRefused, s.Indexer, s.State)
 	case result == CommandFailed:
 		return s.to(StepFailed, now, "%s", intents.PlainText("the command failed: "+text)), nil
 	case result == CommandBegun || result == CommandLost:

@@ -11,7 +11,7 @@ import (
 
 var (
 	notFindable = prometheus.NewDesc("signpost_assigner_publishers_not_findable",
-		"Publishers of which clients do not find all content yet. The pool page names them and says why.",
+		"Publishers whose content is not completely findable yet. The pool page lists them with the cause.",
 		nil, nil)
 	fewReplicas = prometheus.NewDesc("signpost_assigner_publishers_under_replicated",
 		"Publishers whose new or older content has fewer replicas than configured. Above 0: restart, unfreeze or add indexers.",
@@ -22,7 +22,7 @@ var (
 		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; absent while none grows.",
 		nil, nil)
 	slowest = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds",
-		"Seconds from announce to found of the slowest publisher, or so far if it still waits; by publisher, and by its name or else its peer ID.",
+		"Seconds from announce to indexed for the slowest publisher, or its wait so far. The label name is its display name or its peer ID.",
 		[]string{"publisher", "name"}, nil)
 )
 

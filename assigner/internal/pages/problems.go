@@ -88,7 +88,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
 			said.Moves = k.LostAt
 		}
 		if k.Bound {
-			said.Text, said.Moves = said.Text+"; "+pool.BoundStay+"; any others move from "+pool.Clock(k.LostAt)+" on", time.Time{}
+			said.Text, said.Moves = said.Text+"; "+pool.BoundStay+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
 		}
 		switch {
 		case k.State == pool.StateRefusing:

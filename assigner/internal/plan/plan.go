@@ -204,7 +204,7 @@ const (
 	ReasonBalance Reason = "load is uneven"
 	ReasonSurplus Reason = "it has more owners than wished"
 	ReasonHole    Reason = "older ads are on too few indexers"
-	ReasonLeft    Reason = "the drained indexer has content that the publisher no longer serves"
+	ReasonLeft    Reason = "the draining indexer has content that the publisher no longer serves"
 	ReasonStale   Reason = "nothing ever came of it"
 	ReasonClean   Reason = "other indexers hold as many copies as wished"
 )

@@ -24,15 +24,15 @@ type shortage struct {
 }
 
 const (
-	WaitsUnread  Reason = "indexers of the pool have not been read yet"
-	WaitsSource  Reason = "the indexer to go on from cannot be reached"
-	waitsBusy    Reason = "a step is under way"
-	WaitsTarget  Reason = "no indexer can take it"
-	WaitsOwner   Reason = "one of too many owners cannot be reached"
-	waitsDenied  Reason = "policy does not allow it"
+	WaitsUnread  Reason = "some indexers have not responded yet"
+	WaitsSource  Reason = "the previous owner is unreachable"
+	waitsBusy    Reason = "a step is in progress"
+	WaitsTarget  Reason = "no indexer can accept the publisher"
+	WaitsOwner   Reason = "the publisher has too many owners, and one of them is unreachable"
+	waitsDenied  Reason = "the policy denies the publisher"
 	waitsFilling Reason = "older ads are being fetched"
-	waitsWhole   Reason = "other indexers do not have yet all that the drained one has"
-	waitsProof   Reason = "there are too many publishers of whom nothing ever came"
+	waitsWhole   Reason = "other indexers do not have all content of the draining indexer yet"
+	waitsProof   Reason = "too many assigned publishers have never served an advertisement"
 )
 
 // shortages returns the publishers that need a step or are waiting for one, sorted by ID. They can be determined

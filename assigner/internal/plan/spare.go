@@ -50,7 +50,7 @@ func Advise(v View) Advice {
 			room -= float64(ix.Stored) // its content must move to the others
 		case !ix.takes() || ix.Standby || ix.Plain || ix.Room < 0:
 		case !ix.Watched:
-			return Advice{Why: fmt.Sprintf("the growth of indexer %s is not known: it takes a day to see", ix.ID)}
+			return Advice{Why: fmt.Sprintf("the growth rate of indexer %s is unknown until it has been observed for a day", ix.ID)}
 		default:
 			able = append(able, ix)
 			room += float64(ix.Room)
@@ -67,9 +67,9 @@ func Advise(v View) Advice {
 	case v.Unread > 0:
 		return Advice{Why: string(WaitsUnread)}
 	case others <= copies:
-		return Advice{Why: fmt.Sprintf("%d indexers take publishers, and %d copies are wished: one less, and there would be none to spare if another one fails", len(able), copies)}
+		return Advice{Why: fmt.Sprintf("the pool has %s for %s: with one indexer fewer, it would have no spare if another one fails", text.Count(len(able), "active indexer"), text.Count(copies, "replica"))}
 	case load/float64(others) > max(most, anyTakes):
-		return Advice{Why: fmt.Sprintf("the others would have to take %.0f multihashes a second each, more than any does now", load/float64(others))}
+		return Advice{Why: fmt.Sprintf("each remaining indexer would have to ingest %.0f multihashes per second, more than any does now", load/float64(others))}
 	}
 	slices.SortStableFunc(able, func(a, b *Indexer) int { return cmp.Or(cmp.Compare(a.Stored, b.Stored), cmp.Compare(a.ID, b.ID)) })
 	longest := -1.0
@@ -84,9 +84,9 @@ func Advise(v View) Advice {
 		longest = max(longest, days)
 	}
 	if longest < 0 {
-		return Advice{Why: "all indexers that take publishers are exempt, or have publishers reserved for them"}
+		return Advice{Why: "every active indexer is exempt or has pinned publishers"}
 	}
-	return Advice{Why: fmt.Sprintf("without any of them, the disks of the others would be full in %.0f days", longest)}
+	return Advice{Why: fmt.Sprintf("with one indexer fewer, the remaining disks would be full in %.0f days", longest)}
 }
 
 // load returns the total ingest rate of the publishers that ix owns, in multihashes per second.

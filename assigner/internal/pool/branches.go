@@ -32,7 +32,7 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 	}
 	var err error
 	if f.known, err = f.known.Ask(ctx, w, questions); err != nil {
-		p.cfg.Logger.Debug("not read whether an indexer has what others have", "indexer", f.ID, "err", err)
+		p.cfg.Logger.Debug("cannot check whether an indexer is on the same branch as the others", "indexer", f.ID, "err", err)
 	}
 }
 

@@ -58,7 +58,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 			return nil
 		})
 	}
-	return nil, fmt.Errorf("%s is no step", c.Kind)
+	return nil, fmt.Errorf("unknown kind of step: %s", c.Kind)
 }
 
 // handOff closes the publishers at the source, if the source supports that, and tells the target to take them over.
@@ -68,7 +68,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	}
 	offers, err := c.From.Close(ctx, ids)
 	if err != nil {
-		return nil, &sourceError{fmt.Errorf("%w: so indexer %s did not stop", WithCause(err), c.Handoff.FrozenID)}
+		return nil, &sourceError{fmt.Errorf("%w: so the previous owner, %s, did not close the publisher", WithCause(err), c.Handoff.FrozenID)}
 	}
 	out := offered(ids, offers)
 	var good []admin.Offer
@@ -121,7 +121,7 @@ func outcomesOf(ids []peer.ID, done []admin.Outcome) []error {
 	out := make([]error, len(ids))
 	for n, id := range ids {
 		if text, ok := by[id]; !ok {
-			out[n] = outcomeError("the indexer said nothing about it")
+			out[n] = outcomeError("the indexer's response omits the publisher")
 		} else if text != "" {
 			out[n] = outcomeError(text)
 		}

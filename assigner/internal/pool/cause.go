@@ -44,7 +44,7 @@ func Cause(err error) string {
 	case errors.As(err, &known):
 		return err.Error()
 	case errors.Is(err, admin.ErrNotAssigner):
-		return "it was started without --assigned-only: start it with --assigned-only"
+		return "it was started without --assigned-only: restart it with --assigned-only"
 	case errors.Is(err, admin.ErrUnauthorized), errors.Is(err, admin.ErrForbidden):
 		return whyRefused(err)
 	case errors.As(err, &status):
@@ -54,7 +54,7 @@ func Cause(err error) string {
 		}
 		return status.Body + " (" + from + ")"
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
-		return "no answer in time"
+		return "request timed out"
 	case errors.As(err, &errno):
 		return errno.Error()
 	case errors.As(err, &request):
@@ -68,11 +68,11 @@ func whyRefused(err error) string {
 	var status *api.StatusError
 	switch {
 	case errors.Is(err, admin.ErrForbidden):
-		return "it lets our token only look: its line in the pool needs a token-file with the token of an operator"
+		return "the assigner's token has only viewer rights: set token-file in the indexer's pool line to a file with an operator's token"
 	case !errors.As(err, &status), strings.Contains(status.Body, admin.ErrUnauthorized.Error()):
-		return "it refuses our token: its line in the pool needs a token-file with the token of the indexer's --admin-token-file"
+		return "it rejects the assigner's token: set token-file in its pool line to a file with the token from the indexer's --admin-token-file"
 	case strings.Contains(status.Body, "answers only to localhost"):
-		return "it answers only to localhost: start it with --admin-token-file and add a token-file to its line in the pool, or name it there as 127.0.0.1 if it is on this machine"
+		return "it accepts only requests for localhost: start it with --admin-token-file and add token-file to its pool line, or use 127.0.0.1 in that line if it is on this machine"
 	}
-	return fmt.Sprintf("a proxy or firewall before it answers %d %s: let the assigner through to %s", status.Status, http.StatusText(status.Status), status.URL)
+	return fmt.Sprintf("a proxy or firewall in front of it responds with %d %s: allow the assigner to access %s", status.Status, http.StatusText(status.Status), status.URL)
 }

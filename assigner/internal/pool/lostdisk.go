@@ -38,7 +38,7 @@ const (
 	lostCosts    = 100
 )
 
-var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to give that content up, remove it")
+var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to abandon that content, remove it")
 
 func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
 
@@ -63,7 +63,7 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	}
 	if kept > p.mostLost {
 		p.forgot = true
-		p.cfg.Logger.Error("an indexer that is gone is forgotten, as there are too many; lookups that find nothing are 503 until the assigner restarts",
+		p.cfg.Logger.Error("too many lost indexers to track another one; lookups that find nothing return 503 until the assigner restarts",
 			"indexer", f.ID, "publishers", len(f.Roles))
 		return
 	}
@@ -159,7 +159,7 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	if i < 0 {
 		return false
 	}
-	p.note(events.Event{Kind: EventMember, Indexer: id, State: StateRemoved, Admin: p.members[i].Admin, Text: "no longer missed: " + why})
+	p.note(events.Event{Kind: EventMember, Indexer: id, State: StateRemoved, Admin: p.members[i].Admin, Text: "lost indexer dropped: " + why})
 	p.members = slices.Delete(slices.Clone(p.members), i, i+1)
 	p.changes++
 	wait.Wake(p.changed)
@@ -173,7 +173,7 @@ func (p *Pool) DropReplaced(now time.Time) {
 		if m.LostDisk && p.givenUp(m.ID()) {
 			p.DropLost(m.ID(), "an operator removed it")
 		} else if m.LostDisk && len(missed(members, m.Facts, true)) == 0 {
-			p.DropLost(m.Facts.ID, "others have what it had")
+			p.DropLost(m.Facts.ID, "other indexers have its content")
 		}
 	}
 }

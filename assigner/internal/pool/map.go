@@ -49,7 +49,7 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts,
 		}
 		p.takeMap(n, &m, rewritten, time.Now())
 	} else {
-		p.cfg.Logger.Debug("pool map not read", "url", n.url, "err", err)
+		p.cfg.Logger.Debug("cannot read the pool map", "url", n.url, "err", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,7 +173,7 @@ func (p *Pool) useHint(n *Member) {
 			continue
 		}
 		n.facts, n.hinted, n.moved = FactsOf(m), true, ""
-		p.cfg.Logger.Info("indexer was not read yet; what it had is known from a pool map",
+		p.cfg.Logger.Info("indexer has not responded yet; using its roles from a pool map",
 			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.hint.Time)
 	}
 }

@@ -70,7 +70,7 @@ func encodeMap(m admin.PoolMap) *encodedMap {
 // sendable returns an error if indexers would refuse the map.
 func (e *encodedMap) sendable() error {
 	if e.err == nil && len(e.json) >= admin.MaxPoolMapBytes {
-		return fmt.Errorf("it takes %d MiB, above the indexer's limit of %d MiB", len(e.json)>>20, admin.MaxPoolMapBytes>>20)
+		return fmt.Errorf("its size is %d MiB, above the indexer's limit of %d MiB", len(e.json)>>20, admin.MaxPoolMapBytes>>20)
 	}
 	return e.err
 }
@@ -91,7 +91,7 @@ func formsOf(m admin.PoolMap, targets []mapTarget) []*encodedMap {
 	m.Packed = compress(plain.json)
 	packed := encodeMap(m)
 	if len(plain.json) > maxUnpackedMap {
-		packed.err = fmt.Errorf("it takes %d MiB, above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
+		packed.err = fmt.Errorf("its size is %d MiB, above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
 	}
 	keepers := 0
 	for i, t := range targets {

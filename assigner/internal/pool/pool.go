@@ -235,7 +235,7 @@ func (p *Pool) starting() []*Member {
 func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
 	for id, n := range d.Stuck {
 		if p.last.Stuck[id] == 0 {
-			p.note(events.Event{Kind: EventStuck, Indexer: id, Text: fmt.Sprintf("the drain cannot end: no other indexer can take %s", text.Count(n, "publisher"))})
+			p.note(events.Event{Kind: EventStuck, Indexer: id, Text: fmt.Sprintf("the drain cannot finish: no other indexer can accept %s", text.Count(n, "publisher"))})
 		}
 	}
 	p.last = d
@@ -288,7 +288,7 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 	}
 	wasUp := n.up()
 	if err == nil && n.outage != "" {
-		n.outage, n.news = "", append(n.news, fmt.Sprintf("%s answers again, after %v", n.Admin, now.Sub(n.failing).Round(time.Second)))
+		n.outage, n.news = "", append(n.news, fmt.Sprintf("%s is responding again after %v", n.Admin, now.Sub(n.failing).Round(time.Second)))
 	}
 	if err == nil && n.facts != nil && !n.hinted && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
 		p.noteRestart(n, now)
@@ -376,7 +376,7 @@ func (p *Pool) noteOutage(n *Member, now time.Time) {
 func (p *Pool) noteRestart(n *Member, now time.Time) {
 	n.news = append(n.news, "restarted")
 	if n.crashes.Restarted(now) {
-		n.news = append(n.news, n.crashes.Text()+": it gets nothing to do until it has run for as long, and its publishers go to others at "+Clock(n.lostAt(now, p.cfg.Grace)))
+		n.news = append(n.news, n.crashes.Text()+": it gets no steps until it has stayed up for that long, and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
 	}
 }
 
@@ -430,7 +430,7 @@ func (p *Pool) byID(id peer.ID) *Member {
 // ingested from the start.
 func (p *Pool) noteSpentHandoff(s plan.Step) {
 	p.cfg.Metrics.spentHandoffs.Inc()
-	p.cfg.Logger.Warn("handoff had nothing to continue, publisher will be assigned anew",
+	p.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",
 		"publisher", s.Publisher, "indexer", s.Indexer, "frozen", s.From)
 	if from := p.byID(s.From); from != nil {
 		from.spent[s.Publisher] = struct{}{}
@@ -445,7 +445,7 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 			continue
 		}
 		if other.up() {
-			return fmt.Errorf("indexer %s is in the pool already, at %s: %w", f.ID, other.Admin, errDuplicate)
+			return fmt.Errorf("indexer %s is already in the pool, at %s: %w", f.ID, other.Admin, errDuplicate)
 		}
 		if !other.hinted {
 			p.keepForgotten(other, other.facts, f, now)

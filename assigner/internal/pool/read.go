@@ -50,7 +50,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	f.ID, f.Frozen, f.Usage, f.Node = node.ID, node.Frozen, node.Usage, node
 	f.HeldUntil = holdEnds(node, old, began)
 	if err := f.ID.Validate(); err != nil {
-		return nil, fmt.Errorf("read status: indexer tells no identity: %w", err)
+		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)
 	}
 	version := ""
 	if old != nil && old.ID == f.ID && time.Since(old.read) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshEach) && old.Frozen == f.Frozen {
@@ -63,7 +63,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	case err != nil:
 		return nil, fmt.Errorf("read roles: %w", err)
 	case roles == nil && version == "":
-		return nil, errors.New("read roles: the indexer says they have not changed, but was not asked that")
+		return nil, errors.New("read roles: the indexer responded \"not modified\" to an unconditional request")
 	case roles == nil:
 		f.version, f.Roles, f.index, f.Preferred, f.read = old.version, old.Roles, old.index, old.Preferred, old.read
 		f.Unassigned = old.Unassigned
@@ -83,11 +83,11 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, fmt.Errorf("read status: %w", err)
 	}
 	if err := st.ID.Validate(); err != nil {
-		return nil, fmt.Errorf("read status: indexer tells no identity: %w", err)
+		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)
 	}
 	assigned, err := ix.Assigned(ctx)
 	if errors.Is(err, admin.ErrNotAssigner) {
-		return nil, &callError{"it takes no publishers from an assigner: set Discovery.UseAssigner in its configuration", err}
+		return nil, &callError{"it does not accept assignments: set Discovery.UseAssigner in its configuration", err}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read assignments: %w", err)
@@ -119,7 +119,7 @@ func (p *Pool) readMarks(ctx context.Context, ix Client, f *Facts) {
 	infos, err := ix.Providers(ctx)
 	f.marked, f.marksTook = began, time.Since(began)
 	if err != nil {
-		p.cfg.Logger.Debug("providers not read, for which a drain waits", "indexer", f.ID, "err", err)
+		p.cfg.Logger.Debug("cannot read an indexer's providers; drains wait for them", "indexer", f.ID, "err", err)
 		return
 	}
 	for n := range f.Roles {
@@ -161,7 +161,7 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	preferred, err := ix.Preferred(ctx)
 	if err != nil {
 		p.cfg.Metrics.preferredFailures.Inc()
-		p.cfg.Logger.Debug("preferred publishers not read", "indexer", f.ID, "err", err)
+		p.cfg.Logger.Debug("cannot read an indexer's preferred publishers", "indexer", f.ID, "err", err)
 	}
 	f.Preferred = slices.Sorted(slices.Values(preferred))
 }

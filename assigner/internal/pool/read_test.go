@@ -57,11 +57,11 @@ func TestARefusalIsToldWithItsCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, h := range map[string]http.Handler{
-		"it refuses our token: its line in the pool needs a token-file":     admin.Protect(nil, admin.Access{Token: "another token of ours"}),
-		"it lets our token only look: its line in the pool needs":           admin.Protect(nil, admin.Access{Callers: callers}),
-		"it answers only to localhost: start it with --admin-token-file":    admin.Protect(nil, admin.Access{}),
-		"a proxy or firewall before it answers 403 Forbidden: let":          refuse(http.StatusForbidden),
-		"a proxy or firewall before it answers 401 Unauthorized: let the a": refuse(http.StatusUnauthorized),
+		"it rejects the assigner's token: set token-file in its pool line":         admin.Protect(nil, admin.Access{Token: "another token of ours"}),
+		"the assigner's token has only viewer rights: set token-file":              admin.Protect(nil, admin.Access{Callers: callers}),
+		"it accepts only requests for localhost: start it with --admin-token-file": admin.Protect(nil, admin.Access{}),
+		"a proxy or firewall in front of it responds with 403 Forbidden: allow":    refuse(http.StatusForbidden),
+		"a proxy or firewall in front of it responds with 401 Unauthorized: allow": refuse(http.StatusUnauthorized),
 	} {
 		srv := httptest.NewServer(h)
 		defer srv.Close()
@@ -73,7 +73,7 @@ func TestARefusalIsToldWithItsCause(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if strings.Contains(want, "only look") {
+		if strings.Contains(want, "viewer rights") {
 			err = WithCause(ix.Freeze(t.Context()))
 		} else {
 			_, err = newPool().read(t.Context(), ix, nil)

@@ -64,7 +64,7 @@ func (s Seen) Publishers() int {
 }
 
 // BoundStay is the note that is shown for a member whose Bound field is true.
-const BoundStay = "publishers that are bound to it stay, until signpost pool assign frees them"
+const BoundStay = "publishers that are pinned to it stay until you unpin them with signpost pool assign"
 
 // Trouble describes the member's problem: the cause, the remedy if that is certain, and when its publishers will be
 // reassigned.
@@ -79,9 +79,9 @@ func (s Seen) Trouble() string {
 	switch {
 	case s.Publishers() == 0 || s.LostAt.IsZero():
 	case s.At.Before(s.LostAt):
-		said += "; its publishers go to others at " + Clock(s.LostAt) + ", unless it is well before"
+		said += "; its publishers move to other indexers at " + Clock(s.LostAt) + " unless it recovers"
 	default:
-		said += "; its publishers go to others"
+		said += "; its publishers are moving to other indexers"
 	}
 	if s.Bound {
 		said += "; " + BoundStay

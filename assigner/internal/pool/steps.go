@@ -208,5 +208,5 @@ func (p *Pool) holdSteps(n *Member, err error, now time.Time) {
 	if n.stepFailures == 1 {
 		level = slog.LevelWarn
 	}
-	p.cfg.Logger.Log(context.Background(), level, "indexer does not answer", "url", n.Admin, "err", err)
+	p.cfg.Logger.Log(context.Background(), level, "indexer is not responding", "url", n.Admin, "err", err)
 }

@@ -17,7 +17,7 @@ func (s Seen) UnassignedContent() string {
 		return ""
 	}
 	if s.Facts.Unassigned.Unreadable {
-		return "its store cannot be read; run signpost store check at the indexer, or stop it to give its content up"
+		return "its store cannot be read; run signpost store check at the indexer, or stop it to abandon its content"
 	}
 	var causes []string
 	if ids := s.Facts.Unassigned.Publishers; len(ids) > 0 {
@@ -29,6 +29,6 @@ func (s Seen) UnassignedContent() string {
 		causes = append(causes, fmt.Sprintf("it stores the index of a storetheindex daemon (providers %s); "+
 			"retire that daemon, then restart the indexer without the relay", text.Some(ids, unassignedNamed, ", ")))
 	}
-	causes = append(causes, "to give that content up, run signpost store remove-provider at the indexer")
+	causes = append(causes, "to delete that content, run signpost store remove-provider at the indexer")
 	return strings.Join(causes, "; ")
 }

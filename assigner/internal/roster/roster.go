@@ -218,7 +218,7 @@ func (r *Roster) Run(ctx context.Context) error {
 			text = err.Error()
 		}
 		if text != "" && text != refused {
-			r.cfg.Logger.Error("pool cannot be changed; it stays as it was", "err", text)
+			r.cfg.Logger.Error("cannot update the pool's members; keeping the previous list", "err", text)
 		}
 		refused = text
 	}

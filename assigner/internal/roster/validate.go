@@ -21,7 +21,7 @@ func Validate(members []admin.PoolMember) error {
 				return fmt.Errorf("pool member %s: %w", m.Find, err)
 			}
 			if base.User != nil { // credentials would appear in logs and on the pool page
-				return fmt.Errorf("pool member %s: no user or password in URLs, use a token file", base.Host)
+				return fmt.Errorf("pool member %s: URLs must not contain a user or password; use a token file", base.Host)
 			}
 		}
 		if seen[m.Admin] {
