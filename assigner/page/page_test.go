@@ -245,10 +245,10 @@ func TestProgressIsTold(t *testing.T) {
 		At: time.Now(), Names: map[peer.ID]string{a: "a:3002", b: "b:3002"},
 		Nodes:   []Node{{ID: a, Name: "a:3002", State: "draining", Actions: []Action{{Label: "Undrain", Do: "DELETE /d"}}}, {ID: b, Name: "b:3002", State: "frozen"}},
 		Leaving: []Leaving{{Node: a, Drained: true, Since: time.Now(), Owned: 3, OwnedTotal: 10, Held: 12, HeldTotal: 20}, {Node: b, Since: time.Now(), Owned: 1, OwnedTotal: 1}},
-		Steps:   []Steps{{Kind: "handoff", Why: "load is uneven", On: b, From: a, Total: 1234, Done: 5, Unsure: 1}},
+		Steps:   []Steps{{Kind: "handoff", Why: "its owner is none of those it is bound to", On: b, From: a, Total: 1234, Done: 5, Unsure: 1}},
 	}, nil, "part=live"))
 	for _, want := range []string{"7 of 10 publishers moved; content of 8 of 20 is elsewhere", "0 of 1 publisher moved", `data-do="DELETE /d" data-ask="">Undrain`,
-		"1,234 publishers from a:3002 to b:3002: load is uneven", "5 done", "1 unconfirmed"} {
+		"1,234 publishers from a:3002 to b:3002: it is pinned to other indexers", "5 done", "1 unconfirmed"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)
 		}
@@ -270,7 +270,7 @@ func TestEventsAreInPlainWords(t *testing.T) {
 	}}
 	body := regexp.MustCompile(`<[^>]*>`).ReplaceAllString(textOf(t, get(t, Operate, p, nil, "part=live")), "")
 	for _, want := range []string{
-		"12:00:00 UTC 2 publishers assigned to b:3002: nobody has it\n", "12:00:00 UTC a:3002 restarted 2 times since 11:00:00 UTC\n",
+		"12:00:00 UTC 2 publishers assigned to b:3002: it has no owner\n", "12:00:00 UTC a:3002 restarted 2 times since 11:00:00 UTC\n",
 		"3 Mar 11:00 UTC b:3002 is frozen: the disk is full\n", "Operator: indexer a:3002 is unfrozen\n", "indexer at c:3002 joins the pool\n",
 	} {
 		if !strings.Contains(body, want) {

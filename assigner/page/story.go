@@ -98,7 +98,7 @@ func (p *Pool) Tell(events []Event, most int) []*Line {
 // sentence describes an event. It omits the publisher, which the page shows as the subject of the sentence.
 func (p *Pool) sentence(e Event) string {
 	if _, isStep := deeds[e.Kind]; isStep {
-		return strings.TrimSuffix(p.step("", e.Kind, e.Indexer, e.From)+": "+cut(e.Text), ": ")
+		return strings.TrimSuffix(p.step("", e.Kind, e.Indexer, e.From)+": "+cut(text.StepReason(e.Text)), ": ")
 	}
 	if e.Kind == "operator" {
 		return "Operator: " + p.plain(e.Text)

@@ -30,6 +30,7 @@ var words = template.FuncMap{
 	"bytes":       bytesText,
 	"rate":        text.Rate,
 	"cut":         cut,
+	"reason":      func(why string) string { return cut(text.StepReason(why)) },
 	"cause":       func(err string) string { return cut(text.Cause(err)) },
 	"short":       short,
 	"span":        span,

@@ -232,7 +232,7 @@ func stepText(s assigner.PlannedStep) string {
 	if s.From != "" {
 		from = " from " + s.From.String()
 	}
-	return fmt.Sprintf("%s %s%s to %s: %s", s.Kind, s.Publisher, from, s.Indexer, s.Why)
+	return fmt.Sprintf("%s %s%s to %s: %s", s.Kind, s.Publisher, from, s.Indexer, text.StepReason(s.Why))
 }
 
 func runPoolExplain(c *cli.Context, client *assigner.Client) error {
