@@ -152,11 +152,11 @@ func (u *upgradeTest) tick(command bool) {
 		}
 	}
 	u.most = max(u.most, out)
-	u.pool.LookAll(u.t.Context())
+	u.pool.PollAll(u.t.Context())
 	if steps := Plan(u.pool.Peek(time.Now())); len(steps) > 0 && !u.unheld {
 		u.t.Errorf("publishers would move: %v", steps)
 	}
-	u.operators.CarryOn(u.t.Context(), time.Now())
+	u.operators.AdvanceTask(u.t.Context(), time.Now())
 	if command {
 		u.commands()
 	}

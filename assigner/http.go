@@ -114,10 +114,10 @@ func (a *Assigner) operatorHandler() http.Handler {
 	mux.Handle(openapi.Path, reading)
 	mux.Handle(health.Path, a.board)
 	a.operators.Routes(mux)
-	full, looking := a.pages.Handler(page.Operate), a.pages.Handler(page.ReadOnly)
+	full, readOnly := a.pages.Handler(page.Operate), a.pages.Handler(page.ReadOnly)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if admin.RightOf(r) == admin.MayLook {
-			looking.ServeHTTP(w, r)
+			readOnly.ServeHTTP(w, r)
 			return
 		}
 		full.ServeHTTP(w, r)
@@ -128,11 +128,11 @@ func (a *Assigner) operatorHandler() http.Handler {
 		return protected
 	}
 	// A client without credentials gets the page, which asks for a token.
-	asking := a.pages.Handler(page.AskToken)
+	tokenPrompt := a.pages.Handler(page.AskToken)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		shows := r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.VerifiedChains) > 0
-		if _, pattern := mux.Handler(r); pattern == "/" && !shows {
-			asking.ServeHTTP(w, r)
+		hasCredentials := r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.VerifiedChains) > 0
+		if _, pattern := mux.Handler(r); pattern == "/" && !hasCredentials {
+			tokenPrompt.ServeHTTP(w, r)
 			return
 		}
 		protected.ServeHTTP(w, r)

@@ -53,7 +53,7 @@ func (a *Assigner) openFiles() (err error) {
 	a.charts = charts.Open(cfg.IntentsFile, a.cfg.Logger)
 	dropped := promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{Namespace: "signpost", Subsystem: "assigner", Name: "events_dropped_total",
 		Help: "Events that the assigner could not write to the --events file. If it grows, check the disk of that file."})
-	a.events, err = events.Open(cfg.EventsFile, cfg.beside(".states"), dropped, a.cfg.Logger)
+	a.events, err = events.Open(cfg.EventsFile, cfg.stateFile(".states"), dropped, a.cfg.Logger)
 	return err
 }
 
@@ -65,8 +65,8 @@ func checkMember(l admin.PoolLine) error {
 	return roster.Validate([]admin.PoolMember{l.PoolMember})
 }
 
-// beside returns the path of the intents file with a suffix appended, or "" if there is no intents file.
-func (o Operating) beside(suffix string) string {
+// stateFile returns the path of the intents file with a suffix appended, or "" if there is no intents file.
+func (o Operating) stateFile(suffix string) string {
 	if o.IntentsFile == "" {
 		return ""
 	}
@@ -83,7 +83,7 @@ func (a *Assigner) openOperating() error {
 	}
 	a.operators, err = operators.Open(operators.Config{
 		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.shared,
-		TasksFile: cfg.beside(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
+		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
 	if err != nil {

@@ -210,7 +210,7 @@ func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.pool.LookAll(t.Context())
+		a.pool.PollAll(t.Context())
 		hc.CloseIdleConnections()
 		members, _, _ := a.members(time.Now())
 		a.Close()

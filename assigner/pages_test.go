@@ -182,7 +182,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.pool.HandOut(d, now)
+	a.pool.Dispatch(d, now)
 	random := rand.New(rand.NewPCG(1, 2))
 	for at := now.Add(-24 * time.Hour); at.Before(now); at = at.Add(15 * time.Minute) {
 		for name := range samples {
@@ -244,7 +244,7 @@ func TestAPicturesProgressBeginsWhereTheFreezeDid(t *testing.T) {
 			f.Roles[i].Role = admin.RoleHolder
 		}
 		ot.pool.Learn(url("admin", "x"), f, nil, time.Now())
-		ot.pool.HandOut(plan.Decision{}, time.Now())
+		ot.pool.Dispatch(plan.Decision{}, time.Now())
 		var out []string
 		for _, l := range leavingOf(ot.pages.Make(time.Now())) {
 			out = append(out, fmt.Sprintf("%d of %d, %d of %d, drained %v", l.OwnedDone(), l.OwnedTotal, l.HeldDone(), l.HeldTotal, l.Drained))

@@ -148,7 +148,7 @@ func whatARestoredIndexerForgotIsMissed(t *testing.T, back string) {
 	began := time.Now()
 	sees("x", began, role(ot.p), role(newer), role(released))
 	release := plan.Decision{Steps: []Step{{Kind: Release, Publisher: released, Indexer: ot.x.id, Why: ReasonStale}}}
-	ot.pool.HandOut(release, time.Now())
+	ot.pool.Dispatch(release, time.Now())
 	ot.pool.Learn(url("admin", "x"), nil, admin.ErrUnavailable, time.Now())
 	sees(back, began.Add(time.Minute), role(ot.p))
 	for id, want := range map[peer.ID]judge.State{ot.p: judge.Indexed, newer: judge.Silent, released: judge.Unknown} {

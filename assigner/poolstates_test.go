@@ -127,7 +127,7 @@ func TestThePoolPageShowsTheHistoryOfAnIndexer(t *testing.T) {
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "alice", Reason: "disk is dying"}); err != nil {
 		t.Fatal(err)
 	}
-	ot.pool.TellStates(time.Now())
+	ot.pool.RecordStates(time.Now())
 	path := "/?history=" + ot.x.id.String()
 	for name, h := range map[string]http.Handler{"operator": ot.operatorHandler(), "anybody": ot.handler()} {
 		_, body := ask(t, h, http.MethodGet, path, "127.0.0.1", "")

@@ -234,7 +234,7 @@ func TestNoIndexerWasSilentBeforeTheAssignerBegan(t *testing.T) {
 		u.wait("running: running")
 		time.Sleep(time.Hour)
 		u.launch()
-		u.operators.CarryOn(t.Context(), time.Now())
+		u.operators.AdvanceTask(t.Context(), time.Now())
 		u.wait("done: done")
 	})
 }

@@ -34,8 +34,8 @@ import (
 const Path = "/signpost/v1/health"
 
 const (
-	// lookEvery is the interval at which Run evaluates the checks, so that changes are logged.
-	lookEvery = 5 * time.Second
+	// checkInterval is the interval at which Run evaluates the checks, so that changes are logged.
+	checkInterval = 5 * time.Second
 	// freshFor is how long the results of the checks are cached.
 	freshFor = time.Second
 )
@@ -91,9 +91,9 @@ type Board struct {
 	cfg Config
 	now func() time.Time
 
-	mu      sync.Mutex // guards the fields below; held while calling Check.Look
-	looked  time.Time
-	present map[Code]Condition
+	mu        sync.Mutex // guards the fields below; held while calling Check.Look
+	checkedAt time.Time
+	present   map[Code]Condition
 }
 
 // New returns a Board. It panics if a check has an undefined or duplicate code.
@@ -115,7 +115,7 @@ func New(cfg Config) *Board {
 
 // Run evaluates the checks periodically until ctx is done, and logs the conditions that begin or end.
 func (b *Board) Run(ctx context.Context) error {
-	for range wait.Ticks(ctx, lookEvery) {
+	for range wait.Ticks(ctx, checkInterval) {
 		b.Report()
 	}
 	return nil
@@ -125,8 +125,8 @@ func (b *Board) Run(ctx context.Context) error {
 func (b *Board) Report() Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now := b.now(); b.looked.IsZero() || now.Sub(b.looked) >= freshFor {
-		b.look(now)
+	if now := b.now(); b.checkedAt.IsZero() || now.Sub(b.checkedAt) >= freshFor {
+		b.runChecks(now)
 	}
 	return ReportOf(slices.AppendSeq(make([]Condition, 0, len(b.present)), maps.Values(b.present)))
 }
@@ -151,9 +151,9 @@ func worseFirst(x, y Condition) int {
 	return cmp.Or(at(x)-at(y), cmp.Compare(x.From, y.From))
 }
 
-// look runs all checks and updates b.present. The caller must hold b.mu.
-func (b *Board) look(now time.Time) {
-	b.looked = now
+// runChecks runs all checks and updates b.present. The caller must hold b.mu.
+func (b *Board) runChecks(now time.Time) {
+	b.checkedAt = now
 	for _, check := range b.cfg.Checks {
 		detail := check.Look(now)
 		c, was := b.present[check.Code]

@@ -36,11 +36,11 @@ import (
 
 // Limits of the page: the indexers per page, the concurrent renderings, and how long a request waits to be rendered.
 const (
-	NodesShown = 50
-	maxMaking  = 4
-	turnWithin = 2 * time.Second
-	maxName    = 200 // maximum length of a query parameter
-	leastPart  = 4   // minimum length of a search term
+	NodesShown      = 50
+	maxRenders      = 4
+	renderWait      = 2 * time.Second
+	maxName         = 200 // maximum length of a query parameter
+	minSearchLength = 4   // minimum length of a search term
 )
 
 // Access is the permission level of the page's viewer.
@@ -82,7 +82,7 @@ var files embed.FS
 var pageJS string
 
 var (
-	pageTemplate = template.Must(template.New("page").Funcs(words).ParseFS(files, "*.html"))
+	pageTemplate = template.Must(template.New("page").Funcs(templateFuncs).ParseFS(files, "*.html"))
 	script       = template.JS(pageJS)
 	head         = look.Head("Signpost pool")
 	top          = look.Top("", look.Link{URL: "#nodes", Text: "Indexers"}, look.Link{URL: "#publishers", Text: "Publishers"}, look.Link{URL: "#moves", Text: "Moves"}, look.Link{URL: "#events", Text: "Events"})
@@ -116,7 +116,7 @@ type shown struct {
 
 // Handler serves the page at the root path. Other paths return 404, with a link to the page for browsers.
 func Handler(cfg Config) http.Handler {
-	turns := semaphore.NewWeighted(maxMaking)
+	renders := semaphore.NewWeighted(maxRenders)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" && !strings.Contains(r.Header.Get("Accept"), "text/html") {
 			http.NotFound(w, r)
@@ -131,16 +131,16 @@ func Handler(cfg Config) http.Handler {
 			_ = pageTemplate.ExecuteTemplate(w, "lost", shown{Head: head, Top: look.Top(r.URL.Path, look.Link{URL: "/", Text: "Pool"})})
 			return
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), turnWithin)
+		ctx, cancel := context.WithTimeout(r.Context(), renderWait)
 		defer cancel()
-		if turns.Acquire(ctx, 1) != nil {
+		if renders.Acquire(ctx, 1) != nil {
 			w.Header().Set("Retry-After", "5")
 			api.Error(w, http.StatusServiceUnavailable, "too many concurrent requests for this page")
 			return
 		}
-		defer turns.Release(1)
+		defer renders.Release(1)
 		q := r.URL.Query()
-		s, status := see(cfg, q)
+		s, status := templateData(cfg, q)
 		name := "page"
 		if q.Get("part") == "live" {
 			name, status = "live", http.StatusOK // otherwise the browser would log an error at every refresh
@@ -155,40 +155,40 @@ func Handler(cfg Config) http.Handler {
 	})
 }
 
-// see returns the template data and the HTTP status for the query q.
-func see(cfg Config, q url.Values) (*shown, int) {
+// templateData returns the template data and the HTTP status for the query q.
+func templateData(cfg Config, q url.Values) (*shown, int) {
 	s := &shown{cfg: cfg, Access: cfg.Access, Pool: cfg.Pool(), Head: head, Top: top, JS: script}
-	s.Nodes = byNeed(s.Pool.Nodes)
+	s.Nodes = byUrgency(s.Pool.Nodes)
 	s.Pages = max(1, (len(s.Nodes)+NodesShown-1)/NodesShown)
 	s.Page, _ = strconv.Atoi(q.Get("page"))
 	s.Page = min(max(s.Page, 1), s.Pages)
 	first := (s.Page - 1) * NodesShown
 	s.Shown = s.Nodes[first:min(first+NodesShown, len(s.Nodes))]
-	if id, err := userinput.PeerID(asked(q, "history")); err == nil && cfg.History != nil {
+	if id, err := userinput.PeerID(queryValue(q, "history")); err == nil && cfg.History != nil {
 		s.Recalled, s.Turns = id, cfg.History(id)
 	}
 	s.Events = s.Pool.Events
-	s.About = asked(q, "about")
+	s.About = queryValue(q, "about")
 	if id, err := userinput.PeerID(s.About); err == nil {
 		s.About = id.String() // events are searched by the base58 form
 	}
 	if s.About != "" && cfg.Events != nil {
 		s.Events = cfg.Events(s.About)
 	}
-	if s.Publisher = asked(q, "publisher"); s.Publisher != "" {
+	if s.Publisher = queryValue(q, "publisher"); s.Publisher != "" {
 		return s, s.search()
 	}
 	return s, http.StatusOK
 }
 
-func asked(q url.Values, key string) string {
+func queryValue(q url.Values, key string) string {
 	return api.PlainText(strings.TrimSpace(q.Get(key)), maxName)
 }
 
 // search looks up the requested publisher by its peer ID or a substring.
 func (s *shown) search() (status int) {
 	id, err := userinput.PeerID(s.Publisher)
-	if err != nil && len(s.Publisher) >= leastPart && s.cfg.Find != nil {
+	if err != nil && len(s.Publisher) >= minSearchLength && s.cfg.Find != nil {
 		if s.Found, s.MoreFound = s.cfg.Find(s.Publisher); len(s.Found) == 0 {
 			s.Problem = "No publisher or indexer matches the search."
 			return http.StatusNotFound

@@ -4,8 +4,8 @@
 	const live = get("live"), stale = get("stale"), outcome = get("outcome"), dialog = get("ask"), form = dialog.querySelector("form");
 	const tokenForm = get("token"), forget = get("forget");
 	const key = "signpost-admin-token", every = 2000, slowest = 30000, patience = 15000;
-	let token = "", timer, looking = false, seen = new Date(), pending = null;
-	try { token = sessionStorage.getItem(key) || ""; } catch { /* then it is for this page only */ }
+	let token = "", timer, refreshing = false, seen = new Date(), pending = null;
+	try { token = sessionStorage.getItem(key) || ""; } catch { /* without storage, the token lasts until the page is reloaded */ }
 	document.documentElement.classList.add("scripted");
 
 	const setToken = text => {
@@ -17,7 +17,7 @@
 		place.className = "note " + kind;
 		place.hidden = !text;
 	};
-	// named is a text with the names that the page has in place of peer IDs.
+	// named replaces the peer IDs in text with the names that the page shows for them.
 	const named = text => text.replace(/\b(12D3KooW|16Uiu2HA|Qm)[0-9A-Za-z]{38,}\b/g, id =>
 		live.querySelector(`tr[data-node="${id}"] .name, a[title="${id}"]`)?.textContent ?? id.slice(0, 4) + "…" + id.slice(-6));
 	const say = (text, bad) => show(outcome, named(text), bad ? "bad" : "ok");
@@ -26,9 +26,9 @@
 		headers: token ? {Authorization: "Bearer " + token} : {}, signal: AbortSignal.timeout(patience),
 	});
 
-	// morph makes old like now, and leaves alone what is so already. What has a key is
-	// the same thing wherever it stands, so an open menu stays with its indexer. What a
-	// reader opened stays open, and what is typed stays typed.
+	// morph updates the element old to match now, and keeps unchanged nodes. Elements with
+	// a data-key are matched by key instead of by position, so an open menu stays with its
+	// indexer. Open details elements and typed input are preserved.
 	const morph = (old, now) => {
 		const keeps = name => name === "open" && old.nodeName === "DETAILS" || name === "data-read";
 		for (const {name} of [...old.attributes]) if (!now.hasAttribute(name) && !keeps(name)) old.removeAttribute(name);
@@ -62,7 +62,7 @@
 		tokenForm.hidden = operates;
 		forget.hidden = !operates;
 	};
-	const look = async () => {
+	const refresh = async () => {
 		const url = new URL(location.href);
 		url.searchParams.set("part", "live");
 		try {
@@ -70,11 +70,11 @@
 			if (answer.status === 401 && token) {
 				setToken("");
 				say("The token was refused.", true);
-				return look();
+				return refresh();
 			}
 			if (!answer.ok) throw new Error("status " + answer.status);
 			const now = new DOMParser().parseFromString(await answer.text(), "text/html").getElementById("live");
-			if (!now) throw new Error("no part of this page");
+			if (!now) throw new Error("the response has no live section");
 			replace(now);
 			access();
 			seen = new Date();
@@ -86,20 +86,20 @@
 	};
 	const tick = async () => {
 		clearTimeout(timer);
-		if (looking) return;
-		looking = true;
+		if (refreshing) return;
+		refreshing = true;
 		const began = performance.now();
-		if (!document.hidden) await look();
-		looking = false;
+		if (!document.hidden) await refresh();
+		refreshing = false;
 		timer = setTimeout(tick, Math.min(Math.max(every, 4 * (performance.now() - began)), slowest));
 	};
 
-	// undo is the action that takes another one back, or the same if there is none.
+	// undo returns the action that reverses the given one, or the same action if there is none.
 	const undo = does => does.replace(/^(PUT|DELETE) (.*\/)(drain|freeze|unfreeze)(?=\?)/, (_, method, path, what) =>
 		(what === "drain" && method === "PUT" ? "DELETE " : "PUT ") + path + ({freeze: "unfreeze", unfreeze: "freeze"}[what] ?? what))
 		.replace(/(rebalance\?on=)(true|false)/, (_, path, on) => path + (on === "false"));
 
-	// request does an action, or with dry asks whether it would be done.
+	// request performs an action. With dry, it only checks whether the action would succeed.
 	const request = async ({does, field}, reason, value, dry) => {
 		const [method, path] = does.split(" "), url = new URL("." + path, location.href);
 		url.searchParams.set("by", "the pool page");
@@ -164,7 +164,7 @@
 		if (e.key === "Escape" && !dialog.open) closeMenus();
 	});
 
-	// Who points at a chart reads the value and its time, in place of the greatest value.
+	// While the pointer is over a chart, the chart shows the value and time at that point instead of its maximum.
 	const write = (value, unit) => {
 		const short = n => String(+n.toPrecision(2));
 		if (unit === "%") return +value.toFixed(1) + " %";

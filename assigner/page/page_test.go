@@ -293,7 +293,7 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	h := Handler(Config{Pool: func() *Pool { entered <- struct{}{}; <-release; return new(Pool) }})
 	done := make(chan int)
-	for range maxMaking {
+	for range maxRenders {
 		go func() {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
@@ -309,7 +309,7 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 		t.Errorf("status %d, want 503", w.Code)
 	}
 	close(release)
-	for range maxMaking {
+	for range maxRenders {
 		if code := <-done; code != http.StatusOK {
 			t.Errorf("status %d", code)
 		}

@@ -34,8 +34,8 @@ func (p *Pool) plain(s string) string {
 	return cut(daemonURL.ReplaceAllString(s, "$1$2")) // last, so that no ID is cut in the middle
 }
 
-// deeds holds two templates for each kind of step: one for a planned or running step, and one for a finished step.
-var deeds = map[string][2]string{
+// stepTemplates holds two templates for each kind of step: one for a planned or running step, and one for a finished step.
+var stepTemplates = map[string][2]string{
 	"assign":   {"PUBLISHERS to ON", "assigned to ON"},
 	"handoff":  {"PUBLISHERS from FROM to ON", "moved from FROM to ON"},
 	"close":    {"PUBLISHERS closed at ON, which keeps its content", "closed at ON, which keeps its content"},
@@ -46,9 +46,9 @@ var deeds = map[string][2]string{
 // step describes a planned or running step for the given publishers. If publishers is empty, it describes a finished
 // step.
 func (p *Pool) step(publishers, kind string, on, from peer.ID) string {
-	text := deeds[kind][0]
+	text := stepTemplates[kind][0]
 	if publishers == "" {
-		text = deeds[kind][1]
+		text = stepTemplates[kind][1]
 	}
 	return strings.NewReplacer("PUBLISHERS", publishers, "FROM", p.name(from), "ON", p.name(on)).Replace(text)
 }
@@ -97,7 +97,7 @@ func (p *Pool) Tell(events []Event, most int) []*Line {
 
 // sentence describes an event. It omits the publisher, which the page shows as the subject of the sentence.
 func (p *Pool) sentence(e Event) string {
-	if _, isStep := deeds[e.Kind]; isStep {
+	if _, isStep := stepTemplates[e.Kind]; isStep {
 		return strings.TrimSuffix(p.step("", e.Kind, e.Indexer, e.From)+": "+cut(text.StepReason(e.Text)), ": ")
 	}
 	if e.Kind == "operator" {

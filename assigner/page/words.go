@@ -23,8 +23,8 @@ import (
 // maxText limits the number of characters shown of any external string.
 const maxText = 300
 
-// words holds the template functions.
-var words = template.FuncMap{
+// templateFuncs holds the template functions.
+var templateFuncs = template.FuncMap{
 	"comma":       func(n int) string { return humanize.Comma(int64(n)) },
 	"count":       text.Count,
 	"bytes":       bytesText,
@@ -42,7 +42,7 @@ var words = template.FuncMap{
 	"state":       stateOf,
 	"daemonClass": daemonClass,
 	"percent":     frontends.Percent,
-	"verdict":     verdict,
+	"headline":    headline,
 	"next":        func(n int) int { return n + 1 },
 	"before":      func(n int) int { return n - 1 },
 	"name":        (*Pool).name,
@@ -50,8 +50,8 @@ var words = template.FuncMap{
 	"step":        (*Pool).step,
 	"tell":        func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
 	"soft":        soft,
-	"stands":      judge.Count,
-	"grave":       func(s string) grave { return severities[s] },
+	"countStates": judge.Count,
+	"severity":    func(s string) severityStyle { return severities[s] },
 	"units":       keepUnits,
 	"gauges":      gauges,
 	"buttons":     buttons,
@@ -93,15 +93,15 @@ func stateOf(n Node) state {
 	return state{3, "idle", cut(n.State)}
 }
 
-// byNeed returns the nodes in a stable order, with those that need attention first.
-func byNeed(nodes []Node) []Node {
+// byUrgency returns the nodes in a stable order, with those that need attention first.
+func byUrgency(nodes []Node) []Node {
 	return slices.SortedStableFunc(slices.Values(nodes), func(a, b Node) int { return cmp.Compare(stateOf(a).need, stateOf(b).need) })
 }
 
-// grave is the display style of a severity.
-type grave struct{ Class, Word string }
+// severityStyle is the display style of a severity.
+type severityStyle struct{ Class, Word string }
 
-var severities = map[string]grave{"critical": {"bad", "Critical"}, "warning": {"warn", "Warning"}, "info": {"calm", "Note"}}
+var severities = map[string]severityStyle{"critical": {"bad", "Critical"}, "warning": {"warn", "Warning"}, "info": {"calm", "Note"}}
 
 // Doubt returns the reason why the pool is not fully healthy even if it has no problems, or "" if there is none.
 func (p *Pool) Doubt() string {
@@ -129,15 +129,15 @@ func (p *Pool) Severities() map[health.Severity]int {
 	return count
 }
 
-// verdict returns the headline of the page.
-func verdict(p *Pool) grave {
+// headline returns the headline of the page.
+func headline(p *Pool) severityStyle {
 	if said := health.Tally(p.Severities()); said != "" {
-		return grave{severities[p.Problems[0].Severity].Class, said}
+		return severityStyle{severities[p.Problems[0].Severity].Class, said}
 	}
 	if said := p.Doubt(); said != "" {
-		return grave{"warn", said}
+		return severityStyle{"warn", said}
 	}
-	return grave{"ok", "All is well"}
+	return severityStyle{"ok", "All is well"}
 }
 
 // cut reduces an external string to one line of at most maxText characters.

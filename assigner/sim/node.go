@@ -22,12 +22,12 @@ const (
 
 // publisher is a simulated publisher, whose chain grows at a constant rate.
 type publisher struct {
-	id      peer.ID
-	rate    float64       // multihashes per second
-	born    time.Duration // time of its first announce
-	before  uint64        // length of its chain at that time
-	roles   []*role
-	wounded bool // a node with a role for it was lost
+	id          peer.ID
+	rate        float64       // multihashes per second
+	born        time.Duration // time of its first announce
+	before      uint64        // length of its chain at that time
+	roles       []*role
+	hadLostNode bool // a node with a role for it was lost
 	// owned is the last time at which the publisher had an owner, and few the last time at which it had no surplus
 	// owner.
 	owned, few time.Duration

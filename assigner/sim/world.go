@@ -103,7 +103,7 @@ func (w *World) Lose(n *node) {
 	w.crash(n)
 	n.lost = true
 	for _, p := range w.publishers {
-		p.wounded = p.wounded || p.at(n) != nil
+		p.hadLostNode = p.hadLostNode || p.at(n) != nil
 	}
 }
 
@@ -160,12 +160,12 @@ func (a *Assigner) act() {
 			w.moves++
 		}
 	}
-	a.seen = a.look()
+	a.seen = a.view()
 }
 
-// look returns the assigner's view of the pool. A node that has been down since before the assigner started is
+// view returns the assigner's view of the pool. A node that has been down since before the assigner started is
 // reported as lost, and also contributes to View.Unread until the grace period ends.
-func (a *Assigner) look() assigner.View {
+func (a *Assigner) view() assigner.View {
 	w := a.w
 	v := assigner.View{Replication: w.cfg.Replication, Indexers: make([]assigner.Indexer, len(w.nodes))}
 	for i, n := range w.nodes {

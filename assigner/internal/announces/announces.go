@@ -19,7 +19,7 @@
 // publisher's current announce just before it sends. Failed deliveries are retried with backoff.
 //
 // The table has three partitions, each with its own size limit: undelivered announces of unassigned publishers,
-// undelivered announces of assigned publishers, and announces that an owner has accepted ("taken" in identifiers). The
+// undelivered announces of assigned publishers, and announces that an owner has accepted (delivered announces). The
 // last are kept for indexers that get the publisher later. The optional journal stores the first two on disk.
 //
 // A passive [Standby] forwards announces to the primary assigner instead of the indexers.
@@ -51,9 +51,9 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// takeTimeout is how long Accept waits for an owner or the journal to store an announce. Senders wait up to a minute
+// acceptTimeout is how long Accept waits for an owner or the journal to store an announce. Senders wait up to a minute
 // for the response.
-const takeTimeout = 4 * time.Second
+const acceptTimeout = 4 * time.Second
 
 // Config holds the settings and dependencies of a Table.
 type Config struct {
@@ -165,7 +165,7 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 			if err == nil {
 				t.mu.Lock()
 				defer t.mu.Unlock()
-				t.setTaken(an.Publisher.ID, seq) // otherwise it would be forwarded again after a restart
+				t.setDelivered(an.Publisher.ID, seq) // otherwise it would be forwarded again after a restart
 			}
 			return err
 		}
@@ -173,8 +173,8 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	if err != nil {
 		return err
 	}
-	t.handOver(an.Publisher.ID)
-	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	t.queueForPrimary(an.Publisher.ID)
+	ctx, cancel := context.WithTimeout(ctx, acceptTimeout)
 	defer cancel()
 	return t.awaitSafe(ctx, an.Publisher.ID, seq)
 }

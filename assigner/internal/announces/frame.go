@@ -39,8 +39,8 @@ const (
 	recordPut  = 1
 	recordDone = 2
 
-	flagDirect   = 1
-	flagStranger = 2
+	flagDirect     = 1
+	flagUnassigned = 2
 )
 
 // errNewer means that the file was written by a later release.
@@ -150,16 +150,16 @@ func encode(an message.Announce, at time.Time) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// number sets the sequence number and the stranger flag in a payload returned by encode.
-func number(put []byte, seq uint64, stranger bool) {
+// number sets the sequence number and flagUnassigned in a payload returned by encode.
+func number(put []byte, seq uint64, isUnassigned bool) {
 	binary.BigEndian.PutUint64(put, seq)
-	if stranger {
-		put[16] |= flagStranger
+	if isUnassigned {
+		put[16] |= flagUnassigned
 	}
 }
 
-// decode parses the payload of a put record. stranger is true if the publisher was unassigned when it was written.
-func decode(b []byte) (e *entry, stranger bool, err error) {
+// decode parses the payload of a put record. isUnassigned is true if the publisher was unassigned when it was written.
+func decode(b []byte) (e *entry, isUnassigned bool, err error) {
 	if len(b) < 17 {
 		return nil, false, fmt.Errorf("record of %d bytes is too short", len(b))
 	}
@@ -179,7 +179,7 @@ func decode(b []byte) (e *entry, stranger bool, err error) {
 	return &entry{
 		Announce: an, record: bytes.Clone(b), size: recordHeader + len(b),
 		seq: binary.BigEndian.Uint64(b), at: wait.Past(at, time.Now()),
-	}, b[16]&flagStranger != 0, nil
+	}, b[16]&flagUnassigned != 0, nil
 }
 
 func encodeDone(publisher peer.ID, seq uint64) []byte {

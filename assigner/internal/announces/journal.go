@@ -78,7 +78,7 @@ func (t *Table) openJournal() error {
 	}
 	t.journal, t.synced = j, make(chan struct{})
 	if err = t.load(); err == nil {
-		err = j.rewrite(t.untaken())
+		err = j.rewrite(t.undelivered())
 	}
 	if err != nil {
 		_ = j.lock.Close()
@@ -134,7 +134,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 			}
 			return
 		}
-		e, stranger, err := decode(payload)
+		e, isUnassigned, err := decode(payload)
 		if err != nil || kind != recordPut {
 			bad++
 			return
@@ -145,7 +145,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 			old.part.remove(old)
 		}
 		t.by[e.Publisher.ID], t.seq = e, max(t.seq, e.seq)
-		t.partFor(!stranger).add(e)
+		t.partFor(!isUnassigned).add(e)
 	})
 	if damaged+bad > 0 {
 		t.cfg.Metrics.damaged.Add(float64(damaged + bad))
@@ -168,7 +168,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 // write queues an announce for the journal, if there is one. The caller holds mu.
 func (t *Table) write(e *entry) {
 	if t.journal != nil {
-		number(e.record, e.seq, e.part == &t.strangers)
+		number(e.record, e.seq, e.part == &t.unassigned)
 		t.addRecord(recordPut, e.record)
 		wait.Wake(t.journal.wake)
 	}
@@ -189,10 +189,10 @@ func (t *Table) addRecord(kind byte, payload []byte) {
 	}
 }
 
-// untaken returns the payloads of the announces that no owner has accepted, oldest first. The caller holds mu.
-func (t *Table) untaken() [][]byte {
+// undelivered returns the payloads of the announces that no owner has accepted, oldest first. The caller holds mu.
+func (t *Table) undelivered() [][]byte {
 	var records [][]byte
-	for _, p := range []*part{&t.strangers, &t.waiting} {
+	for _, p := range []*part{&t.unassigned, &t.waiting} {
 		for el := p.list.Front(); el != nil; el = el.Next() {
 			records = append(records, el.Value.(*entry).record)
 		}
@@ -244,17 +244,17 @@ func (t *Table) sync() {
 	t.mu.Lock()
 	records, seq, waited := t.records, t.seq, t.seq > t.onDisk
 	t.records = nil
-	anew := j.failed || j.size+len(records) > j.Bytes/2
+	mustRewrite := j.failed || j.size+len(records) > j.Bytes/2
 	var all [][]byte
-	if anew {
-		all = t.untaken()
+	if mustRewrite {
+		all = t.undelivered()
 	}
-	m.bytes.Set(float64(t.strangers.bytes + t.waiting.bytes))
-	m.publishers.Set(float64(t.strangers.list.Len() + t.waiting.list.Len()))
+	m.bytes.Set(float64(t.unassigned.bytes + t.waiting.bytes))
+	m.publishers.Set(float64(t.unassigned.list.Len() + t.waiting.list.Len()))
 	t.mu.Unlock()
 
 	var err error
-	if anew {
+	if mustRewrite {
 		err = j.rewrite(all)
 	} else if len(records) > 0 {
 		err = j.append(records, waited)

@@ -52,7 +52,7 @@ func (c *journalCase) open() (words []string) {
 	if c.Table, err = c.tryOpen(); err != nil {
 		c.t.Fatal(err)
 	}
-	for _, r := range c.untaken() {
+	for _, r := range c.undelivered() {
 		e, _, err := decode(r)
 		if err != nil {
 			c.t.Fatal(err)
@@ -78,7 +78,7 @@ func (c *journalCase) mustKeep(publisher int, word string) {
 func (c *journalCase) take(publisher int, seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setTaken(announcetest.Publisher(publisher), seq)
+	c.setDelivered(announcetest.Publisher(publisher), seq)
 }
 
 // file is what kill -9 would leave now.
@@ -140,7 +140,7 @@ func TestJournalOfFormat1IsReadWhole(t *testing.T) {
 	}
 	e := c.by[announcetest.Publisher(2)]
 	an := announcetest.Of(e.Publisher.ID, "head 2")
-	if e.Key() != an.Key() || e.Direct || e.part != &c.strangers || !e.at.Equal(time.Unix(1_766_000_003, 0)) {
+	if e.Key() != an.Key() || e.Direct || e.part != &c.unassigned || !e.at.Equal(time.Unix(1_766_000_003, 0)) {
 		t.Errorf("publisher 2 announced %+v", e)
 	}
 	if e := c.by[announcetest.Publisher(3)]; !e.Direct || e.part != &c.waiting {
@@ -369,7 +369,7 @@ func TestHungJournalHoldsUpNoSenderAndTakesNoMemory(t *testing.T) {
 				t.Errorf("no indexer has announce %d, and the sender hears %v", i, err)
 			}
 		}
-		if took := time.Since(start); took != 3*takeTimeout {
+		if took := time.Since(start); took != 3*acceptTimeout {
 			t.Errorf("three senders waited %v", took)
 		}
 		time.AfterFunc(time.Second, func() { c.take(0, 4) })

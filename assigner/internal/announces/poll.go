@@ -17,8 +17,8 @@ import (
 const (
 	// pollSpread is the period over which pollOwned spreads its requests to one indexer.
 	pollSpread = 40 * time.Second
-	// pollLook is the interval at which pollOwned checks whether it can start.
-	pollLook = 250 * time.Millisecond
+	// pollCheckInterval is the interval at which pollOwned checks whether it can start.
+	pollCheckInterval = 250 * time.Millisecond
 	// stuckEvery is the interval between rounds of pollStuck. stuckPause is the interval between the requests of a
 	// round.
 	stuckEvery = 20 * time.Second
@@ -30,7 +30,7 @@ const (
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	owned, read := ix.Owned()
 	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {
-		if !wait.For(ctx, pollLook) {
+		if !wait.For(ctx, pollCheckInterval) {
 			return
 		}
 	}

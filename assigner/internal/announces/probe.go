@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// ownerWait is how long a probe waits for the publisher to get an owner. ownerLook is the interval between checks.
-	ownerWait = 10 * time.Second
-	ownerLook = 100 * time.Millisecond
+	// ownerWait is how long a probe waits for the publisher to get an owner. ownerCheckInterval is the interval between checks.
+	ownerWait          = 10 * time.Second
+	ownerCheckInterval = 100 * time.Millisecond
 	// maxProbes limits the number of concurrent probes.
 	maxProbes = 8
 )
@@ -32,8 +32,8 @@ func (t *Table) Probe(ctx context.Context, an message.Announce) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	verdict, err := t.cfg.Links.Probe(ctx, URL(owner), an)
-	return json.RawMessage(verdict), err
+	result, err := t.cfg.Links.Probe(ctx, URL(owner), an)
+	return json.RawMessage(result), err
 }
 
 // awaitOwner waits until the publisher has an owner, and returns the owner's ingest URL. It fails if the owner is down.
@@ -47,7 +47,7 @@ func (t *Table) awaitOwner(ctx context.Context, publisher peer.ID) (string, erro
 			return url, nil
 		case url != "":
 			return "", errors.New("the indexer that has this publisher is down: try again when it is back, or when another indexer has taken over")
-		case !wait.For(ctx, ownerLook):
+		case !wait.For(ctx, ownerCheckInterval):
 			return "", errors.New("the publisher is not assigned to an indexer yet: try again in a minute, or ask the operator of the pool")
 		}
 	}

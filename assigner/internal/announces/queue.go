@@ -37,10 +37,10 @@ type queue struct {
 	send    func(ctx context.Context, an message.Announce) (owner bool, err error)
 	results *prometheus.CounterVec // by result
 
-	items  map[peer.ID]*item
-	ready  []*item       // items to send now, in order
-	woken  chan struct{} // wakes an idle worker for each item added to ready
-	silent bool          // the receiver did not respond to the last request
+	items        map[peer.ID]*item
+	ready        []*item       // items to send now, in order
+	woken        chan struct{} // wakes an idle worker for each item added to ready
+	unresponsive bool          // the receiver did not respond to the last request
 
 	refusals wait.Streak // an indexer that refuses everything causes one warning, not one per publisher
 }
@@ -94,9 +94,9 @@ func (t *Table) openQueues() {
 	})
 }
 
-// handOver queues the publisher's announce for the primary assigner, if this one is a standby. The announce is not sent
+// queueForPrimary queues the publisher's announce for the primary assigner, if this one is a standby. The announce is not sent
 // if an owner accepts it first.
-func (t *Table) handOver(publisher peer.ID) {
+func (t *Table) queueForPrimary(publisher peer.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.primary != nil {
@@ -115,7 +115,7 @@ func (t *Table) send(ix Indexer, publisher peer.ID, isNew bool) {
 	if e == nil {
 		return
 	}
-	if e.part == &t.strangers && t.makeRoom(&t.waiting, nil, e.size, time.Now()) {
+	if e.part == &t.unassigned && t.makeRoom(&t.waiting, nil, e.size, time.Now()) {
 		t.waiting.add(e)
 	}
 	t.queueOf(ix).add(publisher, isNew)
@@ -190,7 +190,7 @@ func (q *queue) next() (it *item, an message.Announce, seq uint64) {
 		it, q.ready = q.ready[0], q.ready[1:]
 		e := q.t.by[it.publisher]
 		it.poll = it.poll && e == nil
-		it.sending = it.poll || e != nil && (e.Direct || !q.gossip) && (q != q.t.primary || e.part != &q.t.taken)
+		it.sending = it.poll || e != nil && (e.Direct || !q.gossip) && (q != q.t.primary || e.part != &q.t.delivered)
 		switch {
 		case it.poll:
 			return it, message.Announce{Publisher: peer.AddrInfo{ID: it.publisher, Addrs: []multiaddr.Multiaddr{it.addr}}}, 0
@@ -240,7 +240,7 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 	q.t.mu.Lock()
 	defer q.t.mu.Unlock()
 	if owner {
-		q.t.setTaken(it.publisher, seq)
+		q.t.setDelivered(it.publisher, seq)
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
 	responds = err == nil || gone || answered(err) || q.gossip // gossip errors concern the announce, not the transport
@@ -261,11 +261,11 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		case responds:
 			it.logged = true
 			log.Log(context.Background(), q.refusals.Fail(slog.LevelWarn), "indexer refused an announce")
-		case !q.silent:
+		case !q.unresponsive:
 			log.Warn("cannot deliver announces: the receiver is not responding")
 		}
 	}
-	q.silent = !responds && (q.silent || !it.poll)
+	q.unresponsive = !responds && (q.unresponsive || !it.poll)
 	switch {
 	case it.isNew || !responds && !it.poll:
 		it.refusals = 0

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// keepUntaken is how long an undelivered announce is protected from eviction. Without eviction, publishers that
+	// keepUndelivered is how long an undelivered announce is protected from eviction. Without eviction, publishers that
 	// every indexer refuses would fill the table permanently. keepJournalled replaces it for announces in an active
 	// assigner's journal, because their senders have been told that they were accepted.
-	keepUntaken    = 10 * time.Minute
-	keepJournalled = 24 * time.Hour
-	// takenBytes limits the size of the announces that an owner has accepted. They are kept for indexers that get the
+	keepUndelivered = 10 * time.Minute
+	keepJournalled  = 24 * time.Hour
+	// deliveredBytes limits the size of the announces that an owner has accepted. They are kept for indexers that get the
 	// publisher later.
-	takenBytes = 96 << 20
+	deliveredBytes = 96 << 20
 	// seenAnnounces is the number of recent announces that are remembered to detect duplicates.
 	seenAnnounces = 4096
 	// gossipEcho is how long after an announce an identical one from gossip is treated as a duplicate.
@@ -51,9 +51,9 @@ type Table struct {
 	queues map[Indexer]*queue
 	// Undelivered announces are split between two partitions, so that a flood of forged announces cannot displace those
 	// of assigned publishers.
-	strangers part // undelivered, from unassigned publishers
-	waiting   part // undelivered, from assigned publishers
-	taken     part // accepted by an owner
+	unassigned part // undelivered, from unassigned publishers
+	waiting    part // undelivered, from assigned publishers
+	delivered  part // accepted by an owner
 
 	records []byte        // write buffer of the journal
 	onDisk  uint64        // all announces up to this sequence number are durable
@@ -63,17 +63,17 @@ type Table struct {
 // entry is the newest announce of a publisher.
 type entry struct {
 	message.Announce
-	seq    uint64 // sequence number, counted across all publishers
-	at     time.Time
-	since  time.Time // arrival of the publisher's oldest announce that no owner has accepted
-	record []byte    // journal payload; nil without a journal, or once an owner has accepted the announce
-	size   int       // size of the journal record in bytes
-	part   *part
-	place  *list.Element
-	// takenSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup, or
+	seq     uint64 // sequence number, counted across all publishers
+	at      time.Time
+	since   time.Time // arrival of the publisher's oldest announce that no owner has accepted
+	record  []byte    // journal payload; nil without a journal, or once an owner has accepted the announce
+	size    int       // size of the journal record in bytes
+	part    *part
+	element *list.Element
+	// deliveredSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup, or
 	// 0. changed is closed when an owner accepts an announce, and is nil if no goroutine is waiting.
-	takenSeq uint64
-	changed  chan struct{}
+	deliveredSeq uint64
+	changed      chan struct{}
 }
 
 // part is a partition of the table with its own size limit.
@@ -86,12 +86,12 @@ func (p *part) add(e *entry) {
 	if e.part != nil {
 		e.part.remove(e)
 	}
-	e.part, e.place = p, p.list.PushBack(e)
+	e.part, e.element = p, p.list.PushBack(e)
 	p.bytes += e.size
 }
 
 func (p *part) remove(e *entry) {
-	p.list.Remove(e.place)
+	p.list.Remove(e.element)
 	p.bytes -= e.size
 	e.part = nil
 }
@@ -102,7 +102,7 @@ func Open(cfg Config) (*Table, error) {
 	t := &Table{
 		cfg: cfg, log: cfg.Logger, probes: make(chan struct{}, maxProbes), seen: message.NewSeen(seenAnnounces),
 		by: make(map[peer.ID]*entry), queues: make(map[Indexer]*queue),
-		strangers: part{most: room / 3}, waiting: part{most: room - room/3}, taken: part{most: takenBytes},
+		unassigned: part{most: room / 3}, waiting: part{most: room - room/3}, delivered: part{most: deliveredBytes},
 	}
 	t.openQueues()
 	if cfg.Journal.Dir == "" {
@@ -113,7 +113,7 @@ func Open(cfg Config) (*Table, error) {
 	}
 	for id := range t.by {
 		t.sendOutside(id)
-		t.handOver(id)
+		t.queueForPrimary(id)
 	}
 	return t, nil
 }
@@ -150,7 +150,7 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 		e = &entry{since: now}
 		t.by[an.Publisher.ID] = e
 	} else {
-		if e.part == &t.taken {
+		if e.part == &t.delivered {
 			e.since = now
 		}
 		e.part.remove(e)
@@ -168,7 +168,7 @@ func (t *Table) resends(e *entry, an message.Announce, now time.Time) bool {
 		return true // the publisher has moved back to an earlier address
 	}
 	// The publisher may have fixed a problem that prevented the owner from reaching it.
-	return e.part == &t.taken && (an.Direct || now.Sub(e.at) >= gossipEcho)
+	return e.part == &t.delivered && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 
 // partFor returns the partition for an undelivered announce. known is true if an indexer has the publisher.
@@ -176,7 +176,7 @@ func (t *Table) partFor(known bool) *part {
 	if known {
 		return &t.waiting
 	}
-	return &t.strangers
+	return &t.unassigned
 }
 
 // makeRoom evicts the oldest announces until p can hold an entry of the given size that replaces e. e may be nil or in
@@ -195,7 +195,7 @@ func (t *Table) makeRoom(p *part, e *entry, size int, now time.Time) bool {
 			return false
 		}
 		oldest := front.Value.(*entry)
-		if p != &t.taken && now.Sub(oldest.at) <= t.keepFor() {
+		if p != &t.delivered && now.Sub(oldest.at) <= t.keepFor() {
 			return false
 		}
 		t.drop(oldest)
@@ -206,12 +206,12 @@ func (t *Table) keepFor() time.Duration {
 	if t.journal != nil && t.cfg.Standby.Active() {
 		return keepJournalled
 	}
-	return keepUntaken
+	return keepUndelivered
 }
 
 // drop removes an announce from the table. The caller holds mu.
 func (t *Table) drop(e *entry) {
-	if e.part != &t.taken {
+	if e.part != &t.delivered {
 		t.cfg.Metrics.expired.Inc()
 		t.log.Debug("announce dropped before an owner accepted it", "publisher", e.Publisher.ID, "head", e.Head)
 		t.writeDone(e)
@@ -220,26 +220,26 @@ func (t *Table) drop(e *entry) {
 	delete(t.by, e.Publisher.ID)
 }
 
-// setTaken records that an owner has accepted the publisher's announce with sequence number seq. The caller holds mu.
-func (t *Table) setTaken(publisher peer.ID, seq uint64) {
+// setDelivered records that an owner has accepted the publisher's announce with sequence number seq. The caller holds mu.
+func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 	e := t.by[publisher]
 	if e == nil {
 		return
 	}
-	if seq > e.takenSeq {
-		e.takenSeq = seq
+	if seq > e.deliveredSeq {
+		e.deliveredSeq = seq
 		e.since = e.at // only a newer announce can still be waiting
 	}
 	if e.changed != nil {
 		close(e.changed)
 		e.changed = nil
 	}
-	if e.seq == seq && e.part != &t.taken {
-		t.cfg.Metrics.takenSeconds.Observe(time.Since(e.at).Seconds())
+	if e.seq == seq && e.part != &t.delivered {
+		t.cfg.Metrics.deliverySeconds.Observe(time.Since(e.at).Seconds())
 		t.writeDone(e)
-		t.makeRoom(&t.taken, nil, e.size, time.Time{})
+		t.makeRoom(&t.delivered, nil, e.size, time.Time{})
 		e.record = nil
-		t.taken.add(e)
+		t.delivered.add(e)
 	}
 }
 
@@ -249,19 +249,19 @@ func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) er
 	for {
 		t.mu.Lock()
 		e := t.by[publisher]
-		if e == nil || e.takenSeq >= seq || t.onDisk >= seq { // nil e: it was delivered and then evicted
+		if e == nil || e.deliveredSeq >= seq || t.onDisk >= seq { // nil e: it was delivered and then evicted
 			t.mu.Unlock()
 			return nil
 		}
 		if e.changed == nil {
 			e.changed = make(chan struct{})
 		}
-		taken, synced := e.changed, t.synced
+		delivered, synced := e.changed, t.synced
 		t.mu.Unlock()
 		select {
 		case <-ctx.Done():
 			return ErrNotTaken
-		case <-taken:
+		case <-delivered:
 		case <-synced:
 		}
 	}
@@ -290,9 +290,9 @@ func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, p := range []*part{&t.strangers, &t.waiting} {
-		for place := p.list.Front(); place != nil; place = place.Next() {
-			e := place.Value.(*entry)
+	for _, p := range []*part{&t.unassigned, &t.waiting} {
+		for element := p.list.Front(); element != nil; element = element.Next() {
+			e := element.Value.(*entry)
 			waited := now.Sub(e.since)
 			if waited < minWait {
 				continue

@@ -136,7 +136,7 @@ func TestAFullTableGivesUpOnlyWhatNoOwnerTookForLong(t *testing.T) {
 	for name, journalled := range map[string]bool{"in memory": false, "in the journal": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				journal, keep, full := JournalConfig{Bytes: 8 << 10}, keepUntaken, ErrNoRoom
+				journal, keep, full := JournalConfig{Bytes: 8 << 10}, keepUndelivered, ErrNoRoom
 				if journalled {
 					journal.Dir, keep, full = t.TempDir(), keepJournalled, ErrJournalFull
 				}
@@ -178,8 +178,8 @@ func TestFloodOfStrangersKeepsNobodyOut(t *testing.T) {
 			refused++
 		}
 	}
-	if refused == 0 || c.strangers.bytes > journalBytes/8 {
-		t.Errorf("%d refused, %d bytes kept", refused, c.strangers.bytes)
+	if refused == 0 || c.unassigned.bytes > journalBytes/8 {
+		t.Errorf("%d refused, %d bytes kept", refused, c.unassigned.bytes)
 	}
 	if err := c.Accept(t.Context(), announcetest.Of(announcetest.Publisher(1), "h")); err != nil {
 		t.Errorf("an announce of a publisher that an indexer has: %v", err)
@@ -190,13 +190,13 @@ func TestFloodOfStrangersKeepsNobodyOut(t *testing.T) {
 func TestTakenAnnouncesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
-		c.Table.taken.most = 500
+		c.Table.delivered.most = 500
 		defer c.run()()
 		for i := range 10 {
 			c.mustHear(i, "h")
 		}
-		if kept := c.Publishers(); len(kept) != 4 || !slices.Contains(kept, announcetest.Publisher(9)) || c.Table.taken.bytes > 500 {
-			t.Errorf("%d kept, %d bytes", len(kept), c.Table.taken.bytes)
+		if kept := c.Publishers(); len(kept) != 4 || !slices.Contains(kept, announcetest.Publisher(9)) || c.Table.delivered.bytes > 500 {
+			t.Errorf("%d kept, %d bytes", len(kept), c.Table.delivered.bytes)
 		}
 	})
 }

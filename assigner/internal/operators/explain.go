@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// maxNamed limits the number of items, such as publishers or events, that a response lists.
-const maxNamed = 20
+// maxListed limits the number of items, such as publishers or events, that a response lists.
+const maxListed = 20
 
 // PlannedStep is the API representation of a plan step.
 type PlannedStep struct {
@@ -47,7 +47,7 @@ type PlanPage struct {
 	Unread int `json:",omitzero"`
 }
 
-func (o *Operators) askPlan(*http.Request) (any, error) {
+func (o *Operators) getPlan(*http.Request) (any, error) {
 	now := time.Now()
 	v := o.Pool.Peek(now)
 	d := plan.Decide(v)
@@ -145,7 +145,7 @@ func stateOf(ix plan.Indexer) pool.State {
 	return pool.StateActive
 }
 
-func (o *Operators) askExplain(hr *http.Request) (any, error) {
+func (o *Operators) getExplain(hr *http.Request) (any, error) {
 	r := &request{Request: hr}
 	id := r.publisher()
 	if r.err != nil {
@@ -175,7 +175,7 @@ func (o *Operators) Explain(id peer.ID) Explanation {
 	x.Refused = o.Pool.Refusals(id, now)
 	switch plan.Reason(x.Waiting) {
 	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner: // all of these wait for an indexer
-		if silent := o.silent(now); silent != "" {
+		if silent := o.unusableMembers(now); silent != "" {
 			x.Waiting += "; " + silent
 		}
 	}
@@ -203,13 +203,13 @@ func (o *Operators) Look(id peer.ID) Explanation {
 		}
 	}
 	slices.SortFunc(x.Places, func(a, b Place) int { return cmp.Compare(a.Indexer, b.Indexer) })
-	x.Events, _ = o.Events.Find(events.Query{Publisher: id, Limit: maxNamed})
+	x.Events, _ = o.Events.Find(events.Query{Publisher: id, Limit: maxListed})
 	return x
 }
 
 // clean makes subsequent plans release surplus replicas. A dry run only lists them.
 func (o *Operators) clean(r *request) (Done, error) {
-	dry := r.yes("dry-run", true)
+	dry := r.boolParam("dry-run", true)
 	if r.err != nil {
 		return Done{}, r.err
 	}
@@ -222,11 +222,11 @@ func (o *Operators) clean(r *request) (Done, error) {
 	for _, s := range steps {
 		names = append(names, fmt.Sprintf("%s on %s", s.Publisher, s.Indexer))
 	}
-	said := fmt.Sprintf("would release %s: %s", text.Count(len(steps), "surplus replica"), text.Some(names, maxNamed, ", "))
-	return Done{DryRun: true, Text: strings.TrimSuffix(said, ": ")}, nil
+	summary := fmt.Sprintf("would release %s: %s", text.Count(len(steps), "surplus replica"), text.Some(names, maxListed, ", "))
+	return Done{DryRun: true, Text: strings.TrimSuffix(summary, ": ")}, nil
 }
 
-func (o *Operators) askAdvice(*http.Request) (any, error) {
+func (o *Operators) getAdvice(*http.Request) (any, error) {
 	advice := plan.Advise(o.Pool.Peek(time.Now()))
 	if m, ok := o.Pool.Find("", advice.Indexer); ok && advice.Indexer != "" {
 		advice.Admin = m.Admin
@@ -234,13 +234,13 @@ func (o *Operators) askAdvice(*http.Request) (any, error) {
 	return advice, nil
 }
 
-// silentNamed limits the number of indexers that a health condition lists.
-const silentNamed = 5
+// maxListedIndexers limits the number of indexers that a health condition lists.
+const maxListedIndexers = 5
 
 // Checks returns the health checks of the pool.
 func (o *Operators) Checks() []health.Check {
 	return []health.Check{
-		{Code: health.PoolNodeSilent, Look: o.silent},
+		{Code: health.PoolNodeSilent, Look: o.unusableMembers},
 		{Code: health.PoolFileStale, Look: o.Roster.Stale},
 		{Code: health.AssignerNoRoom, Look: o.noRoom},
 		{Code: health.PoolMapFailed, Look: o.Pool.WriteFailures},
@@ -248,9 +248,9 @@ func (o *Operators) Checks() []health.Check {
 	}
 }
 
-// silent describes the members that are unreachable, misconfigured or in a crash loop, except for those that may still
+// unusableMembers describes the members that are unreachable, misconfigured or in a crash loop, except for those that may still
 // be starting.
-func (o *Operators) silent(now time.Time) string {
+func (o *Operators) unusableMembers(now time.Time) string {
 	var names []string
 	broken := []pool.State{pool.StateCrashing, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
 	for _, s := range o.Pool.Members(now) {
@@ -258,7 +258,7 @@ func (o *Operators) silent(now time.Time) string {
 			names = append(names, s.Trouble())
 		}
 	}
-	return text.Some(names, silentNamed, "; ")
+	return text.Some(names, maxListedIndexers, "; ")
 }
 
 // noRoom counts the publishers that no indexer can accept, and gives the states of the indexers. It names pinned
@@ -270,8 +270,8 @@ func (o *Operators) noRoom(now time.Time) string {
 	}
 	members := o.Pool.Members(now)
 	states := text.Tally(members, func(s pool.Seen) string { return string(s.State) })
-	said := []string{fmt.Sprintf("%s, such as %s", text.Count(last.Unplaced, "publisher"), last.Homeless[0])}
-	said = append(said, "indexers: "+cmp.Or(states, "none"))
+	summary := []string{fmt.Sprintf("%s, such as %s", text.Count(last.Unplaced, "publisher"), last.Homeless[0])}
+	summary = append(summary, "indexers: "+cmp.Or(states, "none"))
 	for _, id := range last.Homeless {
 		pins := o.Requests.Current().PinnedTo(id)
 		var pinned []string
@@ -281,10 +281,10 @@ func (o *Operators) noRoom(now time.Time) string {
 			}
 		}
 		if len(pinned) > 0 {
-			said = append(said, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s", id, strings.Join(pinned, ", ")))
+			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s", id, strings.Join(pinned, ", ")))
 		}
 	}
-	return strings.Join(said, "; ")
+	return strings.Join(summary, "; ")
 }
 
 // stuck describes the drains that cannot finish.

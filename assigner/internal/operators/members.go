@@ -35,21 +35,21 @@ func (o *Operators) addMember(r *request) (Done, error) {
 	if err := o.addable(l); err != nil {
 		return Done{}, err
 	}
-	o.Pool.Asked("", l.Admin, r.why())
-	return Done{Text: "added to the pool: " + l.String()}, o.wantMembers(r, func(in *intents.Requests) error { return in.Add(l) })
+	o.Pool.Asked("", l.Admin, r.origin())
+	return Done{Text: "added to the pool: " + l.String()}, o.changeMembers(r, func(in *intents.Requests) error { return in.Add(l) })
 }
 
-// wantMembers applies f to the intents on behalf of r, and then updates the pool's member list.
-func (o *Operators) wantMembers(r *request, f func(*intents.Requests) error) error {
-	if err := o.want(r, f); err != nil {
+// changeMembers applies f to the intents on behalf of r, and then updates the pool's member list.
+func (o *Operators) changeMembers(r *request, f func(*intents.Requests) error) error {
+	if err := o.changeIntents(r, f); err != nil {
 		return err
 	}
-	return o.inForce()
+	return o.updateRoster()
 }
 
-// inForce updates the pool's member list from the intents. If that fails, for example because a member's token cannot
+// updateRoster updates the pool's member list from the intents. If that fails, for example because a member's token cannot
 // be read, the roster retries every two seconds.
-func (o *Operators) inForce() error {
+func (o *Operators) updateRoster() error {
 	if err := o.Roster.Update(); err != nil {
 		return fmt.Errorf("%w: the request is stored, but has not taken effect yet: %w", admin.ErrUnavailable, err)
 	}
@@ -87,7 +87,7 @@ func (o *Operators) addable(l admin.PoolLine) error {
 }
 
 func (o *Operators) removeMember(r *request) (Done, error) {
-	dry, name := r.yes("dry-run", true), r.value("indexer")
+	dry, name := r.boolParam("dry-run", true), r.value("indexer")
 	if r.err == nil && slices.ContainsFunc(o.Requests.Current().Added, func(l admin.PoolLine) bool { return l.Name() != "" && l.Name() == name }) {
 		return o.removeName(r, name, dry)
 	}
@@ -116,17 +116,17 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		}
 		return done, nil
 	}
-	if err := o.together(r); err != nil {
+	if err := o.requireApproval(r); err != nil {
 		return done, err
 	}
 	if m.LostDisk {
-		r.kept = true
+		r.changesIntents = true
 		return done, o.Pool.GiveUp(m.ID())
 	}
-	removal := intents.Removal{Admin: m.Admin, Indexer: m.ID(), Wish: r.why()}
+	removal := intents.Removal{Admin: m.Admin, Indexer: m.ID(), Wish: r.origin()}
 	o.Pool.Asked(m.ID(), m.Admin, removal.Wish)
 	elsewhere := o.Roster.Elsewhere(m.Admin)
-	return done, o.wantMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere) })
+	return done, o.changeMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere) })
 }
 
 // missedNote explains what happens to publishers that have content only on removed indexers.
@@ -153,13 +153,13 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 	if dry {
 		return done, nil
 	}
-	if err := o.together(r); err != nil {
+	if err := o.requireApproval(r); err != nil {
 		return done, err
 	}
 	for _, m := range o.Roster.MembersOf(name) {
-		o.Pool.Asked("", m.Admin, r.why())
+		o.Pool.Asked("", m.Admin, r.origin())
 	}
-	return done, o.wantMembers(r, func(in *intents.Requests) error {
+	return done, o.changeMembers(r, func(in *intents.Requests) error {
 		in.Unadd(func(l admin.PoolLine) bool { return l.Name() == name })
 		return nil
 	})
@@ -188,7 +188,7 @@ func (o *Operators) Removable(m pool.Seen) error {
 		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) + ": remove it after that, or restart it to keep them there"
 	}
 	return fmt.Errorf("%w: removing indexer %s would leave too few replicas of %s (%s): %s",
-		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxNamed, ", "), first)
+		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
 }
 
 // standaloneRemovable returns an error if an indexer that runs without --assigned-only has content, or may have.
@@ -225,7 +225,7 @@ func (o *Operators) callMember(done string, call func(pool.Client, context.Conte
 		if m.LostDisk {
 			return Done{}, fmt.Errorf("%w: indexer %s: %s", admin.ErrUnavailable, m.Name(), m.Error)
 		}
-		o.Pool.Asked(m.ID(), m.Admin, r.why())
+		o.Pool.Asked(m.ID(), m.Admin, r.origin())
 		ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 		defer cancel()
 		if err := call(m.Client, ctx); err != nil {
@@ -242,7 +242,7 @@ func (o *Operators) callMember(done string, call func(pool.Client, context.Conte
 func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 	err := o.Requests.MergeMap(m, tokenFile)
 	if err == nil {
-		err = o.inForce()
+		err = o.updateRoster()
 	}
 	if err != nil {
 		o.Logger.Warn("cannot add the members from a pool map yet", "err", err)

@@ -152,27 +152,27 @@ type methods map[string]func(*http.Request) (any, error)
 
 // Routes registers the operator's API.
 func (o *Operators) Routes(mux *http.ServeMux) {
-	mux.HandleFunc(IntentsPath, o.answer(methods{http.MethodGet: o.askIntents}))
-	mux.HandleFunc(EventsPath, o.answer(methods{http.MethodGet: o.askEvents}))
-	mux.HandleFunc(PlanPath, o.answer(methods{http.MethodGet: o.askPlan}))
-	mux.HandleFunc(ExplainPath, o.answer(methods{http.MethodGet: o.askExplain}))
-	mux.HandleFunc(AdvicePath, o.answer(methods{http.MethodGet: o.askAdvice, http.MethodPut: o.setting(exempt), http.MethodDelete: o.setting(unexempt)}))
-	mux.HandleFunc(TasksPath, o.answer(methods{http.MethodGet: o.askTasks, http.MethodPost: o.action(o.beginTask), http.MethodPut: o.action(o.changeTask)}))
-	mux.HandleFunc(MembersPath, o.answer(methods{http.MethodPost: o.action(o.addMember), http.MethodDelete: o.action(o.removeMember)}))
-	mux.HandleFunc(DrainPath, o.answer(methods{http.MethodPut: o.setting(drain), http.MethodDelete: o.setting(undrain)}))
-	mux.HandleFunc(ProposalsPath, o.answer(methods{http.MethodPut: o.action(o.confirm), http.MethodDelete: o.action(o.withdraw)}))
-	mux.HandleFunc(FreezePath, o.answer(methods{http.MethodPut: o.action(o.callMember("is frozen", pool.Client.Freeze))}))
-	mux.HandleFunc(UnfreezePath, o.answer(methods{http.MethodPut: o.action(o.callMember("is unfrozen", pool.Client.Unfreeze))}))
-	mux.HandleFunc(CleanPath, o.answer(methods{http.MethodPut: o.action(o.clean)}))
-	mux.HandleFunc(ReplicationPath, o.answer(methods{http.MethodPut: o.setting(replication)}))
-	mux.HandleFunc(PinPath, o.answer(methods{http.MethodPut: o.setting(pin)}))
-	mux.HandleFunc(NamePath, o.answer(methods{http.MethodPut: o.setting(name)}))
-	mux.HandleFunc(PolicyPath, o.answer(methods{http.MethodPut: o.setting(policy)}))
-	mux.HandleFunc(RebalancePath, o.answer(methods{http.MethodPut: o.setting(rebalance)}))
+	mux.HandleFunc(IntentsPath, o.dispatch(methods{http.MethodGet: o.getIntents}))
+	mux.HandleFunc(EventsPath, o.dispatch(methods{http.MethodGet: o.getEvents}))
+	mux.HandleFunc(PlanPath, o.dispatch(methods{http.MethodGet: o.getPlan}))
+	mux.HandleFunc(ExplainPath, o.dispatch(methods{http.MethodGet: o.getExplain}))
+	mux.HandleFunc(AdvicePath, o.dispatch(methods{http.MethodGet: o.getAdvice, http.MethodPut: o.setting(exempt), http.MethodDelete: o.setting(unexempt)}))
+	mux.HandleFunc(TasksPath, o.dispatch(methods{http.MethodGet: o.getTasks, http.MethodPost: o.action(o.beginTask), http.MethodPut: o.action(o.changeTask)}))
+	mux.HandleFunc(MembersPath, o.dispatch(methods{http.MethodPost: o.action(o.addMember), http.MethodDelete: o.action(o.removeMember)}))
+	mux.HandleFunc(DrainPath, o.dispatch(methods{http.MethodPut: o.setting(drain), http.MethodDelete: o.setting(undrain)}))
+	mux.HandleFunc(ProposalsPath, o.dispatch(methods{http.MethodPut: o.action(o.confirm), http.MethodDelete: o.action(o.withdraw)}))
+	mux.HandleFunc(FreezePath, o.dispatch(methods{http.MethodPut: o.action(o.callMember("is frozen", pool.Client.Freeze))}))
+	mux.HandleFunc(UnfreezePath, o.dispatch(methods{http.MethodPut: o.action(o.callMember("is unfrozen", pool.Client.Unfreeze))}))
+	mux.HandleFunc(CleanPath, o.dispatch(methods{http.MethodPut: o.action(o.clean)}))
+	mux.HandleFunc(ReplicationPath, o.dispatch(methods{http.MethodPut: o.setting(replication)}))
+	mux.HandleFunc(PinPath, o.dispatch(methods{http.MethodPut: o.setting(pin)}))
+	mux.HandleFunc(NamePath, o.dispatch(methods{http.MethodPut: o.setting(name)}))
+	mux.HandleFunc(PolicyPath, o.dispatch(methods{http.MethodPut: o.setting(policy)}))
+	mux.HandleFunc(RebalancePath, o.dispatch(methods{http.MethodPut: o.setting(rebalance)}))
 }
 
-// answer returns an HTTP handler that dispatches on the request method, and writes the result as JSON, or the error.
-func (o *Operators) answer(by methods) http.HandlerFunc {
+// dispatch returns an HTTP handler that dispatches on the request method, and writes the result as JSON, or the error.
+func (o *Operators) dispatch(by methods) http.HandlerFunc {
 	allowed := slices.Sorted(maps.Keys(by))
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !api.Method(w, r, allowed...) {
@@ -197,25 +197,25 @@ func (o *Operators) answer(by methods) http.HandlerFunc {
 // request is an operator's HTTP request, together with the event that will record it.
 type request struct {
 	*http.Request
-	o     *Operators
-	event events.Event
-	kept  bool // the command changes the intents store, which must then be replicated
+	o              *Operators
+	event          events.Event
+	changesIntents bool // the command changes the intents store, which must then be replicated
 	// confirmed names both operators while a proposal is being executed. Otherwise it is nil.
 	confirmed *intents.Wish
 	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
 	err error
 }
 
-// bad records an invalid parameter in r.err.
-func (r *request) bad(format string, args ...any) {
+// invalid records an invalid parameter in r.err.
+func (r *request) invalid(format string, args ...any) {
 	r.err = cmp.Or(r.err, fmt.Errorf("%w: %w", admin.ErrBadRequest, fmt.Errorf(format, args...)))
 }
 
 func (r *request) value(key string) string { return r.URL.Query().Get(key) }
 
-// why returns who made the request, when and why. An authenticated caller's name takes precedence over the "by"
+// origin returns who made the request, when and why. An authenticated caller's name takes precedence over the "by"
 // parameter.
-func (r *request) why() intents.Wish {
+func (r *request) origin() intents.Wish {
 	if r.confirmed != nil {
 		return *r.confirmed
 	}
@@ -226,7 +226,7 @@ func (r *request) why() intents.Wish {
 func (r *request) peer(what, text string) peer.ID {
 	id, err := intents.DecodePeer(text)
 	if err != nil {
-		r.bad("%s%w", what, err)
+		r.invalid("%s%w", what, err)
 	}
 	return id
 }
@@ -244,12 +244,12 @@ func (r *request) indexer() pool.Seen {
 	return m
 }
 
-// yes parses a boolean parameter. An optional parameter defaults to false.
-func (r *request) yes(key string, optional bool) bool {
+// boolParam parses a boolean parameter. An optional parameter defaults to false.
+func (r *request) boolParam(key string, optional bool) bool {
 	text := r.value(key)
 	yes, err := strconv.ParseBool(text)
 	if err != nil && (text != "" || !optional) {
-		r.bad("%s=%q: want true or false", key, text)
+		r.invalid("%s=%q: want true or false", key, text)
 	}
 	return yes
 }
@@ -262,14 +262,14 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 		r := &request{Request: hr, o: o, event: events.Event{Kind: EventOperator}}
 		o.catchUp(hr.Context())
 		done, err := f(r)
-		if errors.Is(err, errSecond) {
+		if errors.Is(err, errNeedsApproval) {
 			done, err = o.propose(r, done.Text)
 		}
 		if done.DryRun {
 			return done, err
 		}
 		var note string
-		if r.kept && err == nil {
+		if r.changesIntents && err == nil {
 			note, err = o.replicate(hr.Context())
 		}
 		e := r.event
@@ -280,7 +280,7 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 		if err != nil {
 			e.Text, e.Error = hr.Method+" "+strings.TrimPrefix(hr.URL.Path, PoolPath+"/"), err.Error()
 		}
-		if why := r.why(); why.By != "" || why.Reason != "" {
+		if why := r.origin(); why.By != "" || why.Reason != "" {
 			e.Text += " (" + strings.Trim(why.By+": "+why.Reason, ": ") + ")"
 		}
 		o.Events.Add(e)
@@ -289,9 +289,9 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 	}
 }
 
-// want applies f to the intents on behalf of r.
-func (o *Operators) want(r *request, f func(*intents.Requests) error) error {
-	r.kept = true
+// changeIntents applies f to the intents on behalf of r.
+func (o *Operators) changeIntents(r *request, f func(*intents.Requests) error) error {
+	r.changesIntents = true
 	return o.Requests.Change(f)
 }
 
@@ -314,7 +314,7 @@ func (o *Operators) catchUp(ctx context.Context) {
 func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 	stored := o.Pool.Replicate(ctx)
 	if o.Pool.NeedsMap() {
-		o.Pool.LeaveMap(ctx)
+		o.Pool.DistributeMap(ctx)
 	}
 	switch {
 	case stored > 0:
@@ -333,7 +333,7 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 // anyMember returns the member with the given peer ID or admin URL. If there is none, it sets r.err.
 func (r *request) anyMember(indexer string) pool.Seen {
 	if indexer == "" {
-		r.bad("missing indexer: specify its peer ID or admin URL")
+		r.invalid("missing indexer: specify its peer ID or admin URL")
 	}
 	id, _ := intents.DecodePeer(indexer) // empty for a URL
 	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
@@ -359,7 +359,7 @@ func (r *request) indexers() (ids []peer.ID) {
 	}
 	for text := range strings.SplitSeq(r.value("indexer"), ",") {
 		if len(ids) == intents.MaxPinned {
-			r.bad("want at most %d indexers", intents.MaxPinned)
+			r.invalid("want at most %d indexers", intents.MaxPinned)
 			return nil
 		}
 		ids = append(ids, r.member(text).ID())
@@ -373,7 +373,7 @@ type IntentsPage struct {
 	Intents intents.Intents
 }
 
-func (o *Operators) askIntents(r *http.Request) (any, error) {
+func (o *Operators) getIntents(r *http.Request) (any, error) {
 	o.catchUp(r.Context())
 	return IntentsPage{Kept: o.Requests.Kept(), Intents: o.Requests.Current().Intents}, nil
 }
@@ -385,12 +385,12 @@ type EventPage struct {
 	Newest uint64
 }
 
-func (o *Operators) askEvents(hr *http.Request) (any, error) {
+func (o *Operators) getEvents(hr *http.Request) (any, error) {
 	r := &request{Request: hr}
 	number := func(key string, bits int) uint64 {
 		n, err := strconv.ParseUint(cmp.Or(r.value(key), "0"), 10, bits)
 		if err != nil {
-			r.bad("%w", err)
+			r.invalid("%w", err)
 		}
 		return n
 	}
@@ -400,7 +400,7 @@ func (o *Operators) askEvents(hr *http.Request) (any, error) {
 		}
 		return id
 	}
-	q := events.Query{Since: number("since", 64), Limit: int(number("limit", 31)), Publisher: id("publisher"), Indexer: id("indexer"), States: r.yes("states", true)}
+	q := events.Query{Since: number("since", 64), Limit: int(number("limit", 31)), Publisher: id("publisher"), Indexer: id("indexer"), States: r.boolParam("states", true)}
 	found, newest := o.Events.Find(q)
 	return EventPage{Events: append([]events.Event{}, found...), Newest: newest}, r.err
 }

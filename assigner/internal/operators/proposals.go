@@ -18,13 +18,13 @@ import (
 // ProposalAge is how long a proposal waits for confirmation before it expires.
 const ProposalAge = 24 * time.Hour
 
-// errSecond is returned by a command that needs a second operator's approval.
-var errSecond = errors.New("this command requires a second operator")
+// errNeedsApproval is returned by a command that needs a second operator's approval.
+var errNeedsApproval = errors.New("this command requires a second operator")
 
-// together returns errSecond if r has to wait for a second operator.
-func (o *Operators) together(r *request) error {
+// requireApproval returns errNeedsApproval if r has to wait for a second operator.
+func (o *Operators) requireApproval(r *request) error {
 	if o.SecondApproval && r.confirmed == nil {
-		return errSecond
+		return errNeedsApproval
 	}
 	return nil
 }
@@ -41,8 +41,8 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 	if id := r.event.Indexer; id != "" {
 		q.Set("indexer", id.String()) // by then, another indexer may be at the same address
 	}
-	p := intents.Proposal{ID: strings.ToLower(rand.Text()[:6]), Ask: r.Method + " " + r.URL.Path + "?" + q.Encode(), Text: text, Wish: r.why()}
-	err := o.want(r, func(in *intents.Requests) (err error) {
+	p := intents.Proposal{ID: strings.ToLower(rand.Text()[:6]), Ask: r.Method + " " + r.URL.Path + "?" + q.Encode(), Text: text, Wish: r.origin()}
+	err := o.changeIntents(r, func(in *intents.Requests) (err error) {
 		p, err = in.Propose(p)
 		return err
 	})
@@ -61,7 +61,7 @@ func (o *Operators) confirm(r *request) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	why := r.why()
+	why := r.origin()
 	if override {
 		r.event.Kind = EventOverride
 		why.By += ", without a second operator"
@@ -70,7 +70,7 @@ func (o *Operators) confirm(r *request) (Done, error) {
 	}
 	done, err := o.doProposal(r, p, intents.Plain(why))
 	if err != nil { // keep the proposal for another attempt
-		err = errors.Join(err, o.want(r, func(in *intents.Requests) error {
+		err = errors.Join(err, o.changeIntents(r, func(in *intents.Requests) error {
 			_, err := in.Propose(p)
 			return err
 		}))
@@ -80,7 +80,7 @@ func (o *Operators) confirm(r *request) (Done, error) {
 
 // takeProposal removes and returns the proposal that r names. If refused returns an error, the proposal stays.
 func (o *Operators) takeProposal(r *request, refused func(intents.Proposal) error) (p intents.Proposal, err error) {
-	err = o.want(r, func(in *intents.Requests) (err error) {
+	err = o.changeIntents(r, func(in *intents.Requests) (err error) {
 		if p, err = in.TakeProposal(r.value("id")); err != nil {
 			return err
 		}

@@ -55,7 +55,7 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 		return to(StepFailed, "the indexer does not report re-index progress: it is not a Signpost indexer, or its version is too old")
 	case !asked:
 		s.Lost = m.Facts.Node.LostShare
-		return askReindex(ctx, m, s, t.Reindex.BackWithin, now)
+		return startReindex(ctx, m, s, t.Reindex.BackWithin, now)
 	case *left > m.Facts.Node.ReindexPassedOver:
 		return to(StepRunning, "%s left to reprocess", text.Count(*left, "publisher"))
 	}
@@ -64,8 +64,8 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 	return endReindex(ctx, m, s, *t.Reindex, now)
 }
 
-// askReindex tells an indexer to reprocess all ads.
-func askReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Duration, now time.Time) TaskStep {
+// startReindex tells an indexer to reprocess all ads.
+func startReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Duration, now time.Time) TaskStep {
 	ctx, cancel := context.WithTimeout(ctx, reindexTimeout)
 	defer cancel()
 	done, err := m.Client.Reindex(ctx)
@@ -87,17 +87,17 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		return s // check again in the next round
 	}
 	s.PassedOver = max(s.PassedOver, node.ReindexPassedOver)
-	over := ""
+	skippedNote := ""
 	if s.PassedOver > 0 {
-		over = fmt.Sprintf("skipped %s, whose lost postings were not restored", text.Count(s.PassedOver, "publisher"))
+		skippedNote = fmt.Sprintf("skipped %s, whose lost postings were not restored", text.Count(s.PassedOver, "publisher"))
 	}
 	switch {
 	case node.LostShare > s.Lost:
 		return s.to(StepFailed, now, "the indexer lost more postings during the re-index: check its disk and repair the store before you retry")
 	case !set.MarkWhole:
-		return s.to(StepDone, now, "%s", over)
-	case over != "":
-		return s.to(StepFailed, now, "%s, so the index is not marked as complete; to mark it anyway, run signpost store mark-whole --force at that indexer", over)
+		return s.to(StepDone, now, "%s", skippedNote)
+	case skippedNote != "":
+		return s.to(StepFailed, now, "%s, so the index is not marked as complete; to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
 	}
 	// Use force, because any syncs that are still running are unrelated to the lost postings.
 	if err := m.Client.MarkWhole(ctx, true); err != nil {

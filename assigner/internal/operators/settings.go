@@ -20,9 +20,9 @@ import (
 
 // setting is a parsed command that changes the intents.
 type setting struct {
-	said   string // description of the change
-	change func(*intents.Requests) error
-	second bool // requires a second operator if Config.SecondApproval is set
+	summary       string // description of the change
+	change        func(*intents.Requests) error
+	needsApproval bool // requires a second operator if Config.SecondApproval is set
 }
 
 // setting returns the handler for a command that read parses into a setting.
@@ -31,38 +31,38 @@ func (o *Operators) setting(read func(*request) setting) func(*http.Request) (an
 }
 
 func (o *Operators) set(r *request, read func(*request) setting) (Done, error) {
-	s, dry := read(r), r.yes("dry-run", true)
+	s, dry := read(r), r.boolParam("dry-run", true)
 	err := r.err
 	if dry {
 		if in := o.Requests.Current(); err == nil {
 			err = s.change(&in)
 		}
-		return Done{Text: s.said, DryRun: true}, err
+		return Done{Text: s.summary, DryRun: true}, err
 	}
-	if err == nil && s.second {
-		err = o.together(r)
+	if err == nil && s.needsApproval {
+		err = o.requireApproval(r)
 	}
 	if err == nil {
-		err = o.want(r, s.change)
+		err = o.changeIntents(r, s.change)
 	}
-	return Done{Text: s.said}, err
+	return Done{Text: s.summary}, err
 }
 
 func drain(r *request) setting {
 	m := r.indexer()
-	s := setting{second: true, change: func(in *intents.Requests) error {
-		return in.Drain(intents.Drain{Indexer: m.ID(), Wish: r.why()})
+	s := setting{needsApproval: true, change: func(in *intents.Requests) error {
+		return in.Drain(intents.Drain{Indexer: m.ID(), Wish: r.origin()})
 	}}
-	s.said = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
+	s.summary = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
 	if m.Publishers() > 0 {
-		s.said = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.whereTo(m.ID()))
+		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeTargets(m.ID()))
 	}
 	return s
 }
 
-// whereTo describes which indexers would take over the given indexer's publishers if it were drained now, and how much
+// describeTargets describes which indexers would take over the given indexer's publishers if it were drained now, and how much
 // space they would have left.
-func (o *Operators) whereTo(id peer.ID) string {
+func (o *Operators) describeTargets(id peer.ID) string {
 	v, to := o.Pool.Peek(time.Now()), make(map[peer.ID]int)
 	var each int64 // average bytes per publisher
 	for i := range v.Indexers {
@@ -75,17 +75,17 @@ func (o *Operators) whereTo(id peer.ID) string {
 			to[s.Indexer]++
 		}
 	}
-	var said []string
+	var summary []string
 	for _, ix := range v.Indexers {
 		if n := to[ix.ID]; n > 0 {
 			room := ""
 			if ix.Room >= 0 {
 				room = fmt.Sprintf(" (leaving %s until full)", humanize.IBytes(uint64(max(ix.Room-int64(n)*each, 0))))
 			}
-			said = append(said, fmt.Sprintf("%d to %s%s", n, ix.ID, room))
+			summary = append(summary, fmt.Sprintf("%d to %s%s", n, ix.ID, room))
 		}
 	}
-	return strings.TrimSuffix(": "+text.Some(said, maxNamed, ", "), ": ")
+	return strings.TrimSuffix(": "+text.Some(summary, maxListed, ", "), ": ")
 }
 
 func undrain(r *request) setting {
@@ -94,20 +94,20 @@ func undrain(r *request) setting {
 		id = r.indexer().ID()
 	}
 	if r.event.Indexer = id; r.err == nil {
-		r.o.Pool.Asked(id, "", r.why())
+		r.o.Pool.Asked(id, "", r.origin())
 	}
 	return setting{
-		said:   fmt.Sprintf("indexer %s accepts publishers again; those that have already moved do not return", id),
-		change: func(in *intents.Requests) error { return in.Undrain(id) },
+		summary: fmt.Sprintf("indexer %s accepts publishers again; those that have already moved do not return", id),
+		change:  func(in *intents.Requests) error { return in.Undrain(id) },
 	}
 }
 
 func exempt(r *request) setting {
 	m := r.indexer()
 	return setting{
-		said: fmt.Sprintf("indexer %s will not be suggested for removal", m.Name()),
+		summary: fmt.Sprintf("indexer %s will not be suggested for removal", m.Name()),
 		change: func(in *intents.Requests) error {
-			return in.AddExemption(intents.Exemption{Indexer: m.ID(), Wish: r.why()})
+			return in.AddExemption(intents.Exemption{Indexer: m.ID(), Wish: r.origin()})
 		},
 	}
 }
@@ -115,8 +115,8 @@ func exempt(r *request) setting {
 func unexempt(r *request) setting {
 	m := r.indexer()
 	return setting{
-		said:   fmt.Sprintf("indexer %s may be suggested for removal", m.Name()),
-		change: func(in *intents.Requests) error { return in.DropExemption(m.ID()) },
+		summary: fmt.Sprintf("indexer %s may be suggested for removal", m.Name()),
+		change:  func(in *intents.Requests) error { return in.DropExemption(m.ID()) },
 	}
 }
 
@@ -124,14 +124,14 @@ func replication(r *request) setting {
 	publisher := r.publisher()
 	n, err := strconv.Atoi(r.value("copies"))
 	if err != nil {
-		r.bad("copies=%q: want a number", r.value("copies"))
+		r.invalid("copies=%q: want a number", r.value("copies"))
 	}
 	s := setting{
-		said:   fmt.Sprintf("publisher %s is set to %s", publisher, text.Count(n, "replica")),
-		change: func(in *intents.Requests) error { return in.SetCopies(publisher, n) },
+		summary: fmt.Sprintf("publisher %s is set to %s", publisher, text.Count(n, "replica")),
+		change:  func(in *intents.Requests) error { return in.SetCopies(publisher, n) },
 	}
 	if n == 0 {
-		s.said = fmt.Sprintf("publisher %s uses the pool's default of %s", publisher, text.Count(r.o.Replication, "replica"))
+		s.summary = fmt.Sprintf("publisher %s uses the pool's default of %s", publisher, text.Count(r.o.Replication, "replica"))
 	}
 	return s
 }
@@ -144,11 +144,11 @@ func pin(r *request) setting {
 		return move(r, publisher, from, to)
 	}
 	s := setting{
-		said:   fmt.Sprintf("publisher %s is pinned to %s", publisher, intents.PeerList(to)),
-		change: func(in *intents.Requests) error { return in.Pin(publisher, to) },
+		summary: fmt.Sprintf("publisher %s is pinned to %s", publisher, intents.PeerList(to)),
+		change:  func(in *intents.Requests) error { return in.Pin(publisher, to) },
 	}
 	if len(to) == 0 {
-		s.said = fmt.Sprintf("publisher %s is unpinned, and can be assigned to any indexer", publisher)
+		s.summary = fmt.Sprintf("publisher %s is unpinned, and can be assigned to any indexer", publisher)
 	} else {
 		r.event.Indexer = to[0]
 	}
@@ -158,7 +158,7 @@ func pin(r *request) setting {
 func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 	m := r.member(from)
 	if len(to) != 1 || to[0] == m.ID() {
-		r.bad("a move requires exactly one target indexer, which must differ from the source")
+		r.invalid("a move requires exactly one target indexer, which must differ from the source")
 		return setting{}
 	}
 	r.event.Indexer, r.event.From = to[0], m.ID()
@@ -169,7 +169,7 @@ func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 		}
 	}
 	return setting{
-		said: fmt.Sprintf("publisher %s moves from %s to %s, and is pinned there", publisher, m.ID(), to[0]),
+		summary: fmt.Sprintf("publisher %s moves from %s to %s, and is pinned there", publisher, m.ID(), to[0]),
 		change: func(in *intents.Requests) error {
 			at := slices.Clone(in.PinnedTo(publisher))
 			if at == nil {
@@ -191,9 +191,9 @@ const AllPublishers = "all"
 func name(r *request) setting {
 	publisher := r.publisher()
 	is := intents.Name{Publisher: publisher, Name: r.value("name")}
-	s := setting{said: fmt.Sprintf("publisher %s is now named %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
+	s := setting{summary: fmt.Sprintf("publisher %s is now named %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
 	if is.Name == "" {
-		s.said = fmt.Sprintf("publisher %s has no name", publisher)
+		s.summary = fmt.Sprintf("publisher %s has no name", publisher)
 	}
 	return s
 }
@@ -201,14 +201,14 @@ func name(r *request) setting {
 func policy(r *request) setting {
 	allow, deny := r.value("allow"), r.value("deny")
 	if (allow == "") == (deny == "") {
-		r.bad("want allow or deny with a publisher's peer ID, or %q", AllPublishers)
+		r.invalid("want allow or deny with a publisher's peer ID, or %q", AllPublishers)
 	}
 	word := "are accepted"
 	if deny != "" {
 		word = "are refused"
 	}
 	if allow+deny == AllPublishers {
-		return setting{second: true, said: "all publishers " + word + ", without exception", change: func(in *intents.Requests) error {
+		return setting{needsApproval: true, summary: "all publishers " + word + ", without exception", change: func(in *intents.Requests) error {
 			in.Policy = intents.Policy{Deny: deny != ""}
 			return nil
 		}}
@@ -216,19 +216,19 @@ func policy(r *request) setting {
 	id := r.peer("", allow+deny)
 	r.event.Publisher = id
 	return setting{
-		second: true, said: fmt.Sprintf("announces from publisher %s %s", id, word),
+		needsApproval: true, summary: fmt.Sprintf("announces from publisher %s %s", id, word),
 		change: func(in *intents.Requests) error { return in.SetAllowed(id, deny == "") },
 	}
 }
 
 func rebalance(r *request) setting {
-	on := r.yes("on", false)
-	s := setting{said: "rebalancing is off: publishers are no longer moved to balance load", change: func(in *intents.Requests) error {
+	on := r.boolParam("on", false)
+	s := setting{summary: "rebalancing is off: publishers are no longer moved to balance load", change: func(in *intents.Requests) error {
 		in.NoRebalance = !on
 		return nil
 	}}
 	if on {
-		s.said = "rebalancing is on: publishers are moved to balance load"
+		s.summary = "rebalancing is on: publishers are moved to balance load"
 	}
 	return s
 }

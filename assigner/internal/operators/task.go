@@ -81,13 +81,13 @@ const (
 	StepRunning StepState = "running" // in progress; not used by upgrades
 )
 
-func (t Task) over() bool { return t.State == TaskDone || t.State == TaskEnded }
+func (t Task) finished() bool { return t.State == TaskDone || t.State == TaskEnded }
 
-func (s TaskStep) over() bool { return s.State == StepDone || s.State == StepSkipped }
+func (s TaskStep) finished() bool { return s.State == StepDone || s.State == StepSkipped }
 
 // current returns the index of the first unfinished step, or -1.
 func (t Task) current() int {
-	return slices.IndexFunc(t.Steps, func(s TaskStep) bool { return !s.over() })
+	return slices.IndexFunc(t.Steps, func(s TaskStep) bool { return !s.finished() })
 }
 
 // to returns a copy of s with the given state and text.
@@ -103,13 +103,13 @@ func (s TaskStep) to(state StepState, now time.Time, format string, args ...any)
 func (t Task) with(n int, s TaskStep, now time.Time) Task {
 	t.Steps = slices.Clone(t.Steps)
 	t.Steps[n] = s
-	return t.settled(now)
+	return t.withDerivedState(now)
 }
 
-// settled returns t with the state that follows from its steps.
-func (t Task) settled(now time.Time) Task {
+// withDerivedState returns t with the state that follows from its steps.
+func (t Task) withDerivedState(now time.Time) Task {
 	switch n := t.current(); {
-	case t.over():
+	case t.finished():
 	case n < 0:
 		t.State, t.Ended = TaskDone, now.UTC()
 	case t.State == TaskPaused:

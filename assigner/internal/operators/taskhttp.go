@@ -18,17 +18,17 @@ type TasksPage struct {
 	Tasks []Task
 }
 
-// maxTimes is the upper limit for the duration parameters of a task.
-const maxTimes = admin.MaxHold / 2
+// maxDuration is the upper limit for the duration parameters of a task.
+const maxDuration = admin.MaxHold / 2
 
-func (o *Operators) askTasks(*http.Request) (any, error) {
+func (o *Operators) getTasks(*http.Request) (any, error) {
 	return TasksPage{Kept: o.Requests.Kept(), Tasks: append([]Task{}, o.Tasks(time.Now())...)}, nil
 }
 
 // beginTask starts an upgrade or a re-index. See NewTask for the indexers that it covers.
 func (o *Operators) beginTask(r *request) (Done, error) {
 	only := r.indexers()
-	t := Task{Kind: TaskKind(cmp.Or(r.value("kind"), string(TaskUpgrade))), Wish: r.why()}
+	t := Task{Kind: TaskKind(cmp.Or(r.value("kind"), string(TaskUpgrade))), Wish: r.origin()}
 	switch t.Kind {
 	case TaskUpgrade:
 		t.Settings = &UpgradeSettings{
@@ -38,7 +38,7 @@ func (o *Operators) beginTask(r *request) (Done, error) {
 	case TaskReindex:
 		t.Reindex = &ReindexSettings{MarkWhole: r.value("mark-whole") == "true", BackWithin: r.time("back-within", DefaultBackWithin)}
 	default:
-		r.bad("kind=%.100q: want %s or %s", t.Kind, TaskUpgrade, TaskReindex)
+		r.invalid("kind=%.100q: want %s or %s", t.Kind, TaskUpgrade, TaskReindex)
 	}
 	if r.err != nil {
 		return Done{}, r.err
@@ -47,13 +47,13 @@ func (o *Operators) beginTask(r *request) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	text := fmt.Sprintf("%d indexers are %s, one after the other", len(t.Steps), works[t.Kind].done)
+	text := fmt.Sprintf("%d indexers are %s, one after the other", len(t.Steps), taskBehaviors[t.Kind].done)
 	if t.Kind == TaskUpgrade {
-		if err := o.together(r); err != nil {
+		if err := o.requireApproval(r); err != nil {
 			return Done{Text: text}, err
 		}
 	}
-	r.kept = true
+	r.changesIntents = true
 	if t, err = o.Begin(t); err != nil {
 		return Done{}, err
 	}
@@ -64,7 +64,7 @@ func (r *request) minCopies() int {
 	text := cmp.Or(r.value("min-copies"), strconv.Itoa(DefaultMinCopies))
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > intents.MaxCopies {
-		r.bad("min-copies=%q: want a number from 0 to %d", text, intents.MaxCopies)
+		r.invalid("min-copies=%q: want a number from 0 to %d", text, intents.MaxCopies)
 	}
 	return n
 }
@@ -73,8 +73,8 @@ func (r *request) minCopies() int {
 func (r *request) time(key string, or time.Duration) time.Duration {
 	text := cmp.Or(r.value(key), or.String())
 	d, err := time.ParseDuration(text)
-	if err != nil || d < time.Second || d > maxTimes {
-		r.bad("%s=%q: want a duration from 1s to %v", key, text, maxTimes)
+	if err != nil || d < time.Second || d > maxDuration {
+		r.invalid("%s=%q: want a duration from 1s to %v", key, text, maxDuration)
 	}
 	return d
 }
@@ -91,9 +91,9 @@ func (o *Operators) changeTask(r *request) (Done, error) {
 	if r.err != nil {
 		return Done{}, r.err
 	}
-	r.kept = true
-	said, err := o.ChangeTask(id, c)
-	return Done{Text: said}, err
+	r.changesIntents = true
+	summary, err := o.ChangeTask(id, c)
+	return Done{Text: summary}, err
 }
 
 // pauseDrain returns the setting that pauses or resumes a drain.
@@ -104,7 +104,7 @@ func pauseDrain(r *request, indexer, do string) setting {
 	}
 	r.event.Indexer = id
 	return setting{
-		said:   fmt.Sprintf("the drain of indexer %s is %sd", id, do),
-		change: func(in *intents.Requests) error { return in.PauseDrain(id, do == "pause") },
+		summary: fmt.Sprintf("the drain of indexer %s is %sd", id, do),
+		change:  func(in *intents.Requests) error { return in.PauseDrain(id, do == "pause") },
 	}
 }

@@ -19,16 +19,16 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// work defines the behavior of one kind of task.
-type work struct {
-	// look checks a step, performs any action that is due, and returns the updated step. It relies only on state that
+// taskBehavior defines the behavior of one kind of task.
+type taskBehavior struct {
+	// advance checks a step, performs any action that is due, and returns the updated step. It relies only on state that
 	// is stored here or at the indexer, so the step can resume after a crash.
-	look func(o *Operators, ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep
+	advance func(o *Operators, ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep
 	// Message fragments: what the task does to indexers, the effect of pausing it, and the effect of ending it early.
 	done, paused, ended string
 }
 
-var works = map[TaskKind]work{
+var taskBehaviors = map[TaskKind]taskBehavior{
 	TaskUpgrade: {(*Operators).upgrade, "restarted", "no further indexer will be restarted", "the remaining indexers will not be restarted"},
 	TaskReindex: {(*Operators).reindex, "re-indexed", "no further indexer will start to re-index", "an indexer that has started to re-index will still finish"},
 }
@@ -38,7 +38,7 @@ func (o *Operators) Run(ctx context.Context) error {
 	for on := true; on; on = wait.For(ctx, min(o.PollInterval, time.Second)) {
 		o.ExpireProposals(time.Now())
 		if o.Active() {
-			o.CarryOn(ctx, time.Now())
+			o.AdvanceTask(ctx, time.Now())
 		}
 	}
 	return nil
@@ -47,15 +47,15 @@ func (o *Operators) Run(ctx context.Context) error {
 // errChanged means that an operator changed the step concurrently.
 var errChanged = errors.New("the step has changed")
 
-// CarryOn checks the current step of the active task once, and stores any progress.
-func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
+// AdvanceTask checks the current step of the active task once, and stores any progress.
+func (o *Operators) AdvanceTask(ctx context.Context, now time.Time) {
 	t, ok := o.ActiveTask()
 	n := t.current()
 	if !ok || n < 0 {
 		return
 	}
 	was := t.Steps[n]
-	s := works[t.Kind].look(o, ctx, t, was, now)
+	s := taskBehaviors[t.Kind].advance(o, ctx, t, was, now)
 	if s == was {
 		return
 	}
@@ -91,7 +91,7 @@ func (o *Operators) CarryOn(ctx context.Context, now time.Time) {
 func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 	members := o.Pool.Members(time.Now())
 	if t.Kind == TaskUpgrade {
-		if _, err := t.Settings.mostDown(len(members)); err != nil {
+		if _, err := t.Settings.maxDown(len(members)); err != nil {
 			return t, err
 		}
 	}
@@ -126,26 +126,26 @@ type TaskChange struct {
 }
 
 // ChangeTask applies c to the task with the given ID, and returns a description of the change.
-func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error) {
+func (o *Operators) ChangeTask(id string, c TaskChange) (summary string, err error) {
 	now := time.Now()
 	err = o.UpdateTask(id, func(t Task) (Task, error) {
-		if t.over() {
+		if t.finished() {
 			return t, fmt.Errorf("%w: %s is %s", admin.ErrRefused, t.ID, t.State)
 		}
 		switch c.Do {
 		case "pause", "resume":
 			from, to := TaskRunning, TaskPaused
-			said = t.ID + " is paused: " + works[t.Kind].paused
+			summary = t.ID + " is paused: " + taskBehaviors[t.Kind].paused
 			if c.Do == "resume" {
-				from, to, said = to, from, t.ID+" is resumed"
+				from, to, summary = to, from, t.ID+" is resumed"
 			}
 			if t.State != from {
 				return t, fmt.Errorf("%w: %s is %s", admin.ErrRefused, t.ID, t.State)
 			}
 			t.State = to
-			return t.settled(now), nil
+			return t.withDerivedState(now), nil
 		case "end":
-			said = t.ID + " has ended: " + works[t.Kind].ended
+			summary = t.ID + " has ended: " + taskBehaviors[t.Kind].ended
 			t.State, t.Ended = TaskEnded, now.UTC()
 			return t, nil
 		}
@@ -156,20 +156,20 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (said string, err error)
 		s := t.Steps[n]
 		switch c.Do {
 		case "retry":
-			said = fmt.Sprintf("%s: retrying indexer %s", t.ID, s.Indexer)
+			summary = fmt.Sprintf("%s: retrying indexer %s", t.ID, s.Indexer)
 			s, err = o.retry(s, now)
 		case "skip":
-			said = fmt.Sprintf("%s: indexer %s is skipped", t.ID, s.Indexer)
+			summary = fmt.Sprintf("%s: indexer %s is skipped", t.ID, s.Indexer)
 			s, err = s.skip(c.Reason, now)
 		case "command":
-			said = fmt.Sprintf("%s: the command for indexer %s: %s", t.ID, s.Indexer, c.Result)
+			summary = fmt.Sprintf("%s: the command for indexer %s: %s", t.ID, s.Indexer, c.Result)
 			s, err = t.command(s, c.Result, c.Text, now)
 		default:
 			return t, fmt.Errorf("%w: do=%q: want pause, resume, retry, skip, end or command", admin.ErrBadRequest, c.Do)
 		}
 		return t.with(n, s, now), err
 	})
-	return said, err
+	return summary, err
 }
 
 // retry resumes a failed step. An indexer that has already been restarted is not restarted again.
@@ -189,7 +189,7 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	switch {
 	case reason == "":
 		return s, fmt.Errorf("%w: skipping a step requires a reason", admin.ErrBadRequest)
-	case s.over():
+	case s.finished():
 		return s, fmt.Errorf("%w: the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
 	case s.State == StepAway || s.State == StepThawing:
 		return s, fmt.Errorf("%w: indexer %s is being restarted: wait until it is back, or the step has failed", admin.ErrRefused, s.Indexer)

@@ -113,7 +113,7 @@ func decodeTasks(values map[string]string) (tasks []Task) {
 				lastChange = step.Since
 			}
 		}
-		tasks = append(tasks, t.settled(lastChange))
+		tasks = append(tasks, t.withDerivedState(lastChange))
 	}
 	slices.SortFunc(tasks, func(a, b Task) int { return cmp.Or(cmp.Compare(a.number(), b.number()), cmp.Compare(a.key(), b.key())) })
 	return tasks
@@ -136,7 +136,7 @@ func (s *taskStore) ActiveTask() (Task, bool) { return firstUnfinished(s.Request
 
 func firstUnfinished(tasks []Task) (Task, bool) {
 	for _, t := range tasks {
-		if !t.over() {
+		if !t.finished() {
 			return t, true
 		}
 	}
@@ -163,7 +163,7 @@ func (s *taskStore) Begin(t Task) (Task, error) {
 // UpdateTask replaces the task with the given ID by the result of f.
 func (s *taskStore) UpdateTask(id string, f func(Task) (Task, error)) error {
 	return s.change(func(tasks []Task) ([]Task, error) {
-		n := slices.IndexFunc(tasks, func(t Task) bool { return t.ID == id && !t.over() })
+		n := slices.IndexFunc(tasks, func(t Task) bool { return t.ID == id && !t.finished() })
 		if n < 0 {
 			n = slices.IndexFunc(tasks, func(t Task) bool { return t.ID == id })
 		}

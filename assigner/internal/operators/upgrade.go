@@ -39,8 +39,8 @@ const (
 	DefaultBackWithin = 4 * time.Minute
 )
 
-// mostDown returns MaxDown as a number of indexers, for a pool of size n.
-func (s UpgradeSettings) mostDown(n int) (int, error) {
+// maxDown returns MaxDown as a number of indexers, for a pool of size n.
+func (s UpgradeSettings) maxDown(n int) (int, error) {
 	number, share := strings.CutSuffix(s.MaxDown, "%")
 	most, err := strconv.Atoi(number)
 	valid := err == nil && (!share || most <= 100)
@@ -61,12 +61,12 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 	set := *t.Settings
 	to := func(state StepState, format string, args ...any) TaskStep { return s.to(state, now, format, args...) }
 	switch {
-	case s.over(), s.State == StepFailed:
+	case s.finished(), s.State == StepFailed:
 		return s
 	case s.restarted(m) && s.State != StepPending && s.State != StepThawing:
 		return to(StepThawing, "")
 	case s.State == StepThawing:
-		return o.thaw(ctx, set, s, m, now)
+		return o.awaitReady(ctx, set, s, m, now)
 	case s.State == StepAway:
 		if now.Sub(s.Since) > set.BackWithin {
 			return to(StepFailed, "the indexer did not come back from a restart within %v", set.BackWithin)
@@ -79,13 +79,13 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 	case t.State != TaskRunning:
 		return to(StepPending, "")
 	}
-	waits := "the indexer is not responding"
+	waitingFor := "the indexer is not responding"
 	if m.Up {
-		waits = o.blocked(m, set, now)
+		waitingFor = o.blocked(m, set, now)
 	}
 	switch {
-	case waits != "":
-		return to(StepPending, "%s", waits)
+	case waitingFor != "":
+		return to(StepPending, "%s", waitingFor)
 	case s.State == StepReady && set.Exec && now.Sub(s.Since) > set.BackWithin:
 		return to(StepFailed, "the indexer was not restarted within %v", set.BackWithin)
 	case s.State != StepReady:
@@ -99,9 +99,9 @@ func (s TaskStep) restarted(m pool.Seen) bool {
 	return m.Up && !s.Started.IsZero() && !m.Facts.Node.Started.Equal(s.Started)
 }
 
-// thaw advances the step of a restarted indexer. The step is done when the indexer's /health reports that it is ready.
-func (o *Operators) thaw(ctx context.Context, set UpgradeSettings, s TaskStep, m pool.Seen, now time.Time) TaskStep {
-	waits, limit := "the indexer is not responding", set.BackWithin+set.DownFor
+// awaitReady advances the step of a restarted indexer. The step is done when the indexer's /health reports that it is ready.
+func (o *Operators) awaitReady(ctx context.Context, set UpgradeSettings, s TaskStep, m pool.Seen, now time.Time) TaskStep {
+	waitingFor, limit := "the indexer is not responding", set.BackWithin+set.DownFor
 	if m.Up {
 		ctx, cancel := context.WithTimeout(ctx, o.CallTimeout)
 		defer cancel()
@@ -109,18 +109,18 @@ func (o *Operators) thaw(ctx context.Context, set UpgradeSettings, s TaskStep, m
 		if err == nil {
 			return s.to(StepDone, now, "")
 		}
-		waits = intents.PlainText("the indexer is not ready yet: " + pool.Cause(err))
+		waitingFor = intents.PlainText("the indexer is not ready yet: " + pool.Cause(err))
 	}
 	if now.Sub(s.Since) > limit {
-		return s.to(StepFailed, now, "after %v: %s", limit, waits)
+		return s.to(StepFailed, now, "after %v: %s", limit, waitingFor)
 	}
-	return s.to(StepThawing, now, "%s", waits)
+	return s.to(StepThawing, now, "%s", waitingFor)
 }
 
 // blocked returns the reason why an indexer must not be restarted now, or "" if it may be.
 func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) string {
 	members := o.Pool.Members(now)
-	most, err := set.mostDown(len(members))
+	most, err := set.maxDown(len(members))
 	others := slices.DeleteFunc(members, func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
 	switch {
 	case m.Facts.Plain || m.Facts.Node.Started.IsZero():
@@ -156,7 +156,7 @@ const (
 // command records the result of a restart command. Only CommandFailed changes the step.
 func (t Task) command(s TaskStep, result, text string, now time.Time) (TaskStep, error) {
 	switch {
-	case t.Kind != TaskUpgrade || s.over() || s.State == StepPending:
+	case t.Kind != TaskUpgrade || s.finished() || s.State == StepPending:
 		return s, fmt.Errorf("%w: indexer %s must not be restarted now: its step is %s", admin.ErrRefused, s.Indexer, s.State)
 	case result == CommandFailed:
 		return s.to(StepFailed, now, "%s", intents.PlainText("the command failed: "+text)), nil

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// asking returns the method and URL of an action with one query parameter, in the format of page.Action.Do.
-func asking(method, path, key, value string) string {
+// actionRequest returns the method and URL of an action with one query parameter, in the format of page.Action.Do.
+func actionRequest(method, path, key, value string) string {
 	return method + " " + path + "?" + neturl.Values{key: {value}}.Encode()
 }
 
@@ -23,7 +23,7 @@ func asking(method, path, key, value string) string {
 func nodeActions(m pool.Seen) (as []page.Action) {
 	name, host := m.Name(), m.Host()
 	add := func(label, method, path, ask string) {
-		as = append(as, page.Action{Label: label, Do: asking(method, path, "indexer", name), Ask: ask})
+		as = append(as, page.Action{Label: label, Do: actionRequest(method, path, "indexer", name), Ask: ask})
 	}
 	responsive := []pool.State{pool.StateActive, pool.StateFrozen, pool.StateStandby, pool.StateDraining, pool.StateDrained}
 	answers := slices.Contains(responsive, m.State)
@@ -51,7 +51,7 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 // taskActions returns the actions for an unfinished task.
 func taskActions(t operators.Task) (as []page.Action) {
 	add := func(label, do, ask string) {
-		as = append(as, page.Action{Label: label, Do: asking(http.MethodPut, operators.TasksPath, "id", t.ID) + "&do=" + do, Ask: ask})
+		as = append(as, page.Action{Label: label, Do: actionRequest(http.MethodPut, operators.TasksPath, "id", t.ID) + "&do=" + do, Ask: ask})
 	}
 	switch t.State {
 	case operators.TaskRunning:
@@ -69,24 +69,24 @@ func taskActions(t operators.Task) (as []page.Action) {
 // publisherActions returns the actions that apply to a publisher, given the current intents.
 func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) {
 	name := id.String()
-	as = append(as, page.Action{Label: "Set name", Do: asking(http.MethodPut, operators.NamePath, "publisher", name),
+	as = append(as, page.Action{Label: "Set name", Do: actionRequest(http.MethodPut, operators.NamePath, "publisher", name),
 		Field: "name", FieldLabel: "Display name, such as the company; leave empty to remove it",
 		Ask: "Set the display name of this publisher."})
-	as = append(as, page.Action{Label: "Pin to indexers", Do: asking(http.MethodPut, operators.PinPath, "publisher", name),
+	as = append(as, page.Action{Label: "Pin to indexers", Do: actionRequest(http.MethodPut, operators.PinPath, "publisher", name),
 		Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
 		Ask: "Pin this publisher. Only these indexers will store it."})
 	if len(requests.PinnedTo(id)) > 0 {
-		as = append(as, page.Action{Label: "Unpin", Do: asking(http.MethodPut, operators.PinPath, "publisher", name) + "&indexer=",
+		as = append(as, page.Action{Label: "Unpin", Do: actionRequest(http.MethodPut, operators.PinPath, "publisher", name) + "&indexer=",
 			Ask: "Unpin this publisher? It can then be assigned to any indexer."})
 	}
-	as = append(as, page.Action{Label: "Set replicas", Do: asking(http.MethodPut, operators.ReplicationPath, "publisher", name),
+	as = append(as, page.Action{Label: "Set replicas", Do: actionRequest(http.MethodPut, operators.ReplicationPath, "publisher", name),
 		Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
 		Ask: "How many replicas should this publisher have?"})
 	if requests.Policy.Allows(id) {
-		return append(as, page.Action{Label: "Deny", Do: asking(http.MethodPut, operators.PolicyPath, "deny", name),
+		return append(as, page.Action{Label: "Deny", Do: actionRequest(http.MethodPut, operators.PolicyPath, "deny", name),
 			Ask: "Deny announces from this publisher? Its indexed content is kept."})
 	}
-	return append(as, page.Action{Label: "Allow", Do: asking(http.MethodPut, operators.PolicyPath, "allow", name),
+	return append(as, page.Action{Label: "Allow", Do: actionRequest(http.MethodPut, operators.PolicyPath, "allow", name),
 		Ask: "Accept announces from this publisher?"})
 }
 
@@ -99,10 +99,10 @@ func poolActions(noRebalance bool) []page.Action {
 			Ask: "Delete replicas beyond the configured number?"},
 	}
 	if noRebalance {
-		return append(as, page.Action{Label: "Enable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "true"),
+		return append(as, page.Action{Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, operators.RebalancePath, "on", "true"),
 			Ask: "Move publishers between indexers to balance load?"})
 	}
-	return append(as, page.Action{Label: "Disable rebalancing", Do: asking(http.MethodPut, operators.RebalancePath, "on", "false"),
+	return append(as, page.Action{Label: "Disable rebalancing", Do: actionRequest(http.MethodPut, operators.RebalancePath, "on", "false"),
 		Ask: "Stop moving publishers to balance load?"})
 }
 
@@ -110,7 +110,7 @@ func poolActions(noRebalance bool) []page.Action {
 func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
 	for _, p := range proposals {
 		act := func(label, method, more, ask string) page.Action {
-			return page.Action{Label: label, Do: asking(method, operators.ProposalsPath, "id", p.ID) + more, Ask: ask}
+			return page.Action{Label: label, Do: actionRequest(method, operators.ProposalsPath, "id", p.ID) + more, Ask: ask}
 		}
 		shown = append(shown, page.Proposal{
 			ID: p.ID, Text: p.Text, By: p.By, Reason: p.Reason, Since: p.Since, Until: p.Since.Add(operators.ProposalAge),
@@ -134,9 +134,9 @@ func spareOf(a plan.Advice) *page.Spare {
 	return &page.Spare{
 		Node: a.Indexer, Publishers: a.Owned + a.Held, Fetched: a.Fetched, Bytes: a.Bytes, Days: int(a.FullDays),
 		Actions: []page.Action{
-			{Label: "Drain", Do: asking(http.MethodPut, operators.DrainPath, "indexer", name),
+			{Label: "Drain", Do: actionRequest(http.MethodPut, operators.DrainPath, "indexer", name),
 				Ask: "Drain this indexer? All its publishers and content move to other indexers."},
-			{Label: "Keep it", Do: asking(http.MethodPut, operators.AdvicePath, "indexer", name),
+			{Label: "Keep it", Do: actionRequest(http.MethodPut, operators.AdvicePath, "indexer", name),
 				Ask: "Keep this indexer? It will not be suggested again."},
 		},
 	}

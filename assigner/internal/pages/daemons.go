@@ -74,7 +74,7 @@ func (v frontendView) explain(f frontends.Frontend, others []string) []health.Co
 // conditions returns the conditions of all frontends, and reports whether lookups are known to be at risk. Any client
 // can send a report, so a condition is critical only if the assigner sees an unresponsive indexer too.
 func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urgent bool) {
-	confirmed := slices.ContainsFunc(known, silent)
+	confirmed := slices.ContainsFunc(known, unresponsive)
 	for _, f := range v.all {
 		for _, c := range f.Conditions {
 			if confirmed && (c.Code == health.NoQuorum || c.Code == health.LookupsFailing) {

@@ -75,7 +75,7 @@ func (ps *Pages) Handler(access page.Access) http.Handler {
 		Find:      func(text string) ([]page.Publisher, bool) { return ps.find(text, operate) },
 		Events:    func(about string) []page.Event { return ps.events(about, operate) },
 		Chart:     ps.Charts.Of,
-		History:   func(id peer.ID) []page.Turn { return ps.turns(id, operate) },
+		History:   func(id peer.ID) []page.Turn { return ps.history(id, operate) },
 	})
 }
 
@@ -119,9 +119,9 @@ func private(kind string) bool {
 	return kind == operators.EventOperator || kind == operators.EventOverride || kind == operators.EventPoolFile
 }
 
-// part returns a function that reports whether a name contains text. text may be abbreviated with an ellipsis, as the
+// nameMatcher returns a function that reports whether a name contains text. text may be abbreviated with an ellipsis, as the
 // page abbreviates peer IDs: 12D3…aB3xY9.
-func part(text string) func(name string) bool {
+func nameMatcher(text string) func(name string) bool {
 	begin, end, isCut := strings.Cut(text, "…")
 	return func(name string) bool {
 		if isCut {
@@ -134,8 +134,8 @@ func part(text string) func(name string) bool {
 // find returns the publishers whose peer ID, name or indexer name matches text, with those that most need attention
 // first.
 func (ps *Pages) find(text string, operate bool) (found []page.Publisher, more bool) {
-	has, called := part(text), ps.Page(operate).Called
-	s := stand(ps.Pool.Members(time.Now()), func(id peer.ID, indexer string) bool {
+	has, called := nameMatcher(text), ps.Page(operate).Called
+	s := summarizePublishers(ps.Pool.Members(time.Now()), func(id peer.ID, indexer string) bool {
 		return has(indexer) || has(id.String()) || strings.Contains(strings.ToLower(called[id]), strings.ToLower(text))
 	})
 	return s.Worst, len(s.Worst) == WorstShown
@@ -143,7 +143,7 @@ func (ps *Pages) find(text string, operate bool) (found []page.Publisher, more b
 
 // events returns the events about the indexers and publishers that match the search text, newest first.
 func (ps *Pages) events(about string, operate bool) (shown []page.Event) {
-	has, names := part(about), ps.Page(operate).Names
+	has, names := nameMatcher(about), ps.Page(operate).Names
 	known := make(map[peer.ID]bool)
 	is := func(id peer.ID) bool {
 		if _, ok := known[id]; !ok {
@@ -180,7 +180,7 @@ func (ps *Pages) publisher(id peer.ID, operate bool) *page.Detail {
 	x.Events = slices.DeleteFunc(x.Events, func(e events.Event) bool { return private(e.Kind) })
 	d := detailOf(x)
 	if d != nil {
-		*d = forStrangers(*d)
+		*d = publicCopy(*d)
 	}
 	return d
 }
@@ -215,20 +215,20 @@ func stepsOf(steps []operators.PlannedStep) (out []page.Steps) {
 	return out
 }
 
-// turnsShown limits the length of an indexer's state history on the pool page.
-const turnsShown = 50
+// historyShown limits the length of an indexer's state history on the pool page.
+const historyShown = 50
 
-// turns returns an indexer's state history, newest first.
-func (ps *Pages) turns(id peer.ID, operate bool) (turns []page.Turn) {
+// history returns an indexer's state history, newest first.
+func (ps *Pages) history(id peer.ID, operate bool) (turns []page.Turn) {
 	until := time.Time{}
-	states, _ := ps.Events.Find(events.Query{States: true, Indexer: id, Limit: turnsShown})
+	states, _ := ps.Events.Find(events.Query{States: true, Indexer: id, Limit: historyShown})
 	for _, e := range slices.Backward(states) {
 		t := page.Turn{Since: e.Time, Until: until, State: string(e.State), By: e.By, Reason: e.Reason}
 		t.Why = strings.TrimPrefix(strings.TrimPrefix(e.Text, t.State), ": ")
 		turns, until = append(turns, t), e.Time
 	}
 	if !operate {
-		return forStrangers(turns)
+		return publicCopy(turns)
 	}
 	return turns
 }

@@ -41,7 +41,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 		if m.Joins && stateProblems[m.State].One != "" {
 			p.Unread++
 		}
-		if silent(m) {
+		if unresponsive(m) {
 			unanswered = append(unanswered, m.Host())
 		}
 	}
@@ -57,13 +57,13 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Steps, p.MoreSteps = groups.Largest(len(underway))
 	last := ps.Pool.Outcome()
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
-	stand := stand(known, func(peer.ID, string) bool { return true })
-	p.Vitals = vitals(p.Nodes, stand)
+	summary := summarizePublishers(known, func(peer.ID, string) bool { return true })
+	p.Vitals = vitals(p.Nodes, summary)
 	p.UnderReplicated = ps.Replicas.current().publishers
 	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	ps.addDaemons(p, known)
-	p.Worst, p.Standings, p.Lagging, p.Failing = stand.Worst, stand.Publishers, stand.Lagging, stand.Publishers[judge.Failing]
+	p.Worst, p.Standings, p.Lagging, p.Failing = summary.Worst, summary.Publishers, summary.Lagging, summary.Publishers[judge.Failing]
 	happened, _ := ps.Events.Find(events.Query{Limit: EventsShown})
 	slices.Reverse(happened)
 	for _, e := range happened {
@@ -72,10 +72,10 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Tasks = ps.task()
 	p.Actions = poolActions(requests.NoRebalance)
 	p.Proposals = Proposals(requests.Proposals)
-	p.Problems = ps.problems(now, known, stand.Missing, true)
-	seen := forStrangers(*p)
+	p.Problems = ps.problems(now, known, summary.Missing, true)
+	seen := publicCopy(*p)
 	seen.Events = slices.DeleteFunc(seen.Events, func(e page.Event) bool { return private(e.Kind) })
-	seen.Problems = ps.problems(now, known, stand.Missing, false)
+	seen.Problems = ps.problems(now, known, summary.Missing, false)
 	return p, &seen
 }
 
@@ -155,7 +155,7 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 }
 
 // vitals computes the pool's key figures from its indexers and the states of its publishers.
-func vitals(nodes []page.Node, s standings) page.Vitals {
+func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
 	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID, StillWaits: s.Slowest.Lag > 0}
 	var room, growth float64 // bytes, and bytes per second
 	hasRoom := false

@@ -14,12 +14,12 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// words holds the texts for a problem that affects indexers. One is appended to the name of a single indexer. Many is a
+// problemText holds the texts for a problem that affects indexers. One is appended to the name of a single indexer. Many is a
 // format string for a count.
-type words struct{ One, Many, Remedy string }
+type problemText struct{ One, Many, Remedy string }
 
 // stateProblems has the texts for indexers that the pool cannot use.
-var stateProblems = map[pool.State]words{
+var stateProblems = map[pool.State]problemText{
 	pool.StateDown:       {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
 	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
 	pool.StateUnknown:    {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
@@ -29,23 +29,23 @@ var stateProblems = map[pool.State]words{
 }
 
 var (
-	joining          = words{" has not responded yet", "%d indexers have not responded yet", "wait a minute; it may still be starting"}
-	frozenByOperator = words{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content",
+	joining          = problemText{" has not responded yet", "%d indexers have not responded yet", "wait a minute; it may still be starting"}
+	frozenByOperator = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content",
 		"run signpost pool unfreeze when it may ingest again"}
-	frozenFull = words{" is full and ingests no new content", "%d indexers are full and ingest no new content",
+	frozenFull = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content",
 		"add an indexer, or free disk space and run signpost pool unfreeze"}
-	frozenWithRoom = words{" is still frozen, although it has room again", "%d indexers are still frozen, although they have room again",
+	frozenWithRoom = problemText{" is still frozen, although it has room again", "%d indexers are still frozen, although they have room again",
 		"run signpost pool unfreeze"}
 )
 
-// silent reports whether a member does not respond to lookups.
-func silent(k pool.Seen) bool {
+// unresponsive reports whether a member does not respond to lookups.
+func unresponsive(k pool.Seen) bool {
 	return stateProblems[k.State].One != "" && k.State != pool.StateRefusing && k.State != pool.StateStandalone
 }
 
 // card is the page's description of a member's condition.
 type card struct {
-	words
+	problemText
 	page.Trouble
 }
 
@@ -70,9 +70,9 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 				}
 			}
 		}
-		if c, said := conditionOf(k, urgent); c.Code != "" {
-			c.From, c.Remedy, said.Name, said.Actions = k.Host(), said.Remedy, k.Host(), nodeActions(k)
-			all, cards[c] = append(all, c), said
+		if c, texts := conditionOf(k, urgent); c.Code != "" {
+			c.From, c.Remedy, texts.Name, texts.Actions = k.Host(), texts.Remedy, k.Host(), nodeActions(k)
+			all, cards[c] = append(all, c), texts
 		}
 	}
 	return all, cards
@@ -80,35 +80,35 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 
 // conditionOf returns the condition of a member that is unusable or frozen. For any other member, the condition's code
 // is empty. A member that may still be starting is reported only as information, unless urgent is true.
-func conditionOf(k pool.Seen, urgent bool) (c health.Condition, said card) {
-	if said.words = stateProblems[k.State]; said.One != "" {
+func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
+	if texts.problemText = stateProblems[k.State]; texts.One != "" {
 		c = health.PoolNodeSilent.Since(cmp.Or(k.Failing, k.ReadAt, k.At))
-		c.Detail, said.Text = k.Trouble(), k.Error
+		c.Detail, texts.Text = k.Trouble(), k.Error
 		if k.Publishers() > 0 {
-			said.Moves = k.LostAt
+			texts.Moves = k.LostAt
 		}
 		if k.Bound {
-			said.Text, said.Moves = said.Text+"; "+pool.BoundStay+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
+			texts.Text, texts.Moves = texts.Text+"; "+pool.PinnedNote+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
 		}
 		switch {
 		case k.State == pool.StateRefusing:
-			said.Text, said.Remedy, _ = strings.Cut(k.Error, ": ")
+			texts.Text, texts.Remedy, _ = strings.Cut(k.Error, ": ")
 		case k.State == pool.StateStandalone: // the headline already explains it
-			said.Text = ""
+			texts.Text = ""
 		case k.Joins && !urgent:
-			c.Severity, said.words = health.Info, joining
+			c.Severity, texts.problemText = health.Info, joining
 		}
 	} else if k.Facts != nil && k.Facts.Frozen && k.State != pool.StateResting {
 		c = health.Frozen.Since(cmp.Or(k.Facts.Node.FrozenSince, k.Leaving.Since, k.At))
-		c.Detail, said.Text, said.words = k.Facts.Node.FrozenWhy, k.Facts.Node.FrozenWhy, frozenFull
+		c.Detail, texts.Text, texts.problemText = k.Facts.Node.FrozenWhy, k.Facts.Node.FrozenWhy, frozenFull
 		switch {
 		case !frozenBySpace(k.Facts):
-			said.words = frozenByOperator
+			texts.problemText = frozenByOperator
 		case !isFull(k):
-			said.words = frozenWithRoom
+			texts.problemText = frozenWithRoom
 		}
 	}
-	return c, said
+	return c, texts
 }
 
 // Health returns the assigner's report on the whole pool. The command "signpost health" groups it into the same
@@ -152,13 +152,13 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 		}
 	}
 	shown.Text, shown.Effects = capitalize(p.Meaning), effectsOf(p, details)
-	n, said := len(shown.Places), cards[p.At[0]].words
+	n, texts := len(shown.Places), cards[p.At[0]].problemText
 	switch {
-	case said.Remedy == p.Remedy:
+	case texts.Remedy == p.Remedy:
 	case p.Code == health.Frozen: // the indexers are frozen for different reasons
-		said = frozenByOperator
+		texts = frozenByOperator
 	default:
-		said = words{}
+		texts = problemText{}
 	}
 	if p.Code == health.UnderReplicated {
 		shown.Text, _, _ = strings.Cut(p.Detail, "; ")
@@ -166,10 +166,10 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 			_, shown.Places[i].Text, _ = strings.Cut(shown.Places[i].Text, "; ")
 		}
 	}
-	if n > 1 && said.Many != "" {
-		shown.Text = fmt.Sprintf(said.Many, n)
+	if n > 1 && texts.Many != "" {
+		shown.Text = fmt.Sprintf(texts.Many, n)
 	} else if n == 1 && shown.Places[0].Name != "" {
-		shown.Text = shown.Places[0].Name + cmp.Or(said.One, ": "+shown.Text)
+		shown.Text = shown.Places[0].Name + cmp.Or(texts.One, ": "+shown.Text)
 	}
 	shown.Places, shown.More = shown.Places[:min(n, placesShown)], max(n-placesShown, 0)
 	return shown

@@ -13,7 +13,7 @@ func TestManyIndexersAreOneProblem(t *testing.T) {
 	cards := make(map[health.Condition]card)
 	for n := range placesShown + 3 {
 		c := health.Condition{Code: health.Frozen, From: fmt.Sprint("a", n)}
-		all, cards[c] = append(all, c), card{words: words{One: " is full", Many: "%d indexers are full"}}
+		all, cards[c] = append(all, c), card{problemText: problemText{One: " is full", Many: "%d indexers are full"}}
 	}
 	if got := problemOf(health.Problems(all[:1])[0], cards, nil, true); got.Text != "a0 is full" {
 		t.Errorf("of one: %+v", got)

@@ -31,8 +31,8 @@ var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Turn]():       "Since Until State Why",
 }
 
-// forStrangers returns a copy of v with only the public fields, recursively.
-func forStrangers[T any](v T) T {
+// publicCopy returns a copy of v with only the public fields, recursively.
+func publicCopy[T any](v T) T {
 	var seen T
 	copyPublic(reflect.ValueOf(&seen).Elem(), reflect.ValueOf(v))
 	return seen

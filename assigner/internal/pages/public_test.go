@@ -68,7 +68,7 @@ func hidden[T any](t *testing.T) []string {
 	if lacks := missing(reflect.ValueOf(all), ""); len(lacks) > 0 {
 		t.Fatalf("no value for %v", lacks)
 	}
-	names := missing(reflect.ValueOf(forStrangers(all)), "")
+	names := missing(reflect.ValueOf(publicCopy(all)), "")
 	slices.Sort(names)
 	return names
 }
@@ -89,7 +89,7 @@ func TestStrangersSeeNoFieldThatIsNotListed(t *testing.T) {
 		}
 	}
 	type unlisted struct{ Secret string }
-	if got := forStrangers(unlisted{"a reason"}); got.Secret != "" {
+	if got := publicCopy(unlisted{"a reason"}); got.Secret != "" {
 		t.Errorf("strangers see %+v, which is not listed", got)
 	}
 }

@@ -16,8 +16,8 @@ import (
 // WorstShown limits the number of publishers on the pool page.
 const WorstShown = 50
 
-// standings summarizes the states of a pool's publishers.
-type standings struct {
+// publisherSummary summarizes the states of a pool's publishers.
+type publisherSummary struct {
 	Publishers map[judge.State]int
 	Worst      []page.Publisher
 	Lagging    int // number of publishers whose content is not completely findable
@@ -27,9 +27,9 @@ type standings struct {
 	seconds []float64 // the known latencies from announce to indexed
 }
 
-// stand evaluates the publishers for which wanted returns true. wanted gets the publisher's ID and the name of an
+// summarizePublishers evaluates the publishers for which wanted returns true. wanted gets the publisher's ID and the name of an
 // indexer that has it.
-func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) bool) standings {
+func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, indexer string) bool) publisherSummary {
 	type place struct{ member, role int32 }
 	all := make(map[peer.ID][]place)
 	for m, mm := range members {
@@ -41,7 +41,7 @@ func stand(members []pool.Seen, wanted func(publisher peer.ID, indexer string) b
 			all[id] = append(all[id], place{int32(m), int32(r)})
 		}
 	}
-	s := standings{Publishers: make(map[judge.State]int), Missing: make(map[string]int)}
+	s := publisherSummary{Publishers: make(map[judge.State]int), Missing: make(map[string]int)}
 	var readings []judge.Reading
 	unread := pool.Unread(members)
 	for id, places := range all {

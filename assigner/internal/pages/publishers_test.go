@@ -27,7 +27,7 @@ func has(name string, publishers ...peer.ID) pool.Seen {
 func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
 	down := has("y", "b", "c")
 	down.Up = false
-	s := stand([]pool.Seen{has("x", "a", "b"), down, {}}, func(peer.ID, string) bool { return true })
+	s := summarizePublishers([]pool.Seen{has("x", "a", "b"), down, {}}, func(peer.ID, string) bool { return true })
 	if s.Publishers[judge.Indexed] != 2 || s.Publishers[judge.Silent] != 1 || len(s.Worst) != 3 {
 		t.Errorf("%v of %d", s.Publishers, len(s.Worst))
 	}
@@ -71,14 +71,14 @@ func TestThePoolIsFullWhenAllRoomIsUsed(t *testing.T) {
 		{State: "active", RoomBytes: 3600, FullIn: time.Hour}, {State: "standby", RoomBytes: 7200},
 		{State: "down", RoomBytes: 1e6}, {State: "draining", RoomBytes: 1e6}, {State: "active", RoomBytes: -1},
 	}
-	if v := vitals(nodes, standings{}); v.FirstFullIn != time.Hour || v.AllFullIn != 3*time.Hour {
+	if v := vitals(nodes, publisherSummary{}); v.FirstFullIn != time.Hour || v.AllFullIn != 3*time.Hour {
 		t.Errorf("first full in %v, all in %v", v.FirstFullIn, v.AllFullIn)
 	}
 	nodes[1].RoomBytes = 1 << 62
-	if said := vitals(nodes, standings{}).AllFull(); said != "not within a year" {
-		t.Errorf("with much room: %s", said)
+	if texts := vitals(nodes, publisherSummary{}).AllFull(); texts != "not within a year" {
+		t.Errorf("with much room: %s", texts)
 	}
-	if v := vitals(nodes[1:], standings{}); v.AllFullIn != 0 {
+	if v := vitals(nodes[1:], publisherSummary{}); v.AllFullIn != 0 {
 		t.Errorf("none grows, and all are full in %v", v.AllFullIn)
 	}
 }

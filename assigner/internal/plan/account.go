@@ -18,15 +18,15 @@ type Account struct {
 // AccountOf returns the Account of publisher p.
 func AccountOf(v View, p peer.ID) Account {
 	t := newTally(v)
-	a := Account{Wished: t.wishedCopies(p), Whole: -1}
+	a := Account{Wished: t.desiredReplicas(p), Whole: -1}
 	plain, height := false, uint64(0)
-	for _, c := range t.copies[p] {
+	for _, c := range t.placements[p] {
 		plain, height = plain || c.on.Plain, max(height, c.Height)
 	}
 	if !plain {
-		a.Whole = t.copiesOn(p, func(placement) bool { return true }, height, len(t.indexers)+1)
+		a.Whole = t.replicasOn(p, func(placement) bool { return true }, height, len(t.indexers)+1)
 	}
-	for _, e := range t.bind[p] {
+	for _, e := range t.pinnedTo[p] {
 		a.Bound = append(a.Bound, e.ID)
 	}
 	a.Waiting = t.waiting(p)
@@ -45,11 +45,11 @@ func (t *tally) waiting(p peer.ID) Reason {
 	t.handOff(&s, nil)
 	t.assign(&s, nil)
 	t.fill(&s, nil)
-	if s.surplus > 0 && slices.ContainsFunc(t.copies[p], func(c placement) bool { return t.owns(c) && !c.on.Reachable }) {
+	if s.surplus > 0 && slices.ContainsFunc(t.placements[p], func(c placement) bool { return t.owns(c) && !c.on.Reachable }) {
 		return WaitsOwner
 	}
 	if s.waiting == "" && t.drains(p) && len(t.release(&s, nil, make(map[peer.ID]int))) == 0 {
-		return waitsWhole
+		return waitsReplicas
 	}
 	return s.waiting
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/signpost-index/signpost/internal/holdings"
 )
 
-// lacksCopies reports whether the remaining indexers will have fewer than wish complete replicas of p's chain. It
+// lacksReplicas reports whether the remaining indexers will have fewer than desired complete replicas of p's chain. It
 // returns false if that cannot be determined, because a member is unread or a plain indexer has a role for p.
-func (t *tally) lacksCopies(p peer.ID, wish int) bool {
-	cs := t.copies[p]
+func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
+	cs := t.placements[p]
 	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.counts() }) {
 		return false
 	}
@@ -24,7 +24,7 @@ func (t *tally) lacksCopies(p peer.ID, wish int) bool {
 			planned = append(planned, c.part())
 		}
 	}
-	return holdings.Copies(planned, admin.Range{}, 0, wish) < wish
+	return holdings.Copies(planned, admin.Range{}, 0, desired) < desired
 }
 
 // part converts h to the form that holdings.Copies expects.
@@ -32,14 +32,14 @@ func (h Held) part() holdings.Part {
 	return holdings.Part{Ranges: h.Ranges, Height: h.Height}
 }
 
-// whole reports whether the indexer has a complete replica on its own.
-func (h Held) whole() bool {
+// hasCompleteReplica reports whether the indexer has a complete replica on its own.
+func (h Held) hasCompleteReplica() bool {
 	return holdings.Copies([]holdings.Part{{Ranges: h.Ranges}}, admin.Range{}, 0, 1) > 0
 }
 
 // drains reports whether a draining indexer has a role for p.
 func (t *tally) drains(p peer.ID) bool {
-	return slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
+	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
 // hasUniqueOffChain reports whether c has off-chain content that no other remaining, reachable indexer
@@ -49,7 +49,7 @@ func (t *tally) hasUniqueOffChain(c placement, leaving map[*entry]bool) bool {
 		return false
 	}
 	var elsewhere []string
-	for _, d := range t.copies[c.Publisher] {
+	for _, d := range t.placements[c.Publisher] {
 		if d.on != c.on && d.was != nil && d.counts() && d.on.Reachable && !leaving[d.on] {
 			elsewhere = append(elsewhere, d.was.OffChainParts...)
 		}
@@ -57,9 +57,9 @@ func (t *tally) hasUniqueOffChain(c placement, leaving map[*entry]bool) bool {
 	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
 }
 
-// fillLeft makes an owner copy the off-chain content that only a draining indexer has.
-func (t *tally) fillLeft(s *shortage, steps []Step) []Step {
-	cs := t.copies[s.publisher]
+// fillOffChain makes an owner copy the off-chain content that only a draining indexer has.
+func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
+	cs := t.placements[s.publisher]
 	needsCopy := func(c placement) bool { return c.on.Draining && !c.on.Lost && t.hasUniqueOffChain(c, nil) }
 	if s.stale || !slices.ContainsFunc(cs, needsCopy) || isFilling(cs) {
 		return steps
@@ -81,24 +81,24 @@ func isFilling(cs []placement) bool {
 // fill appends backfills for owners that are missing the start of the chain, until there will be enough replicas.
 func (t *tally) fill(s *shortage, steps []Step) []Step {
 	p := s.publisher
-	lacks := func() bool { return t.lacksCopies(p, min(s.wish, s.owned)) }
+	lacks := func() bool { return t.lacksReplicas(p, min(s.desired, s.owned)) }
 	if s.stale || !lacks() {
 		return steps
 	}
-	var able []*placement
-	for i, c := range t.copies[p] {
-		if t.owns(c) && len(c.Ranges) > 0 && !c.whole() {
-			able = append(able, &t.copies[p][i])
+	var eligible []*placement
+	for i, c := range t.placements[p] {
+		if t.owns(c) && len(c.Ranges) > 0 && !c.hasCompleteReplica() {
+			eligible = append(eligible, &t.placements[p][i])
 		}
 	}
-	slices.SortFunc(able, func(a, b *placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
-	for _, c := range able {
+	slices.SortFunc(eligible, func(a, b *placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
+	for _, c := range eligible {
 		if c.Filling {
 			s.waiting = waitsFilling
 			c.Ranges = []admin.Range{{}} // the state after the backfill
 		}
 	}
-	for _, c := range able {
+	for _, c := range eligible {
 		if !lacks() {
 			break
 		}
@@ -118,15 +118,15 @@ func (t *tally) fill(s *shortage, steps []Step) []Step {
 // On an indexer without the roles API, a release only stops it from following the publisher.
 func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step {
 	p := s.publisher
-	for _, c := range t.copies[p] {
+	for _, c := range t.placements[p] {
 		switch {
 		case !c.on.Reachable || c.on.refused[p]:
 		case s.stale:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonStale})
 		case !c.on.Draining || s.stepped:
-		case t.without(p, c, s.wish) >= s.wish, c.empty(c.on.Plain) && s.owned >= s.wish:
+		case t.replicasWithout(p, c, s.desired) >= s.desired, c.empty(c.on.Plain) && s.owned >= s.desired:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
-		case s.owned < s.wish || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.copies[p]):
+		case s.owned < s.desired || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.placements[p]):
 			stuck[c.on.ID]++
 		}
 	}
@@ -136,16 +136,16 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 // beginningLost reports whether no remaining indexer can get the start of p's chain: each is a plain indexer that
 // took over from another one, and so cannot fetch older ads.
 func (t *tally) beginningLost(p peer.ID) bool {
-	return !slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.counts() && (!c.on.Plain || c.Continued == "") })
+	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.counts() && (!c.on.Plain || c.Continued == "") })
 }
 
-// without returns the number of complete replicas, up to want, that lookups would find without c's indexer. It counts
+// replicasWithout returns the number of complete replicas, up to want, that lookups would find without c's indexer. It counts
 // reachable holders, and reachable owners that have caught up with c.
-func (t *tally) without(p peer.ID, c placement, want int) int {
+func (t *tally) replicasWithout(p peer.ID, c placement, want int) int {
 	if t.hasUniqueOffChain(c, nil) {
 		return 0
 	}
-	return t.copiesOn(p, func(d placement) bool {
+	return t.replicasOn(p, func(d placement) bool {
 		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c)
 	}, max(c.Height, c.Top), want)
 }
@@ -156,7 +156,7 @@ func (t *tally) lacksBeginning(c placement) bool {
 	if !c.on.Plain {
 		return false
 	}
-	cs := t.copies[c.Publisher]
+	cs := t.placements[c.Publisher]
 	for range cs { // bounded, because handoffs can form a cycle
 		from := slices.IndexFunc(cs, func(d placement) bool { return d.on.ID == c.Continued })
 		if from < 0 {
@@ -175,7 +175,7 @@ func (t *tally) lacksBeginning(c placement) bool {
 }
 
 // caughtUpWith reports whether d has everything that c has, if either is a plain indexer and so reports no height.
-// Otherwise it returns true, and copiesOn compares the heights.
+// Otherwise it returns true, and replicasOn compares the heights.
 func (d placement) caughtUpWith(c placement) bool {
 	switch {
 	case d.on.Plain: // Current is not enough: after a restart, it knows only the ads that it has applied
@@ -194,11 +194,11 @@ func (h *Held) empty(plain bool) bool {
 	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
 }
 
-// copiesOn returns the number of complete replicas of p, up to most, on the remaining indexers that satisfy which. It
+// replicasOn returns the number of complete replicas of p, up to most, on the remaining indexers that satisfy which. It
 // uses the reported state and ignores planned steps. An open range counts only if its indexer has reached height.
-func (t *tally) copiesOn(p peer.ID, which func(placement) bool, height uint64, most int) int {
+func (t *tally) replicasOn(p peer.ID, which func(placement) bool, height uint64, most int) int {
 	var parts []holdings.Part
-	for _, c := range t.copies[p] {
+	for _, c := range t.placements[p] {
 		if c.was == nil || !c.counts() || !which(c) {
 			continue
 		}

@@ -13,15 +13,15 @@ import (
 //
 // The sum is divided by the indexer's weight, which is its free space relative to the mean. An indexer with twice the
 // free space gets twice the load, so that the disks of a pool fill up at the same time. The weight is clamped to
-// between leastWeight and mostWeight.
+// between minWeight and maxWeight.
 const (
 	rateShare   = 1.0
 	lagShare    = 0.25
 	storedShare = 0.05
 	maxLag      = 4.0 // caps the backlog of a stalled indexer, as a multiple of the mean
 
-	leastWeight = 0.5
-	mostWeight  = 2.0
+	minWeight = 0.5
+	maxWeight = 2.0
 )
 
 // loadUnit scales loads to integer thousandths of a multihash per second, so that sums do not depend on the order of
@@ -37,16 +37,16 @@ type scale struct{ load, lag, stored float64 }
 
 // weigh computes the weight, load and load index of every indexer.
 func (t *tally) weigh() {
-	var sum, busyOnes float64
-	for p := range t.copies {
+	var sum, activePublishers float64
+	for p := range t.placements {
 		if l, _ := t.measured(p); l > 0 {
 			sum += float64(units(l))
-			busyOnes++
+			activePublishers++
 		}
 	}
 	t.mean = loadUnit
-	if busyOnes > 0 {
-		t.mean = sum / busyOnes
+	if activePublishers > 0 {
+		t.mean = sum / activePublishers
 	}
 	var room, rooms, n float64
 	for _, e := range t.indexers {
@@ -80,7 +80,7 @@ func (t *tally) weigh() {
 	for _, e := range t.indexers {
 		e.weight = 1
 		if e.Room >= 0 && rooms > 0 {
-			e.weight = min(max(float64(e.Room)/(room/rooms), leastWeight), mostWeight)
+			e.weight = min(max(float64(e.Room)/(room/rooms), minWeight), maxWeight)
 		}
 		e.index = t.loadIndex(e)
 	}
@@ -104,29 +104,29 @@ func (t *tally) credit(e *entry, load int64, publishers int) {
 // loadOf returns the load that p adds to its owner.
 func (t *tally) loadOf(p peer.ID) int64 {
 	rate, _ := t.measured(p)
-	if units(rate) == 0 && !slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.Weight > leastWeighed }) {
+	if units(rate) == 0 && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.Weight > minMeasured }) {
 		return int64(t.mean)
 	}
 	return max(units(rate), int64(t.mean*idleShare))
 }
 
 // These thresholds are fractions of the twelve-hour window over which load is averaged. A rate is averaged over at
-// least leastWeighed (15 minutes), so that a short burst is not mistaken for a high load. It is reliable after
-// wellWeighed (two hours), because many publishers publish only a few times per hour.
+// least minMeasured (15 minutes), so that a short burst is not mistaken for a high load. It is reliable after
+// reliablyMeasured (two hours), because many publishers publish only a few times per hour.
 const (
-	leastWeighed = 1.0 / 48
-	wellWeighed  = 1.0 / 6
+	minMeasured      = 1.0 / 48
+	reliablyMeasured = 1.0 / 6
 )
 
 // measured returns the rate at which one owner ingests p, and the total weight of the measurements. The rate is the
 // weighted mean of what all recent owners measured, so it is unaffected by a handoff or a restart.
 func (t *tally) measured(p peer.ID) (rate, weight float64) {
 	var sum float64
-	for _, c := range t.copies[p] {
+	for _, c := range t.placements[p] {
 		sum += c.Load * c.Weight
 		weight += c.Weight
 	}
-	return sum / max(weight, leastWeighed), weight
+	return sum / max(weight, minMeasured), weight
 }
 
 func units(rate float64) int64 { return int64(max(rate, 0) * loadUnit) }

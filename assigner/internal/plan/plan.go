@@ -22,7 +22,7 @@
 //  1. Close surplus owners (closeSurplus).
 //  2. Replace stopped owners by handoff (handOff).
 //  3. Assign the owners that are still missing (assign).
-//  4. Backfill incomplete replicas (fill, fillLeft), and release what is no longer needed (release).
+//  4. Backfill incomplete replicas (fill, fillOffChain), and release what is no longer needed (release).
 //  5. Move publishers to even out the load (balance).
 //
 // # Invariants
@@ -267,7 +267,7 @@ const maxHomeless = 3
 // Decide is like Plan, but also reports the problems that the plan cannot solve.
 func Decide(v View) Decision {
 	t := newTally(v)
-	d := Decision{Publishers: len(t.copies), Stuck: make(map[peer.ID]int)}
+	d := Decision{Publishers: len(t.placements), Stuck: make(map[peer.ID]int)}
 	var closes, fills, releases []Step
 	short := t.shortages()
 	for i := range short {
@@ -285,7 +285,7 @@ func Decide(v View) Decision {
 		}
 	}
 	for i := range short {
-		fills = t.fillLeft(&short[i], t.fill(&short[i], fills))
+		fills = t.fillOffChain(&short[i], t.fill(&short[i], fills))
 		releases = t.release(&short[i], releases, d.Stuck)
 	}
 	d.Steps = append(append(append(d.Steps, closes...), fills...), releases...)

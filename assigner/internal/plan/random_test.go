@@ -245,17 +245,17 @@ func checkStep(v View, s Step) string {
 	switch {
 	case target.Plain && s.Kind != Release, h == nil:
 		return "it cannot do that"
-	case target.Plain && !h.Unsure && v.owners(s.Publisher) >= v.wish(s.Publisher):
+	case target.Plain && !h.Unsure && v.owners(s.Publisher) >= v.desired(s.Publisher):
 		return "" // it has nothing
 	case s.From != "":
 		return "a source without a handoff"
-	case s.Kind == Close && (h.Role != admin.RoleOwner || v.owners(s.Publisher) <= v.wish(s.Publisher)):
+	case s.Kind == Close && (h.Role != admin.RoleOwner || v.owners(s.Publisher) <= v.desired(s.Publisher)):
 		return "closed one that is needed"
 	case s.Kind == Backfill && (h.Role != admin.RoleOwner || h.Filling):
 		return "nothing to fill"
 	case s.Kind == Release && !target.Draining && !h.Stale:
 		return "released one that is needed"
-	case s.Kind == Release && target.Draining && !h.Stale && v.whole(s.Publisher, target.ID) < v.wish(s.Publisher):
+	case s.Kind == Release && target.Draining && !h.Stale && v.hasCompleteReplica(s.Publisher, target.ID) < v.desired(s.Publisher):
 		return "released before others have it"
 	}
 	return ""
@@ -293,7 +293,7 @@ func checkGift(v View, s Step, target *Indexer, h *Held) string {
 	return ""
 }
 
-func (v View) wish(p peer.ID) int {
+func (v View) desired(p peer.ID) int {
 	if n := v.Copies[p]; n > 0 {
 		return n
 	}
@@ -324,7 +324,7 @@ func (v View) goingOn(p peer.ID) (n int) {
 }
 
 // whole counts whole copies without one indexer.
-func (v View) whole(p, without peer.ID) int {
+func (v View) hasCompleteReplica(p, without peer.ID) int {
 	var ranges []admin.Range
 	for _, ix := range v.Indexers {
 		if h := ix.held(p); h != nil && ix.ID != without && !ix.Lost && !ix.Draining {
@@ -427,8 +427,8 @@ func TestPlanNeverMakesTooManyOwners(t *testing.T) {
 			v = apply(v, steps[:r.IntN(len(steps)+1)])
 		}
 		for p, n := range start {
-			if v.owners(p)-v.goingOn(p) > max(v.wish(p), n) {
-				t.Fatalf("%s has %d owners of %d wished\n%+v", string(p), v.owners(p), v.wish(p), v)
+			if v.owners(p)-v.goingOn(p) > max(v.desired(p), n) {
+				t.Fatalf("%s has %d owners of %d wished\n%+v", string(p), v.owners(p), v.desired(p), v)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // shortage is the planning state of a publisher that needs a step or is waiting for one.
 type shortage struct {
 	publisher peer.ID
-	wish      int
+	desired   int
 	missing   int         // number of owners to add
 	owned     int         // number of active owners, including those that this plan adds
 	sources   []placement // handoff sources: stopped and not yet taken over, the most advanced first
@@ -24,15 +24,15 @@ type shortage struct {
 }
 
 const (
-	WaitsUnread  Reason = "some indexers have not responded yet"
-	WaitsSource  Reason = "the previous owner is unreachable"
-	waitsBusy    Reason = "a step is in progress"
-	WaitsTarget  Reason = "no indexer can accept the publisher"
-	WaitsOwner   Reason = "the publisher has too many owners, and one of them is unreachable"
-	waitsDenied  Reason = "the policy denies the publisher"
-	waitsFilling Reason = "older ads are being fetched"
-	waitsWhole   Reason = "other indexers do not have all content of the draining indexer yet"
-	waitsProof   Reason = "too many assigned publishers have never served an advertisement"
+	WaitsUnread   Reason = "some indexers have not responded yet"
+	WaitsSource   Reason = "the previous owner is unreachable"
+	waitsBusy     Reason = "a step is in progress"
+	WaitsTarget   Reason = "no indexer can accept the publisher"
+	WaitsOwner    Reason = "the publisher has too many owners, and one of them is unreachable"
+	waitsDenied   Reason = "the policy denies the publisher"
+	waitsFilling  Reason = "older ads are being fetched"
+	waitsReplicas Reason = "other indexers do not have all content of the draining indexer yet"
+	waitsUnproven Reason = "too many assigned publishers have never served an advertisement"
 )
 
 // shortages returns the publishers that need a step or are waiting for one, sorted by ID. They can be determined
@@ -43,15 +43,15 @@ func (t *tally) shortages() []shortage {
 		if t.busy[p] || t.denied[p] {
 			return
 		}
-		if s := t.shortageOf(p); s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksCopies(p, s.wish) || t.drains(p) {
+		if s := t.shortageOf(p); s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksReplicas(p, s.desired) || t.drains(p) {
 			short = append(short, s)
 		}
 	}
-	for p := range t.copies {
+	for p := range t.placements {
 		check(p)
 	}
 	for p := range t.wanted {
-		if _, known := t.copies[p]; !known {
+		if _, known := t.placements[p]; !known {
 			check(p)
 		}
 	}
@@ -60,8 +60,8 @@ func (t *tally) shortages() []shortage {
 }
 
 func (t *tally) shortageOf(p peer.ID) shortage {
-	s := shortage{publisher: p, wish: t.wishedCopies(p)}
-	copies := t.copies[p]
+	s := shortage{publisher: p, desired: t.desiredReplicas(p)}
+	copies := t.placements[p]
 	if len(copies) == 0 && t.v.Unread > 0 {
 		s.waiting = WaitsUnread
 		return s
@@ -70,7 +70,7 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		s.stale, s.owned = true, len(copies)
 		return s
 	}
-	s.missing = s.wish - t.v.Unread
+	s.missing = s.desired - t.v.Unread
 	continued := continued(copies)
 	for _, c := range copies {
 		switch {
@@ -93,7 +93,7 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 			s.waiting = WaitsSource
 		}
 	}
-	s.surplus -= s.wish
+	s.surplus -= s.desired
 	slices.SortFunc(s.sources, highestFirst)
 	return s
 }
@@ -102,23 +102,23 @@ func highestFirst(a, b placement) int {
 	return cmp.Or(cmp.Compare(b.Height, a.Height), cmp.Compare(a.on.ID, b.on.ID))
 }
 
-// countStrangers sets t.strangers to the number of publishers without an advertisement that may still be assigned, or
-// to -1 if there is no limit. Publishers on a plain indexer are not counted, because it reports no height.
-func (t *tally) countStrangers() {
-	if t.strangers = -1; t.v.MaxStrangers == 0 {
+// setUnprovenQuota sets t.unprovenQuota to the number of publishers without an advertisement that may still be
+// assigned, or to -1 if there is no limit. Publishers on a plain indexer are not counted, because it reports no height.
+func (t *tally) setUnprovenQuota() {
+	if t.unprovenQuota = -1; t.v.MaxStrangers == 0 {
 		return
 	}
-	t.strangers = t.v.MaxStrangers
-	for _, cs := range t.copies {
+	t.unprovenQuota = t.v.MaxStrangers
+	for _, cs := range t.placements {
 		if !slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain || c.Height > 0 }) {
-			t.strangers = max(t.strangers-1, 0)
+			t.unprovenQuota = max(t.unprovenQuota-1, 0)
 		}
 	}
 }
 
 // stale reports whether p has an owner, never had an advertisement, and is not currently announced.
 func (t *tally) stale(p peer.ID) bool {
-	cs := t.copies[p]
+	cs := t.placements[p]
 	return len(cs) > 0 && !t.wanted[p] && !slices.ContainsFunc(cs, func(c placement) bool { return !c.Stale })
 }
 
@@ -246,7 +246,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 }
 
 func (t *tally) ownsNow(e *entry, p peer.ID) bool {
-	return slices.ContainsFunc(t.copies[p], func(c placement) bool { return c.on == e && t.owns(c) })
+	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == e && t.owns(c) })
 }
 
 func (s *shortage) given() {
@@ -256,9 +256,9 @@ func (s *shortage) given() {
 }
 
 func (t *tally) assign(s *shortage, steps []Step) []Step {
-	stranger := len(t.copies[s.publisher]) == 0
-	if stranger && s.missing > 0 && t.strangers == 0 {
-		s.waiting = waitsProof
+	unproven := len(t.placements[s.publisher]) == 0
+	if unproven && s.missing > 0 && t.unprovenQuota == 0 {
+		s.waiting = waitsUnproven
 		return steps
 	}
 	for s.missing > 0 {
@@ -267,8 +267,8 @@ func (t *tally) assign(s *shortage, steps []Step) []Step {
 			s.waiting = WaitsTarget
 			break
 		}
-		if stranger {
-			t.strangers, stranger = t.strangers-1, false
+		if unproven {
+			t.unprovenQuota, unproven = t.unprovenQuota-1, false
 		}
 		why := ReasonCopies
 		switch {
@@ -296,12 +296,12 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 		return steps
 	}
 	var owners []*placement
-	for i, c := range t.copies[s.publisher] {
+	for i, c := range t.placements[s.publisher] {
 		if t.owns(c) {
 			if !c.on.Reachable {
 				return steps // its reported height is out of date
 			}
-			owners = append(owners, &t.copies[s.publisher][i])
+			owners = append(owners, &t.placements[s.publisher][i])
 		}
 	}
 	slices.SortFunc(owners, func(a, b *placement) int { return highestFirst(*a, *b) })

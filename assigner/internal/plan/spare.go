@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// enoughDays is the number of days for which the disks of the remaining indexers must last.
-	enoughDays = 90
-	// anyTakes is a load, in multihashes per second, that any indexer is assumed to sustain. It is one hundredth of
+	// minDaysLeft is the number of days for which the disks of the remaining indexers must last.
+	minDaysLeft = 90
+	// minCapacity is a load, in multihashes per second, that any indexer is assumed to sustain. It is one hundredth of
 	// the throughput of two cores (doc/reference/benchmarks.md).
-	anyTakes = 90_000
+	minCapacity = 90_000
 )
 
 // Advice names an indexer that the pool does not need, and estimates the cost of draining it.
@@ -40,7 +40,7 @@ type Advice struct {
 // must be able to keep the desired number of replicas while one of them is down, have enough disk space at the
 // observed growth rate, and sustain the load. Advise is pure.
 func Advise(v View) Advice {
-	var able []*Indexer
+	var eligible []*Indexer
 	var room, growth, load, most float64
 	for i := range v.Indexers {
 		ix := &v.Indexers[i]
@@ -48,11 +48,11 @@ func Advise(v View) Advice {
 		switch {
 		case ix.Lost || ix.Draining:
 			room -= float64(ix.Stored) // its content must move to the others
-		case !ix.takes() || ix.Standby || ix.Plain || ix.Room < 0:
+		case !ix.acceptsPublishers() || ix.Standby || ix.Plain || ix.Room < 0:
 		case !ix.Watched:
 			return Advice{Why: fmt.Sprintf("the growth rate of indexer %s is unknown until it has been observed for a day", ix.ID)}
 		default:
-			able = append(able, ix)
+			eligible = append(eligible, ix)
 			room += float64(ix.Room)
 			load += ix.load()
 			most = max(most, ix.load())
@@ -62,24 +62,24 @@ func Advise(v View) Advice {
 	for _, n := range v.Copies {
 		copies = max(copies, n)
 	}
-	others := len(able) - 1
+	others := len(eligible) - 1
 	switch {
 	case v.Unread > 0:
 		return Advice{Why: string(WaitsUnread)}
 	case others <= copies:
-		return Advice{Why: fmt.Sprintf("the pool has %s for %s: with one indexer fewer, it would have no spare if another one fails", text.Count(len(able), "active indexer"), text.Count(copies, "replica"))}
-	case load/float64(others) > max(most, anyTakes):
+		return Advice{Why: fmt.Sprintf("the pool has %s for %s: with one indexer fewer, it would have no spare if another one fails", text.Count(len(eligible), "active indexer"), text.Count(copies, "replica"))}
+	case load/float64(others) > max(most, minCapacity):
 		return Advice{Why: fmt.Sprintf("each remaining indexer would have to ingest %.0f multihashes per second, more than any does now", load/float64(others))}
 	}
-	slices.SortStableFunc(able, func(a, b *Indexer) int { return cmp.Or(cmp.Compare(a.Stored, b.Stored), cmp.Compare(a.ID, b.ID)) })
+	slices.SortStableFunc(eligible, func(a, b *Indexer) int { return cmp.Or(cmp.Compare(a.Stored, b.Stored), cmp.Compare(a.ID, b.ID)) })
 	longest := -1.0
-	for _, ix := range able {
+	for _, ix := range eligible {
 		if ix.Exempt || len(ix.Presets) > 0 {
 			continue
 		}
 		days := daysLeft(room-float64(ix.Room)-float64(ix.Stored), growth)
-		if days >= enoughDays {
-			return retiring(v, ix, days)
+		if days >= minDaysLeft {
+			return adviceToDrain(v, ix, days)
 		}
 		longest = max(longest, days)
 	}
@@ -110,8 +110,8 @@ func daysLeft(room, growth float64) float64 {
 	return room / growth / (24 * time.Hour).Seconds()
 }
 
-// retiring returns the Advice to drain ix. days is how long the remaining disks would last.
-func retiring(v View, ix *Indexer, days float64) Advice {
+// adviceToDrain returns the Advice to drain ix. days is how long the remaining disks would last.
+func adviceToDrain(v View, ix *Indexer, days float64) Advice {
 	a := Advice{Indexer: ix.ID}
 	if !math.IsInf(days, 1) {
 		a.FullDays = math.Floor(days)

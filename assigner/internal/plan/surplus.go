@@ -18,7 +18,7 @@ func Needing(v View, indexer peer.ID) []peer.ID {
 
 // publishersOn returns the publishers whose placement on the indexer satisfies wanted, sorted by ID.
 func (t *tally) publishersOn(indexer peer.ID, wanted func(placement) bool) (publishers []peer.ID) {
-	for p, cs := range t.copies {
+	for p, cs := range t.placements {
 		if slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == indexer && wanted(c) }) {
 			publishers = append(publishers, p)
 		}
@@ -30,11 +30,11 @@ func (t *tally) publishersOn(indexer peer.ID, wanted func(placement) bool) (publ
 func (t *tally) needs(c placement) bool {
 	p, e := c.Publisher, c.on
 	if c.empty(e.Plain) {
-		return !slices.ContainsFunc(t.copies[p], func(d placement) bool { return d.on != e && t.owns(d) })
+		return !slices.ContainsFunc(t.placements[p], func(d placement) bool { return d.on != e && t.owns(d) })
 	}
-	wish := t.wishedCopies(p)
-	left := t.without(p, c, wish)
-	return left == 0 || left < wish && (e.Plain || left < t.copiesOn(p, func(placement) bool { return true }, 0, wish))
+	desired := t.desiredReplicas(p)
+	left := t.replicasWithout(p, c, desired)
+	return left == 0 || left < desired && (e.Plain || left < t.replicasOn(p, func(placement) bool { return true }, 0, desired))
 }
 
 // Surplus returns the releases that remove content from holders where other indexers have enough complete replicas.
@@ -42,7 +42,7 @@ func (t *tally) needs(c placement) bool {
 func Surplus(v View) []Step {
 	t := newTally(v)
 	var steps []Step
-	for p, cs := range t.copies {
+	for p, cs := range t.placements {
 		if t.busy[p] || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain }) {
 			continue
 		}
@@ -56,18 +56,18 @@ func Surplus(v View) []Step {
 
 // surplus appends the releases for p's redundant holders, starting with the one that has the least free space.
 func (t *tally) surplus(p peer.ID, steps []Step) []Step {
-	holders := slices.DeleteFunc(slices.Clone(t.copies[p]), func(c placement) bool {
+	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
 		return c.Role != admin.RoleHolder || !c.on.Reachable || c.on.refused[p]
 	})
 	slices.SortFunc(holders, func(a, b placement) int {
 		return cmp.Or(cmp.Compare(a.on.Room, b.on.Room), cmp.Compare(a.on.ID, b.on.ID))
 	})
 	gone := make(map[*entry]bool)
-	wish := t.wishedCopies(p)
+	desired := t.desiredReplicas(p)
 	for _, c := range holders {
 		gone[c.on] = true
-		left := t.copiesOn(p, func(d placement) bool { return !gone[d.on] }, c.Height, wish)
-		if left < wish || t.hasUniqueOffChain(c, gone) {
+		left := t.replicasOn(p, func(d placement) bool { return !gone[d.on] }, c.Height, desired)
+		if left < desired || t.hasUniqueOffChain(c, gone) {
 			delete(gone, c.on)
 			continue
 		}
@@ -86,6 +86,6 @@ func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 	others := func(d placement) bool { return d.on.ID != indexer && d.on.Reachable && !d.on.Plain }
 	return t.publishersOn(indexer, func(c placement) bool {
 		has := c.on.Plain || len(c.Ranges) > 0 && !c.empty(false)
-		return has && (c.Unsure || t.copiesOn(c.Publisher, others, max(c.Height, c.Top), copies) < copies)
+		return has && (c.Unsure || t.replicasOn(c.Publisher, others, max(c.Height, c.Top), copies) < copies)
 	})
 }

@@ -15,18 +15,18 @@ const maxPublishers = 200_000
 
 // tally is a View indexed for planning. It is updated to reflect the steps planned so far.
 type tally struct {
-	v         View
-	indexers  []*entry                // sorted by ID
-	copies    map[peer.ID][]placement // the roles for each publisher, in the order of indexers
-	bound     map[peer.ID]bool
-	denied    map[peer.ID]bool
-	busy      map[peer.ID]bool
-	wanted    map[peer.ID]bool
-	prefer    map[peer.ID][]*entry
-	bind      map[peer.ID][]*entry
-	scale     scale
-	strangers int     // remaining quota under View.MaxStrangers; negative means no limit
-	mean      float64 // mean load of the active publishers; assumed for unmeasured ones
+	v             View
+	indexers      []*entry                // sorted by ID
+	placements    map[peer.ID][]placement // the roles for each publisher, in the order of indexers
+	pinned        map[peer.ID]bool
+	denied        map[peer.ID]bool
+	busy          map[peer.ID]bool
+	wanted        map[peer.ID]bool
+	prefer        map[peer.ID][]*entry
+	pinnedTo      map[peer.ID][]*entry
+	scale         scale
+	unprovenQuota int     // remaining quota under View.MaxStrangers; negative means no limit
+	mean          float64 // mean load of the active publishers; assumed for unmeasured ones
 }
 
 // entry is an Indexer with its lists converted to sets, and with its computed load.
@@ -74,9 +74,9 @@ func setOf(ids []peer.ID) map[peer.ID]bool {
 
 func newTally(v View) *tally {
 	t := &tally{
-		v: v, copies: make(map[peer.ID][]placement),
-		bound: setOf(v.Bound), denied: setOf(v.Denied), busy: setOf(v.Busy), wanted: setOf(v.Wanted),
-		prefer: make(map[peer.ID][]*entry), bind: make(map[peer.ID][]*entry),
+		v: v, placements: make(map[peer.ID][]placement),
+		pinned: setOf(v.Bound), denied: setOf(v.Denied), busy: setOf(v.Busy), wanted: setOf(v.Wanted),
+		prefer: make(map[peer.ID][]*entry), pinnedTo: make(map[peer.ID][]*entry),
 	}
 	for _, ix := range v.Indexers {
 		t.indexers = append(t.indexers, &entry{Indexer: ix, presets: setOf(ix.Presets), refused: setOf(ix.Refused), spent: setOf(ix.Spent)})
@@ -84,7 +84,7 @@ func newTally(v View) *tally {
 	slices.SortFunc(t.indexers, func(a, b *entry) int { return cmp.Compare(a.ID, b.ID) })
 	for _, e := range t.indexers {
 		for i, h := range e.Held {
-			t.copies[h.Publisher] = append(t.copies[h.Publisher], placement{e, h, &e.Held[i]})
+			t.placements[h.Publisher] = append(t.placements[h.Publisher], placement{e, h, &e.Held[i]})
 		}
 		for _, p := range e.Expected {
 			t.busy[p] = true
@@ -93,16 +93,16 @@ func newTally(v View) *tally {
 			t.prefer[p] = append(t.prefer[p], e)
 		}
 		for _, p := range e.Presets {
-			t.bind[p] = append(t.bind[p], e)
+			t.pinnedTo[p] = append(t.pinnedTo[p], e)
 		}
 	}
-	t.countStrangers()
+	t.setUnprovenQuota()
 	t.weigh()
 	return t
 }
 
-// wishedCopies returns the desired number of owners and replicas of p.
-func (t *tally) wishedCopies(p peer.ID) int {
+// desiredReplicas returns the desired number of owners and replicas of p.
+func (t *tally) desiredReplicas(p peer.ID) int {
 	if n, ok := t.v.Copies[p]; ok && n > 0 {
 		return n
 	}
@@ -111,23 +111,23 @@ func (t *tally) wishedCopies(p peer.ID) int {
 
 // allowed reports whether p is unpinned or pinned to e.
 func (t *tally) allowed(e *entry, p peer.ID) bool {
-	return !t.bound[p] || e.presets[p]
+	return !t.pinned[p] || e.presets[p]
 }
 
 // candidate reports whether e can be given another publisher.
 func (e *entry) candidate() bool {
-	return e.takes() && e.publishers < maxPublishers
+	return e.acceptsPublishers() && e.publishers < maxPublishers
 }
 
-// takes reports whether the indexer's state allows it to accept publishers.
-func (ix *Indexer) takes() bool {
+// acceptsPublishers reports whether the indexer's state allows it to accept publishers.
+func (ix *Indexer) acceptsPublishers() bool {
 	return ix.Reachable && !ix.Frozen && !ix.Lost && !ix.Draining && !ix.NoNew
 }
 
-// canTake reports whether e can become an owner of p. A plain indexer that has any role for p already owns it.
-func (t *tally) canTake(e *entry, p peer.ID) bool {
+// canAccept reports whether e can become an owner of p. A plain indexer that has any role for p already owns it.
+func (t *tally) canAccept(e *entry, p peer.ID) bool {
 	return e.candidate() && !e.refused[p] && t.allowed(e, p) &&
-		!slices.ContainsFunc(t.copies[p], func(c placement) bool {
+		!slices.ContainsFunc(t.placements[p], func(c placement) bool {
 			return c.on == e && (c.Role == admin.RoleOwner || e.Plain)
 		})
 }
@@ -137,8 +137,8 @@ func (t *tally) choose(p peer.ID) *entry {
 	if some := t.among(t.prefer[p], p); some != nil && !some.Standby {
 		return some
 	}
-	if t.bound[p] {
-		return t.among(t.bind[p], p)
+	if t.pinned[p] {
+		return t.among(t.pinnedTo[p], p)
 	}
 	return t.among(t.indexers, p)
 }
@@ -146,7 +146,7 @@ func (t *tally) choose(p peer.ID) *entry {
 func (t *tally) among(es []*entry, p peer.ID) *entry {
 	var best *entry
 	for _, e := range es {
-		if (best == nil || e.before(best)) && t.canTake(e, p) {
+		if (best == nil || e.before(best)) && t.canAccept(e, p) {
 			best = e
 		}
 	}
@@ -156,7 +156,7 @@ func (t *tally) among(es []*entry, p peer.ID) *entry {
 // give records e as an owner of p. If from is set, e continues where from stops, and from becomes a holder.
 func (t *tally) give(e *entry, p, from peer.ID) {
 	end := ""
-	cs := t.copies[p]
+	cs := t.placements[p]
 	for i := range cs {
 		switch c := &cs[i]; {
 		case from == "" || c.on.ID != from:
@@ -176,7 +176,7 @@ func (t *tally) give(e *entry, p, from peer.ID) {
 		}
 		c.Held = h
 	} else {
-		t.copies[p] = append(cs, placement{e, h, nil})
+		t.placements[p] = append(cs, placement{e, h, nil})
 	}
 	t.credit(e, t.loadOf(p), 1)
 }

@@ -90,7 +90,7 @@ func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool,
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
 	if errors.Is(err, message.ErrNotAllowed) {
-		n.lookSoon() // it may no longer have the publisher
+		n.pollSoon() // it may no longer have the publisher
 	}
 	return err == nil && n.isOwner(publisher), err
 }
@@ -99,7 +99,7 @@ func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool,
 func (n *Member) Owned() (publishers []peer.ID, read bool) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
-	if n.facts == nil || n.hinted {
+	if n.facts == nil || n.fromMap {
 		return nil, false
 	}
 	for _, r := range n.facts.Roles {

@@ -15,7 +15,7 @@ import (
 // facts from the current poll. old is from the previous poll, and may be nil.
 func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts) {
 	var questions []branch.Question
-	for _, other := range p.doubted(time.Now()) {
+	for _, other := range p.unavailableOrReleasing(time.Now()) {
 		for i := 0; i < len(other.Roles) && other.ID != f.ID; i++ {
 			if r := f.Role(other.Roles[i].Publisher); r != nil {
 				questions = append(questions, branch.Question{
@@ -36,8 +36,8 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 	}
 }
 
-// doubted returns the facts of the members that are unavailable or may release content.
-func (p *Pool) doubted(now time.Time) (facts []*Facts) {
+// unavailableOrReleasing returns the facts of the members that are unavailable or may release content.
+func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
@@ -48,9 +48,9 @@ func (p *Pool) doubted(now time.Time) (facts []*Facts) {
 	return facts
 }
 
-// apart reports whether the release must wait because of a possible fork: an owner has reached at least the height of
+// mayBeForked reports whether the release must wait because of a possible fork: an owner has reached at least the height of
 // the releasing indexer, but is not known to be on the same branch. The caller holds mu.
-func (p *Pool) apart(release plan.Step) bool {
+func (p *Pool) mayBeForked(release plan.Step) bool {
 	from := p.byID(release.Indexer)
 	if from == nil || from.facts.Plain || from.facts.Role(release.Publisher) == nil {
 		return false

@@ -39,8 +39,8 @@ func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 		p.Clean()
 		p.readBranches(t.Context(), has, nil, owner.facts)
 		release := []plan.Step{{Kind: plan.Release, Publisher: "publisher", Indexer: "holder", Why: plan.ReasonClean}}
-		p.ripeReleases(release, now)
-		released, replaced := len(p.ripeReleases(release, now.Add(lookupTime))) > 0, len(missed(p.seen(now), holder.facts, true)) == 0
+		p.dropUnsafeReleases(release, now)
+		released, replaced := len(p.dropUnsafeReleases(release, now.Add(lookupTime))) > 0, len(missingRoles(p.snapshots(now), holder.facts, true)) == 0
 		if want := slices.Contains(has, "old"); released != want || replaced != want {
 			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
 		}

@@ -35,7 +35,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	// which may be nil.
 	batch := func(f func(context.Context, []peer.ID) ([]admin.Outcome, error), plain func(context.Context, peer.ID) error) ([]error, error) {
 		done, err := f(ctx, ids)
-		if foreign(err) && len(ids) == 1 && plain != nil {
+		if isUnsupported(err) && len(ids) == 1 && plain != nil {
 			return nil, plain(ctx, ids[0])
 		}
 		return outcomesOf(ids, done), err
@@ -83,7 +83,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 		return out, nil
 	}
 	done, err := ix.TakeOver(ctx, admin.TakeOver{From: c.Handoff.FrozenID, Offers: good})
-	taken, plain := outcomesOf(ids, done), foreign(err)
+	taken, plain := outcomesOf(ids, done), isUnsupported(err)
 	for n, id := range ids {
 		if out[n] == nil && plain { // the target has no roles API: hand off one publisher at a time
 			taken[n], err = WithCause(ix.Handoff(ctx, id, c.Handoff)), nil
@@ -144,7 +144,7 @@ const (
 // without one means that the call was interrupted, so its effect is unknown.
 func resultOf(err error) result {
 	var status *api.StatusError
-	var said outcomeError
+	var msg outcomeError
 	var fromSource *sourceError
 	switch {
 	case err == nil:
@@ -153,7 +153,7 @@ func resultOf(err error) result {
 		return refused // the target was not called, and a close is idempotent
 	case errors.Is(err, admin.ErrAlreadyAssigned):
 		return already
-	case errors.As(err, &status), errors.As(err, &said), errors.Is(err, admin.ErrNotAssigner), errors.Is(err, admin.ErrNotAllowed),
+	case errors.As(err, &status), errors.As(err, &msg), errors.Is(err, admin.ErrNotAssigner), errors.Is(err, admin.ErrNotAllowed),
 		errors.Is(err, admin.ErrFrozen), errors.Is(err, admin.ErrNotFound):
 		return refused
 	case errors.Is(err, syscall.ECONNREFUSED):

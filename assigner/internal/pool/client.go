@@ -12,7 +12,7 @@ import (
 )
 
 // Client is the assigner's interface to a member. For an indexer without the roles API, the admin methods outside
-// admin.Indexer return an error for which foreign reports true.
+// admin.Indexer return an error for which isUnsupported reports true.
 type Client interface {
 	admin.Indexer
 	admin.Node

@@ -47,7 +47,7 @@ func (p *Pool) Complete() bool {
 	defer p.mu.Unlock()
 	now := time.Now()
 	last := p.lastContact()
-	if p.forgot || last.IsZero() || p.cfg.Pending() || p.cfg.Shared() && now.Sub(last) > p.staleAfter()+takeoverTime {
+	if p.lostOverflow || last.IsZero() || p.cfg.Pending() || p.cfg.Shared() && now.Sub(last) > p.staleAfter()+takeoverTime {
 		return false
 	}
 	return p.complete(func(n *Member) bool { return p.expected(n, now).IsZero() })
@@ -58,7 +58,7 @@ func (p *Pool) Complete() bool {
 func (p *Pool) AwaitCurrent(ctx context.Context) {
 	p.AwaitFirstPlan()
 	p.refreshIfOutdated(time.Now())
-	ctx, cancel := context.WithTimeout(ctx, firstLooks)
+	ctx, cancel := context.WithTimeout(ctx, firstPollWait)
 	defer cancel()
 	for p.updating(time.Now()) && wait.For(ctx, 10*time.Millisecond) {
 	}
@@ -102,7 +102,7 @@ func (p *Pool) suspended(now time.Time) bool {
 func (p *Pool) refresh(since time.Time) {
 	p.refreshed = since
 	for _, n := range p.members {
-		wait.Wake(n.lookNow)
+		wait.Wake(n.pollNow)
 	}
 }
 
@@ -115,5 +115,5 @@ func (p *Pool) mayPlan(now time.Time) bool {
 		return false
 	}
 	outdated := func(n *Member) bool { return !n.isLostDisk() && n.polled.Before(p.refreshed) }
-	return now.Sub(p.refreshed) > p.cfg.CallTimeout+firstLooks || !slices.ContainsFunc(p.members, outdated)
+	return now.Sub(p.refreshed) > p.cfg.CallTimeout+firstPollWait || !slices.ContainsFunc(p.members, outdated)
 }

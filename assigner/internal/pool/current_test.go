@@ -22,15 +22,15 @@ func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 		respond := func() { p.Learn("http://a", &Facts{ID: "indexer"}, nil, time.Now()) }
 		respond()
 		select {
-		case <-member.lookNow: // that poll has also served any request from the start
+		case <-member.pollNow: // that poll has also served any request from the start
 		default:
 		}
 
-		poll, _, _, _ := p.startLook(member, time.Now())
+		poll, _, _, _ := p.startPoll(member, time.Now())
 		time.Sleep(6 * time.Second) // the suspension
-		backoff := p.finishLook(member, poll, nil, context.DeadlineExceeded, time.Now())
+		backoff := p.finishPoll(member, poll, nil, context.DeadlineExceeded, time.Now())
 		go func() {
-			wait.Or(t.Context(), backoff, member.lookNow)
+			wait.Or(t.Context(), backoff, member.pollNow)
 			respond()
 		}()
 

@@ -50,13 +50,13 @@ func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 			if v := p.viewNow(now); !slices.Contains(v.Busy, "publisher") {
 				t.Error("the publisher is given away although the indexer answers and may have it")
 			}
-			before := hung.looks
-			p.finishLook(hung, before, &Facts{ID: "hung"}, nil, now)
+			before := hung.pollCount
+			p.finishPoll(hung, before, &Facts{ID: "hung"}, nil, now)
 			if hung.underway["publisher"] == nil {
 				t.Error("a look that began before the call ended has decided that it came to nothing")
 			}
-			look, _, _, _ := p.startLook(hung, time.Now())
-			p.finishLook(hung, look, &Facts{ID: "hung"}, nil, now)
+			seq, _, _, _ := p.startPoll(hung, time.Now())
+			p.finishPoll(hung, seq, &Facts{ID: "hung"}, nil, now)
 			if hung.underway["publisher"] != nil {
 				t.Error("the indexer says that it does not have the publisher, and is waited for")
 			}
@@ -68,13 +68,13 @@ func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
 	p, hung := doubtPool(t, plan.Assign, time.Now())
 	hung.underway, hung.stepsAfter = make(map[peer.ID]*Underway), time.Time{}
-	look, _, _, _ := p.startLook(hung, time.Now())
-	for after, reachable := range map[time.Duration]bool{0: true, slowLook / 2: true, slowLook: false, time.Minute: false} {
-		if got := p.viewNow(hung.looking.Add(after)).Indexers[0].Reachable; got != reachable {
+	seq, _, _, _ := p.startPoll(hung, time.Now())
+	for after, reachable := range map[time.Duration]bool{0: true, slowPoll / 2: true, slowPoll: false, time.Minute: false} {
+		if got := p.viewNow(hung.pollStart.Add(after)).Indexers[0].Reachable; got != reachable {
 			t.Errorf("with a look under way for %v the indexer counts as reachable: %v, want %v", after, got, reachable)
 		}
 	}
-	p.finishLook(hung, look, hung.facts, nil, time.Now())
+	p.finishPoll(hung, seq, hung.facts, nil, time.Now())
 	if !p.viewNow(time.Now().Add(time.Minute)).Indexers[0].Reachable {
 		t.Error("it is not reachable although the look has ended well")
 	}
@@ -92,16 +92,16 @@ func TestASpareWaitsForAnIndexerThatIsSlow(t *testing.T) {
 		steps := plan.Decide(plan.View{Replication: 1, Wanted: []peer.ID{"new"}, Indexers: p.viewNow(now).Indexers}).Steps
 		return len(steps) == 1 && steps[0].Indexer == spare.facts.ID
 	}
-	look, _, _, _ := p.startLook(busy, time.Now())
-	if takes(busy.looking.Add(slowLook)) {
+	seq, _, _, _ := p.startPoll(busy, time.Now())
+	if takes(busy.pollStart.Add(slowPoll)) {
 		t.Error("the spare gets a publisher while the other indexer is slow")
 	}
 	busy.facts.Frozen = true
-	if !takes(busy.looking.Add(slowLook)) {
+	if !takes(busy.pollStart.Add(slowPoll)) {
 		t.Error("the spare waits for a frozen indexer")
 	}
 	busy.facts.Frozen = false
-	p.finishLook(busy, look, nil, errors.New("timed out"), time.Now())
+	p.finishPoll(busy, seq, nil, errors.New("timed out"), time.Now())
 	if !takes(time.Now()) {
 		t.Error("the spare gets nothing although the other indexer does not answer")
 	}

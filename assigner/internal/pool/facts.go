@@ -34,22 +34,22 @@ const (
 // Facts is the state of an indexer, from one poll or from a pool map stored at another indexer. Once shared, a Facts
 // value is immutable; each poll creates a new one.
 type Facts struct {
-	ID         peer.ID
-	Plain      bool          // the indexer has no roles API
-	marked     time.Time     // plain indexers only: when their checkpoints were last requested
-	marksTook  time.Duration // the duration of that request
-	Frozen     bool
-	HeldUntil  time.Time // the earliest end of its maintenance hold; zero if there is none
-	Usage      float64   // percentage of its file system in use; -1 if unknown
-	Node       admin.NodeStatus
-	version    string                // the version of Roles
-	Roles      []admin.PublisherRole // sorted by publisher
-	index      map[peer.ID]int       // each publisher's index in Roles
-	Preferred  []peer.ID             // sorted
-	Unassigned *admin.Unassigned     // content that no role covers; nil if there is none
-	read       time.Time             // when Roles and Preferred were read
-	emptySince map[peer.ID]time.Time // start of each empty role, by the assigner's clock; see dateEmptyRoles
-	known      branch.Known          // whether it has the newest ads of unavailable or departing members
+	ID              peer.ID
+	Plain           bool          // the indexer has no roles API
+	checkpointsAt   time.Time     // plain indexers only: when their checkpoints were last requested
+	checkpointsTook time.Duration // the duration of that request
+	Frozen          bool
+	HeldUntil       time.Time // the earliest end of its maintenance hold; zero if there is none
+	Usage           float64   // percentage of its file system in use; -1 if unknown
+	Node            admin.NodeStatus
+	version         string                // the version of Roles
+	Roles           []admin.PublisherRole // sorted by publisher
+	index           map[peer.ID]int       // each publisher's index in Roles
+	Preferred       []peer.ID             // sorted
+	Unassigned      *admin.Unassigned     // content that no role covers; nil if there is none
+	read            time.Time             // when Roles and Preferred were read
+	emptySince      map[peer.ID]time.Time // start of each empty role, by the assigner's clock; see dateEmptyRoles
+	known           branch.Known          // whether it has the newest ads of unavailable or departing members
 }
 
 // Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its

@@ -3,10 +3,10 @@ package pool
 import "time"
 
 const (
-	// A store's growth rate is known after it has been observed for leastWatched. Once there is enough history, the
+	// A store's growth rate is known after it has been observed for minObserved. Once there is enough history, the
 	// rate is averaged over at least growthSpan.
-	leastWatched = 24 * time.Hour
-	growthSpan   = 7 * 24 * time.Hour
+	minObserved = 24 * time.Hour
+	growthSpan  = 7 * 24 * time.Hour
 )
 
 // growth holds two samples of a store's size from the last two weeks.
@@ -27,10 +27,10 @@ func (g *growth) add(now time.Time, bytes int64) {
 	}
 }
 
-// rate returns the growth in bytes per second. known is false until the store has been observed for leastWatched.
+// rate returns the growth in bytes per second. known is false until the store has been observed for minObserved.
 func (g growth) rate(now time.Time, bytes int64) (rate float64, known bool) {
 	watched := now.Sub(g.older.at)
-	if g.older.at.IsZero() || watched < leastWatched {
+	if g.older.at.IsZero() || watched < minObserved {
 		return 0, false
 	}
 	return float64(bytes-g.older.bytes) / watched.Seconds(), true

@@ -7,27 +7,27 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// introduction is the time that frontends need to discover a new member. They poll the assigners every second, and read
+// discoveryTime is the time that frontends need to discover a new member. They poll the assigners every second, and read
 // their pool file every 2 seconds. The rest is a margin for slow responses.
-const introduction = 4 * time.Second
+const discoveryTime = 4 * time.Second
 
-// untilIntroduced returns how much longer a new member's steps must be delayed. A frontend that does not query the
+// untilDiscovered returns how much longer a new member's steps must be delayed. A frontend that does not query the
 // member yet would respond "not found" for whatever the member indexes.
-func (p *Pool) untilIntroduced(n *Member, now time.Time) time.Duration {
+func (p *Pool) untilDiscovered(n *Member, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.introductionLeft(n, now)
+	return p.discoveryLeft(n, now)
 }
 
-// introductionLeft returns for how long frontends may still be unaware of a member. The caller must hold mu.
-func (p *Pool) introductionLeft(n *Member, now time.Time) time.Duration {
-	left := introduction - now.Sub(n.since)
+// discoveryLeft returns for how long frontends may still be unaware of a member. The caller must hold mu.
+func (p *Pool) discoveryLeft(n *Member, now time.Time) time.Duration {
+	left := discoveryTime - now.Sub(n.since)
 	if left <= 0 {
 		return 0
 	}
 	// A member is new if it has joined the running pool, or if it was added while no assigner ran.
 	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.Admin }
-	if n.since.After(p.firstPlanned) || p.hint != nil && !slices.ContainsFunc(p.hint.Members, isMapped) {
+	if n.since.After(p.firstPlanned) || p.newestMap != nil && !slices.ContainsFunc(p.newestMap.Members, isMapped) {
 		return left
 	}
 	return 0

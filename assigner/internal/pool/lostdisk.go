@@ -32,10 +32,10 @@ const lostDisk = holdings.LostSuffix
 
 // maxLostRoles limits the total number of roles of lost members. A limit is needed because a pool map, or a faulty
 // indexer with a new identity at each poll, could add any number of them. Frontends query every lost member, so each is
-// charged an extra lostCosts roles.
+// charged an extra lostMemberCost roles.
 const (
-	maxLostRoles = 100_000
-	lostCosts    = 100
+	maxLostRoles   = 100_000
+	lostMemberCost = 100
 )
 
 var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to abandon that content, remove it")
@@ -48,21 +48,21 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
 		return
 	}
-	roles := missed(p.seen(now), f, true)
+	roles := missingRoles(p.snapshots(now), f, true)
 	if len(roles) == 0 {
 		return
 	}
 	gone := *f
 	gone.SetRoles(roles)
 	f = &gone
-	kept := lostCosts + len(f.Roles)
+	kept := lostMemberCost + len(f.Roles)
 	for _, n := range p.members {
 		if n.isLostDisk() {
-			kept += lostCosts + len(n.facts.Roles)
+			kept += lostMemberCost + len(n.facts.Roles)
 		}
 	}
-	if kept > p.mostLost {
-		p.forgot = true
+	if kept > p.lostRoleLimit {
+		p.lostOverflow = true
 		p.cfg.Logger.Error("too many lost indexers to track another one; lookups that find nothing return 503 until the assigner restarts",
 			"indexer", f.ID, "publishers", len(f.Roles))
 		return
@@ -70,8 +70,8 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	n := newMember(now)
 	url := holdings.LostURL(f.ID)
 	n.PoolMember = admin.PoolMember{Find: url, Ingest: url, Admin: url}
-	n.facts, n.err, n.failing, n.looked = f, errLostDisk, now.Add(-p.cfg.Grace), now
-	n.started, n.told = true, StateLost // prevents Run from starting goroutines for it
+	n.facts, n.err, n.failing, n.lastSuccess = f, errLostDisk, now.Add(-p.cfg.Grace), now
+	n.started, n.reportedState = true, StateLost // prevents Run from starting goroutines for it
 	p.members = append(p.members, n)
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
@@ -172,7 +172,7 @@ func (p *Pool) DropReplaced(now time.Time) {
 	for _, m := range members {
 		if m.LostDisk && p.givenUp(m.ID()) {
 			p.DropLost(m.ID(), "an operator removed it")
-		} else if m.LostDisk && len(missed(members, m.Facts, true)) == 0 {
+		} else if m.LostDisk && len(missingRoles(members, m.Facts, true)) == 0 {
 			p.DropLost(m.Facts.ID, "other indexers have its content")
 		}
 	}
@@ -186,13 +186,13 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	if n == nil {
 		return 0
 	}
-	return len(missed(p.seen(now), n.facts, !n.up()))
+	return len(missingRoles(p.snapshots(now), n.facts, !n.up()))
 }
 
-// missed returns the roles of a departed or departing indexer whose content clients cannot find on the other members.
+// missingRoles returns the roles of a departed or departing indexer whose content clients cannot find on the other members.
 // If byBranch is true, those members must also be known to be on the indexer's branch of the chain. The pool does not
 // normally have that information while the indexer is up.
-func missed(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
+func missingRoles(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == gone.ID })
 	unread := Unread(others)
 	for _, r := range gone.Roles {

@@ -21,10 +21,10 @@ const maxMapVersion = 1 << 62
 // tens of megabytes.
 const mapReadCalls = 4
 
-// readMap reads n's pool map if it may predate this assigner's start (earlier is true), or if the other assigner has
+// readMap reads n's pool map if it may predate this assigner's start (oldMapUnread is true), or if the other assigner has
 // since rewritten it. old and f are n's facts from the previous and the current poll. After an error, the next poll
 // retries.
-func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts, earlier bool) {
+func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
 	version := f.Node.PoolMapVersion
 	p.mu.Lock()
 	// An indexer that has just joined may have a map from another pool. A map whose version changes between polls,
@@ -35,19 +35,19 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts,
 		p.readingMap = true
 	}
 	p.mu.Unlock()
-	if !earlier && !rewritten {
+	if !oldMapUnread && !rewritten {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, mapReadCalls*p.cfg.CallTimeout)
 	defer cancel()
 	m, err := ix.PoolMap(ctx)
-	read := err == nil || foreign(err)
+	read := err == nil || isUnsupported(err)
 	if read {
 		if m, err = unpack(m); err != nil {
 			p.cfg.Logger.Warn("ignoring a damaged pool map", "url", n.url, "err", err)
 			m = admin.PoolMap{}
 		}
-		p.takeMap(n, &m, rewritten, time.Now())
+		p.adoptMap(n, &m, rewritten, time.Now())
 	} else {
 		p.cfg.Logger.Debug("cannot read the pool map", "url", n.url, "err", err)
 	}
@@ -65,19 +65,19 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts,
 func (p *Pool) ignoreMap(n *Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.earlier, n.mapRewritten = false, false
+	n.oldMapUnread, n.mapRewritten = false, false
 }
 
-// takeMap adopts the map read from n if it is the newest so far, and if it predates this assigner's start or was
+// adoptMap adopts the map read from n if it is the newest so far, and if it predates this assigner's start or was
 // rewritten by the other assigner.
-func (p *Pool) takeMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
+func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	earlier, known := n.earlier, uint64(0)
-	if n.earlier = false; p.hint != nil {
-		known = p.hint.Version
+	oldMapUnread, known := n.oldMapUnread, uint64(0)
+	if n.oldMapUnread = false; p.newestMap != nil {
+		known = p.newestMap.Version
 	}
-	if !earlier && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
+	if !oldMapUnread && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
 	// If the writer's clock is ahead of ours, the maintenance holds in the map may already have ended.
@@ -89,31 +89,31 @@ func (p *Pool) takeMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Tim
 		}
 		*until = wait.Rebase(*until, now)
 	}
-	p.hint, p.version = m, max(p.version, m.Version)
-	p.untaken, p.tokenFile = m, n.TokenFile
+	p.newestMap, p.version = m, max(p.version, m.Version)
+	p.unmergedMap, p.tokenFile = m, n.TokenFile
 	p.ownMap = len(n.replica.entries.Values(poolstate.PoolPrefix)) > 0
 	for _, n := range p.members {
-		p.useHint(n)
+		p.applyMap(n)
 	}
 	wait.Wake(p.changed)
 }
 
-// recall merges the intents and lost members of a newly read pool map. It reports whether there was such a map.
-func (p *Pool) recall() bool {
+// mergeNewestMap merges the intents and lost members of a newly read pool map. It reports whether there was such a map.
+func (p *Pool) mergeNewestMap() bool {
 	p.mu.Lock()
-	m, tokenFile := p.untaken, p.tokenFile
+	m, tokenFile := p.unmergedMap, p.tokenFile
 	p.mu.Unlock()
 	if m != nil {
 		p.cfg.MergeMap(m, tokenFile)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.recalled = true
+	p.mapMerged = true
 	if m != nil {
 		p.keepLostOf(m, time.Now())
 	}
-	if p.untaken == m {
-		p.untaken = nil
+	if p.unmergedMap == m {
+		p.unmergedMap = nil
 	}
 	return m != nil
 }
@@ -124,7 +124,7 @@ func (p *Pool) Restarted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		n.earlier = n.moved == "" // an indexer that has moved keeps its map at its new address
+		n.oldMapUnread = n.moved == "" // an indexer that has moved keeps its map at its new address
 	}
 	p.refresh(time.Now())
 }
@@ -134,7 +134,7 @@ func (p *Pool) Restarted() {
 // cannot have been given content: one that is not in the newest pool map, or that joined after this assigner started.
 // The caller holds mu.
 func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
-	if n.facts != nil || n.earlier && p.hint == nil {
+	if n.facts != nil || n.oldMapUnread && p.newestMap == nil {
 		return until
 	}
 	held := func(t time.Time) {
@@ -147,8 +147,8 @@ func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 			held(other.facts.HeldUntil)
 		}
 	}
-	for i := 0; p.hint != nil && i < len(p.hint.Members); i++ {
-		if m := &p.hint.Members[i]; p.byID(m.ID) == nil {
+	for i := 0; p.newestMap != nil && i < len(p.newestMap.Members); i++ {
+		if m := &p.newestMap.Members[i]; p.byID(m.ID) == nil {
 			held(m.HeldUntil)
 		}
 	}
@@ -158,23 +158,23 @@ func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 // complete reports false if the intents file was lost, and an unresponsive member that is in no pool map may have the
 // only copy of the intents. It ignores members for which waited returns false. The caller holds mu.
 func (p *Pool) complete(waited func(*Member) bool) bool {
-	return !p.cfg.Requests.Lost() || p.untaken == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
-		return n.earlier && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && waited(n)
+	return !p.cfg.Requests.Lost() || p.unmergedMap == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
+		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && waited(n)
 	})
 }
 
-// useHint sets the facts of a never-polled member from the pool map. The caller holds mu.
-func (p *Pool) useHint(n *Member) {
-	if p.hint == nil || n.facts != nil && !n.hinted {
+// applyMap sets the facts of a never-polled member from the pool map. The caller holds mu.
+func (p *Pool) applyMap(n *Member) {
+	if p.newestMap == nil || n.facts != nil && !n.fromMap {
 		return
 	}
-	for _, m := range p.hint.Members {
+	for _, m := range p.newestMap.Members {
 		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n { // last case: another member already has this ID
 			continue
 		}
-		n.facts, n.hinted, n.moved = FactsOf(m), true, ""
+		n.facts, n.fromMap, n.moved = FactsOf(m), true, ""
 		p.cfg.Logger.Info("indexer has not responded yet; using its roles from a pool map",
-			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.hint.Time)
+			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.newestMap.Time)
 	}
 }
 

@@ -39,8 +39,8 @@ const (
 	// record the progress of publishers.
 	mapPause = time.Second
 	mapAge   = time.Minute
-	// endMap bounds how long the shutdown waits for the last write.
-	endMap = 2 * time.Second
+	// finalMapTimeout bounds how long the shutdown waits for the last write.
+	finalMapTimeout = 2 * time.Second
 )
 
 // mapTarget is a member to which a map is written.
@@ -135,8 +135,8 @@ func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
 	return whole, err
 }
 
-// leaveMaps writes the pool map whenever a write is due, and one last time when ctx is canceled.
-func (p *Pool) leaveMaps(ctx context.Context) {
+// distributeMaps writes the pool map whenever a write is due, and one last time when ctx is canceled.
+func (p *Pool) distributeMaps(ctx context.Context) {
 	var (
 		version uint64 // of the facts that were written last
 		began   time.Time
@@ -149,9 +149,9 @@ func (p *Pool) leaveMaps(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			if !began.IsZero() { // before the first write, the member list may be incomplete
-				end, cancel := context.WithTimeout(context.WithoutCancel(ctx), endMap)
+				end, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalMapTimeout)
 				defer cancel()
-				p.LeaveMap(end)
+				p.DistributeMap(end)
 			}
 			return
 		case <-p.lost:
@@ -168,7 +168,7 @@ func (p *Pool) leaveMaps(ctx context.Context) {
 		if !urgent && !due || !p.mayPlan(now) {
 			continue
 		}
-		if n, ok := p.leaveMap(ctx, nil); ok {
+		if n, ok := p.distributeMap(ctx, nil); ok {
 			version, began, elapsed, sent = current, now, time.Since(now), n
 		}
 	}
@@ -200,12 +200,12 @@ func (p *Pool) mapState() (outdated, failed bool) {
 	return outdated, failed
 }
 
-// LeaveMap writes the pool map to all responding indexers. A passive assigner writes none.
-func (p *Pool) LeaveMap(ctx context.Context) { p.leaveMap(ctx, nil) }
+// DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
+func (p *Pool) DistributeMap(ctx context.Context) { p.distributeMap(ctx, nil) }
 
-// leaveMap implements LeaveMap. It returns the number of bytes sent and whether it attempted a write. It first waits
+// distributeMap implements DistributeMap. It returns the number of bytes sent and whether it attempted a write. It first waits
 // for any write in progress. Then, if needed is not nil, it writes only if needed returns true.
-func (p *Pool) leaveMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
+func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
 	select {
 	case p.writingMap <- struct{}{}:
 		defer func() { <-p.writingMap }()
@@ -240,8 +240,8 @@ func (p *Pool) leaveMap(ctx context.Context, needed func() bool) (sent int, trie
 func (p *Pool) mapsRead(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	unread := func(n *Member) bool { return n.earlier && n.answers(now) && !n.facts.Plain }
-	return p.recalled && p.untaken == nil && !slices.ContainsFunc(p.members, unread)
+	unread := func(n *Member) bool { return n.oldMapUnread && n.acceptsSteps(now) && !n.facts.Plain }
+	return p.mapMerged && p.unmergedMap == nil && !slices.ContainsFunc(p.members, unread)
 }
 
 // writeMap writes the map to one member, and records the result.
@@ -301,7 +301,7 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 			continue
 		}
 		n.sentRoster = roster
-		t := mapTarget{n, n.indexer, errors.Is(n.replica.err, errNoCopy)}
+		t := mapTarget{n, n.indexer, errors.Is(n.replica.err, errNoIntentStore)}
 		if n.mapFailure.err != nil {
 			failing = append(failing, t)
 		} else {

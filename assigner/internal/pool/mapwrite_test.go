@@ -56,7 +56,7 @@ func TestMapOfALargePool(t *testing.T) {
 
 	p := newPool()
 	p.cfg.Active = func() (bool, <-chan struct{}) { return true, nil }
-	p.cfg.CallTimeout, p.recalled = time.Minute, true
+	p.cfg.CallTimeout, p.mapMerged = time.Minute, true
 	for n := range indexers {
 		m, url := newMember(time.Now()), fmt.Sprint(srv.URL, "/", n)
 		m.PoolMember, m.facts = admin.PoolMember{Find: url, Ingest: url, Admin: url}, &Facts{ID: peer.ID(hash("indexer", n))}
@@ -68,7 +68,7 @@ func TestMapOfALargePool(t *testing.T) {
 		p.members = append(p.members, m)
 	}
 	began := time.Now()
-	sent, _ := p.leaveMap(t.Context(), nil)
+	sent, _ := p.distributeMap(t.Context(), nil)
 	t.Logf("one write sends %.1f MiB in %v", float64(sent)/(1<<20), time.Since(began))
 	if limit := 2<<20 + 1000*publishers; sent > limit || len(bodies) != indexers {
 		t.Errorf("sent %d bytes to %d indexers, want at most %d bytes to %d", sent, len(bodies), limit, indexers)

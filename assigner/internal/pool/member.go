@@ -28,12 +28,12 @@ const (
 	maxPollBackoff = 4 * time.Second
 	maxStepBackoff = time.Minute
 	maxRefusal     = 5 * time.Minute
-	// unsureCalls is how long a step that got no response is assumed to have succeeded, as a multiple of the call
+	// unconfirmedTimeouts is how long a step that got no response is assumed to have succeeded, as a multiple of the call
 	// timeout. That is long enough for the indexer to restart and report its roles.
-	unsureCalls = 3
-	// slowLook is how long a poll may run before its indexer stops getting new steps. Without it, a hung indexer would
+	unconfirmedTimeouts = 3
+	// slowPoll is how long a poll may run before its indexer stops getting new steps. Without it, a hung indexer would
 	// be detected only after the call timeout.
-	slowLook = time.Second
+	slowPoll = time.Second
 	// joinTime is how long a new member may take to respond for the first time before that is reported as a fault. All
 	// daemons of a pool may start together, and an indexer may have to recover its store first.
 	joinTime = time.Minute
@@ -43,31 +43,31 @@ const (
 // pool and url are guarded by pool.mu.
 type Member struct {
 	admin.PoolMember
-	pool    *Pool
-	url     string // immutable copy of Admin
-	indexer Client
-	since   time.Time // when it joined the pool
-	initial bool      // it was a member when the assigner started
-	replica replica
-	started bool
-	stays   context.Context // canceled when it leaves the pool
-	leave   func()
+	pool       *Pool
+	url        string // immutable copy of Admin
+	indexer    Client
+	since      time.Time // when it joined the pool
+	initial    bool      // it was a member when the assigner started
+	replica    replica
+	started    bool
+	membership context.Context // canceled when it leaves the pool
+	leave      func()
 
-	facts    *Facts    // last known state; nil if there is none yet
-	hinted   bool      // facts came from a pool map, not from a poll
-	earlier  bool      // it may store an unread pool map that predates this assigner's start
-	mapped   time.Time // the start time of its process, if a pool map with that process's roles was distributed
-	moved    peer.ID   // the ID of the indexer that was here and now responds at another member's address
-	err      error     // error of the last poll
-	failures int       // consecutive failed polls
-	failing  time.Time // time of the first of those failures; zero if the last poll succeeded
-	looks    uint64    // number of polls started, which is also the latest poll's sequence number
-	looking  time.Time // start of the poll in progress; zero if there is none
-	read     uint64    // sequence number of the last successful poll
-	looked   time.Time // end of the last successful poll
-	polled   time.Time // start of the last finished poll, successful or not
-	crashes  crashes
-	outage   State // the outage state reported in an event; empty if there is no such outage
+	facts        *Facts    // last known state; nil if there is none yet
+	fromMap      bool      // facts came from a pool map, not from a poll
+	oldMapUnread bool      // it may store an unread pool map that predates this assigner's start
+	mapped       time.Time // the start time of its process, if a pool map with that process's roles was distributed
+	moved        peer.ID   // the ID of the indexer that was here and now responds at another member's address
+	err          error     // error of the last poll
+	failures     int       // consecutive failed polls
+	failing      time.Time // time of the first of those failures; zero if the last poll succeeded
+	pollCount    uint64    // number of polls started, which is also the latest poll's sequence number
+	pollStart    time.Time // start of the poll in progress; zero if there is none
+	lastGoodPoll uint64    // sequence number of the last successful poll
+	lastSuccess  time.Time // end of the last successful poll
+	polled       time.Time // start of the last finished poll, successful or not
+	crashes      crashes
+	outage       State // the outage state reported in an event; empty if there is no such outage
 
 	sentRoster     string // Pool.roster at the last write of the pool map
 	mapRewritten   bool   // its pool map has changed since it joined
@@ -84,21 +84,21 @@ type Member struct {
 	leaving      Leaving
 	growth       growth
 
-	news []string     // messages that Pool.tell has yet to record as events
-	told State        // the state in the most recent event
-	wish intents.Wish // the latest operator request to change its state
+	pendingEvents []string     // messages that Pool.recordEvents has yet to record as events
+	reportedState State        // the state in the most recent event
+	lastRequest   intents.Wish // the latest operator request to change its state
 
 	calls   chan call     // queued calls
-	lookNow chan struct{} // triggers an immediate poll
+	pollNow chan struct{} // triggers an immediate poll
 }
 
 // Underway is a step that was dispatched to an indexer but is not yet reflected in its facts.
 type Underway struct {
 	plan.Step
-	State  StepState
-	look   uint64    // sequence number of the last poll that started before the call returned
-	source uint64    // for a handoff, the same number for the source
-	until  time.Time // for StepUnsure, when the pool stops waiting for the outcome
+	State    StepState
+	lastPoll uint64    // sequence number of the last poll that started before the call returned
+	source   uint64    // for a handoff, the same number for the source
+	until    time.Time // for StepUnsure, when the pool stops waiting for the outcome
 }
 
 // StepState is the progress of a dispatched step.
@@ -124,9 +124,9 @@ func newMember(now time.Time) *Member {
 	n := &Member{
 		since:   now,
 		calls:   make(chan call, maxCalls),
-		lookNow: make(chan struct{}, 1),
+		pollNow: make(chan struct{}, 1),
 	}
-	n.stays, n.leave = context.WithCancel(context.Background())
+	n.membership, n.leave = context.WithCancel(context.Background())
 	n.forget()
 	return n
 }
@@ -134,7 +134,7 @@ func newMember(now time.Time) *Member {
 // forget resets n to the state of a member that was never polled. The results of steps that are still running will be
 // ignored.
 func (n *Member) forget() {
-	n.facts, n.hinted, n.earlier, n.growth = nil, false, false, growth{}
+	n.facts, n.fromMap, n.oldMapUnread, n.growth = nil, false, false, growth{}
 	n.underway = make(map[peer.ID]*Underway)
 	n.refused = make(map[peer.ID]*refusal)
 	n.spent = make(map[peer.ID]struct{})
@@ -148,37 +148,37 @@ func (n *Member) awaited(now time.Time, grace time.Duration) bool {
 // joining reports whether n has never been polled successfully and may still be starting. Failed polls are not reported
 // as a fault during that time.
 func (n *Member) joining(now time.Time, grace time.Duration) bool {
-	return n.read == 0 && now.Sub(n.since) < min(joinTime, grace)
+	return n.lastGoodPoll == 0 && now.Sub(n.since) < min(joinTime, grace)
 }
 
-// asked reports whether a poll of n has finished, successfully or not.
-func (n *Member) asked() bool { return n.read > 0 || n.err != nil }
+// wasPolled reports whether a poll of n has finished, successfully or not.
+func (n *Member) wasPolled() bool { return n.lastGoodPoll > 0 || n.err != nil }
 
-// lookSoon triggers a poll of n because its facts have probably changed. It does not shorten the backoff after a failed
+// pollSoon triggers a poll of n because its facts have probably changed. It does not shorten the backoff after a failed
 // poll.
-func (n *Member) lookSoon() {
+func (n *Member) pollSoon() {
 	if n.up() {
-		wait.Wake(n.lookNow)
+		wait.Wake(n.pollNow)
 	}
 }
 
 // up reports whether the last poll of n succeeded.
-func (n *Member) up() bool { return n.facts != nil && n.err == nil && !n.hinted }
+func (n *Member) up() bool { return n.facts != nil && n.err == nil && !n.fromMap }
 
-// answers reports whether n is healthy enough to be given steps.
-func (n *Member) answers(now time.Time) bool {
+// acceptsSteps reports whether n is healthy enough to be given steps.
+func (n *Member) acceptsSteps(now time.Time) bool {
 	return n.up() && !now.Before(n.stepsAfter) && !n.slow(now) && !n.crashes.Looping(now)
 }
 
-// slow reports whether the current poll of n has been running for at least slowLook.
+// slow reports whether the current poll of n has been running for at least slowPoll.
 func (n *Member) slow(now time.Time) bool {
-	return !n.looking.IsZero() && now.Sub(n.looking) >= slowLook
+	return !n.pollStart.IsZero() && now.Sub(n.pollStart) >= slowPoll
 }
 
-// doubted reports whether u is an assignment or handoff that got no response, and n is still unresponsive. The planner
+// unconfirmed reports whether u is an assignment or handoff that got no response, and n is still unresponsive. The planner
 // does not wait for such a step if n has the roles API. If the step did succeed, a later plan closes the surplus owner.
-func (n *Member) doubted(u *Underway, now time.Time) bool {
-	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.answers(now)
+func (n *Member) unconfirmed(u *Underway, now time.Time) bool {
+	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
 
 // lost reports whether n has been down or in a crash loop for so long that the planner disregards its content.
@@ -191,7 +191,7 @@ func (n *Member) lost(now time.Time, grace time.Duration) bool {
 func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	var since time.Time
 	switch {
-	case n.hinted:
+	case n.fromMap:
 		since = n.since
 	case !n.up():
 		since = n.failing
@@ -238,7 +238,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	f := n.facts
 	ix := plan.Indexer{
 		ID:        f.ID,
-		Reachable: n.answers(now),
+		Reachable: n.acceptsSteps(now),
 		Frozen:    f.Frozen,
 		Standby:   n.Standby,
 		Lost:      n.lost(now, grace),
@@ -261,7 +261,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		}
 	}
 	for publisher, u := range n.underway {
-		if plan.Gives(u.Kind) && !n.doubted(u, now) && !f.owns(publisher) {
+		if plan.Gives(u.Kind) && !n.unconfirmed(u, now) && !f.owns(publisher) {
 			ix.Expected = append(ix.Expected, publisher)
 		}
 	}
@@ -278,7 +278,7 @@ func (n *Member) state(now time.Time, grace time.Duration) State {
 		return StateUnknown
 	case n.lost(now, grace):
 		return StateLost
-	case !n.asked(): // known only from a pool map
+	case !n.wasPolled(): // known only from a pool map
 		return StateUnknown
 	case !n.up():
 		return StateDown

@@ -14,9 +14,9 @@
 // # Design
 //
 // The indexers are the source of truth for their roles. Each [Member] has a goroutine that polls it and replaces its
-// [Facts]. Identifiers call a poll a "look", and an indexer without the roles API, such as storetheindex, "plain".
+// [Facts]. An indexer without the roles API, such as storetheindex, is called "plain".
 //
-// [Pool.Run] computes a plan whenever the facts or intents change, and once per poll interval. [Pool.HandOut] batches
+// [Pool.Run] computes a plan whenever the facts or intents change, and once per poll interval. [Pool.Dispatch] batches
 // the steps into calls, which each member's workers execute. A step stays [Underway] until a later poll shows its
 // outcome, and the planner normally leaves its publisher alone until then. A failed step is not retried directly: the
 // next plan includes it again if it is still needed.
@@ -30,7 +30,7 @@
 //   - Pool.mu guards the pool and its members. It is never held during a call to an indexer.
 //   - Facts are immutable once stored in a member, so [Seen] can share them without the lock.
 //   - No two members have the same peer ID (claimID).
-//   - Only a poll that started after a step's call returned can show that the step had no effect (settle).
+//   - Only a poll that started after a step's call returned can show that the step had no effect (resolveSteps).
 //   - A passive assigner polls and replicates intents, but executes no steps and writes no pool map.
 //   - After the assigner was suspended or cut off, it polls all members again before it plans (current.go).
 //   - Content is released only after lookups that may depend on it have finished (release.go).
@@ -122,23 +122,23 @@ type Pool struct {
 
 	firstPlanned time.Time // members that join later are new to frontends
 
-	mostLost int  // limit on the roles of lost members: maxLostRoles, except in tests
-	forgot   bool // a lost member was dropped because of mostLost
+	lostRoleLimit int  // limit on the roles of lost members: maxLostRoles, except in tests
+	lostOverflow  bool // a lost member was dropped because of lostRoleLimit
 
 	departed   []*Member // the members that left most recently
 	departedAt time.Time
 	lastRead   time.Time // when the last successful poll of any member ended
 	refreshed  time.Time // plans wait for polls that began after this time
 
-	adds       adds
-	hint       *admin.PoolMap // the newest pool map read from an indexer
-	untaken    *admin.PoolMap // equal to hint until recall has merged it, then nil
-	tokenFile  string         // token file of the indexer that stored hint
-	ownMap     bool           // that indexer stores this pool's intents, so the map is this pool's too
-	recalled   bool           // recall has run, so members that join from now on are new
-	version    uint64         // of the newest pool map
-	readingMap bool           // a poll is reading a map of the other assigner
-	moves      *rate.Limiter  // limits rebalancing moves
+	addRequest  addRequest
+	newestMap   *admin.PoolMap // the newest pool map read from an indexer
+	unmergedMap *admin.PoolMap // equal to newestMap until mergeNewestMap has merged it, then nil
+	tokenFile   string         // token file of the indexer that stored newestMap
+	ownMap      bool           // that indexer stores this pool's intents, so the map is this pool's too
+	mapMerged   bool           // mergeNewestMap has run, so members that join from now on are new
+	version     uint64         // of the newest pool map
+	readingMap  bool           // a poll is reading a map of the other assigner
+	moves       *rate.Limiter  // limits rebalancing moves
 	// changes is incremented whenever the facts change.
 	changes uint64
 
@@ -150,7 +150,7 @@ type Pool struct {
 func New(cfg Config) *Pool {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
 	return &Pool{
-		cfg: cfg, name: rand.Text(), moves: moves, mostLost: maxLostRoles,
+		cfg: cfg, name: rand.Text(), moves: moves, lostRoleLimit: maxLostRoles,
 		changed: make(chan struct{}, 1), lost: make(chan struct{}, 1),
 		planned: make(chan struct{}, 1), writingMap: make(chan struct{}, 1),
 	}
@@ -177,15 +177,15 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			n = newMember(now)
 			n.pool, n.url = p, m.Admin
-			n.earlier = !p.recalled || p.untaken != nil
-			n.initial = !p.recalled
+			n.oldMapUnread = !p.mapMerged || p.unmergedMap != nil
+			n.initial = !p.mapMerged
 		}
 		delete(old, m.Admin)
 		n.PoolMember, n.indexer = m.PoolMember, m.Client
 		if isNew {
 			p.noteJoined(n, now)
 		}
-		wait.Wake(n.lookNow) // a reload may have supplied the token that it requires
+		wait.Wake(n.pollNow) // a reload may have supplied the token that it requires
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
@@ -195,7 +195,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		return n.isLostDisk()
 	})
 	for _, n := range p.members {
-		p.useHint(n)
+		p.applyMap(n)
 	}
 	if len(old) > 0 {
 		p.departed, p.departedAt = slices.Collect(maps.Values(old)), now
@@ -212,7 +212,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 
 // noteGot calls Config.Got, unless n has left the pool.
 func (p *Pool) noteGot(n *Member, publisher peer.ID) {
-	if n.stays.Err() == nil {
+	if n.membership.Err() == nil {
 		p.cfg.Got(n, publisher)
 	}
 }
@@ -261,45 +261,45 @@ func (p *Pool) state(n *Member, now time.Time) State {
 	return StateDraining
 }
 
-// startLook records the start of a poll of n. It returns the poll's sequence number, the client, the facts from the
+// startPoll records the start of a poll of n. It returns the poll's sequence number, the client, the facts from the
 // previous poll (or nil), and whether n may store an unread pool map.
-func (p *Pool) startLook(n *Member, now time.Time) (look uint64, ix Client, old *Facts, mapped bool) {
+func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *Facts, mapped bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.looks++
-	n.looking = now
-	if n.hinted {
-		return n.looks, n.indexer, nil, n.earlier
+	n.pollCount++
+	n.pollStart = now
+	if n.fromMap {
+		return n.pollCount, n.indexer, nil, n.oldMapUnread
 	}
-	return n.looks, n.indexer, n.facts, n.earlier
+	return n.pollCount, n.indexer, n.facts, n.oldMapUnread
 }
 
-// finishLook records the result of a poll and returns the time until the next one. It ignores a member that left during
+// finishPoll records the result of a poll and returns the time until the next one. It ignores a member that left during
 // the poll, which would otherwise displace the lost member that represents its content.
-func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.Time) time.Duration {
+func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n.stays.Err() != nil {
+	if n.membership.Err() != nil {
 		return p.cfg.PollInterval
 	}
-	defer p.tell(n, now)
+	defer p.recordEvents(n, now)
 	if err == nil {
 		err = p.claimID(n, f, now)
 	}
 	wasUp := n.up()
 	if err == nil && n.outage != "" {
-		n.outage, n.news = "", append(n.news, fmt.Sprintf("%s is responding again after %v", n.Admin, now.Sub(n.failing).Round(time.Second)))
+		n.outage, n.pendingEvents = "", append(n.pendingEvents, fmt.Sprintf("%s is responding again after %v", n.Admin, now.Sub(n.failing).Round(time.Second)))
 	}
-	if err == nil && n.facts != nil && !n.hinted && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
+	if err == nil && n.facts != nil && !n.fromMap && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
 		p.noteRestart(n, now)
 	}
-	if err == nil && n.looking.Sub(p.lastRead) > p.staleAfter() && !p.lastRead.IsZero() {
-		p.refresh(n.looking) // the assigner was suspended or cut off
+	if err == nil && n.pollStart.Sub(p.lastRead) > p.staleAfter() && !p.lastRead.IsZero() {
+		p.refresh(n.pollStart) // the assigner was suspended or cut off
 	}
 	if err == nil {
 		p.lastRead = now
 	}
-	n.err, n.polled, n.looking = err, n.looking, time.Time{}
+	n.err, n.polled, n.pollStart = err, n.pollStart, time.Time{}
 	if err != nil {
 		n.failures++
 		if n.failing.IsZero() {
@@ -309,30 +309,30 @@ func (p *Pool) finishLook(n *Member, look uint64, f *Facts, err error, now time.
 			wait.Wake(p.changed)
 		}
 		p.noteOutage(n, now)
-		p.cfg.Metrics.lookFailures.Inc()
+		p.cfg.Metrics.pollFailures.Inc()
 		return wait.Backoff(n.failures, p.cfg.PollInterval, max(p.cfg.PollInterval, maxPollBackoff))
 	}
 	if !wasUp {
 		n.stepsAfter = time.Time{}
 	}
-	n.failures, n.failing, n.looked, n.read, n.moved = 0, time.Time{}, now, look, ""
-	if p.learn(n, look, f, now) || !wasUp {
+	n.failures, n.failing, n.lastSuccess, n.lastGoodPoll, n.moved = 0, time.Time{}, now, seq, ""
+	if p.updateFacts(n, seq, f, now) || !wasUp {
 		p.changes++
 		wait.Wake(p.changed)
 	}
 	return p.cfg.PollInterval
 }
 
-// allLooked reports whether every member has been polled at least once, successfully or not.
-func (p *Pool) allLooked() bool {
+// allPolled reports whether every member has been polled at least once, successfully or not.
+func (p *Pool) allPolled() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !slices.ContainsFunc(p.members, func(n *Member) bool { return !n.asked() })
+	return !slices.ContainsFunc(p.members, func(n *Member) bool { return !n.wasPolled() })
 }
 
-// learn replaces n's facts and resolves its steps in progress. It reports whether the next plan may differ. The caller
+// updateFacts replaces n's facts and resolves its steps in progress. It reports whether the next plan may differ. The caller
 // holds mu.
-func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
+func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool {
 	old := n.facts
 	if old != nil && old.ID != f.ID {
 		p.cfg.Logger.Warn("indexer has a new identity", "indexer", f.ID, "was", old.ID, "url", n.Admin)
@@ -341,50 +341,50 @@ func (p *Pool) learn(n *Member, look uint64, f *Facts, now time.Time) bool {
 		old = nil
 	}
 	for _, r := range f.Roles {
-		if n.hinted || !n.has(r.Publisher) { // announces received before the pool map was read were not sent to n
+		if n.fromMap || !n.has(r.Publisher) { // announces received before the pool map was read were not sent to n
 			p.noteGot(n, r.Publisher)
 		}
 	}
-	restarted := old != nil && !n.hinted && !f.Node.Started.Equal(old.Node.Started)
-	if n.hinted {
+	restarted := old != nil && !n.fromMap && !f.Node.Started.Equal(old.Node.Started)
+	if n.fromMap {
 		f.dateEmptyRoles(nil, now)
 	} else {
 		f.dateEmptyRoles(old, now)
 	}
-	n.facts, n.hinted = f, false
+	n.facts, n.fromMap = f, false
 	if restarted {
 		p.keepForgotten(n, old, f, now)
 	}
 	n.growth.add(now, f.Node.StoredBytes)
-	settled := p.settle(n, look)
-	return settled || old == nil || !old.Same(f)
+	resolved := p.resolveSteps(n, seq)
+	return resolved || old == nil || !old.Same(f)
 }
 
-// outageLasts is how long an indexer must be unresponsive before an event reports it. A restart takes less time.
-const outageLasts = time.Minute
+// minReportedOutage is how long an indexer must be unresponsive before an event reports it. A restart takes less time.
+const minReportedOutage = time.Minute
 
 // noteOutage is called after a failed poll of n. It reports a new outage if that is due to a misconfiguration or has
-// lasted for outageLasts.
+// lasted for minReportedOutage.
 func (p *Pool) noteOutage(n *Member, now time.Time) {
 	s := stateAfter(n.err)
-	if s != n.outage && (s != StateDown || n.isDuplicate() || now.Sub(n.failing) >= outageLasts) {
-		n.outage, n.news = s, append(n.news, p.see(n, now).Trouble())
+	if s != n.outage && (s != StateDown || n.isDuplicate() || now.Sub(n.failing) >= minReportedOutage) {
+		n.outage, n.pendingEvents = s, append(n.pendingEvents, p.snapshot(n, now).Trouble())
 	}
 }
 
 // noteRestart records that n has restarted since its previous poll.
 func (p *Pool) noteRestart(n *Member, now time.Time) {
-	n.news = append(n.news, "restarted")
+	n.pendingEvents = append(n.pendingEvents, "restarted")
 	if n.crashes.Restarted(now) {
-		n.news = append(n.news, n.crashes.Text()+": it gets no steps until it has stayed up for that long, and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
+		n.pendingEvents = append(n.pendingEvents, n.crashes.Text()+": it gets no steps until it has stayed up for that long, and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
 	}
 }
 
-// settle removes the steps in progress whose outcome the given poll has shown, and reports whether it removed any. A
+// resolveSteps removes the steps in progress whose outcome the given poll has shown, and reports whether it removed any. A
 // poll that started before the step's call returned cannot show that the step had no effect. A successful handoff also
 // waits for a new poll of its source, whose facts until then still list it as the owner.
-func (p *Pool) settle(n *Member, look uint64) bool {
-	settled := false
+func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
+	resolved := false
 	for publisher, u := range n.underway {
 		owned := n.facts.owns(publisher)
 		if owned && u.State != StepRunning && p.sourceUnread(u) {
@@ -392,9 +392,9 @@ func (p *Pool) settle(n *Member, look uint64) bool {
 		}
 		switch {
 		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
-		case u.State == StepUnsure && look > u.look && !n.facts.Plain:
+		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain:
 			// The step may not have been executed, but a late execution is harmless.
-		case u.State == StepDone && look > u.look:
+		case u.State == StepDone && seq > u.lastPoll:
 			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
 				p.noteSpentHandoff(u.Step)
 			}
@@ -402,9 +402,9 @@ func (p *Pool) settle(n *Member, look uint64) bool {
 			continue
 		}
 		delete(n.underway, publisher)
-		settled = true
+		resolved = true
 	}
-	return settled
+	return resolved
 }
 
 // sourceUnread reports whether u is a handoff whose source is up but has not been polled since the call returned.
@@ -413,7 +413,7 @@ func (p *Pool) sourceUnread(u *Underway) bool {
 		return false
 	}
 	n := p.byID(u.From)
-	return n != nil && n.up() && !n.facts.Plain && n.read <= u.source
+	return n != nil && n.up() && !n.facts.Plain && n.lastGoodPoll <= u.source
 }
 
 func (p *Pool) byID(id peer.ID) *Member {
@@ -447,7 +447,7 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 		if other.up() {
 			return fmt.Errorf("indexer %s is already in the pool, at %s: %w", f.ID, other.Admin, errDuplicate)
 		}
-		if !other.hinted {
+		if !other.fromMap {
 			p.keepForgotten(other, other.facts, f, now)
 		}
 		if other.isLostDisk() { // the indexer was not lost after all; it has a new address

@@ -66,7 +66,7 @@ func TestAnIndexerIsFoundByItsNameInTables(t *testing.T) {
 func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
 	const many = 200
 	p := newPool()
-	p.mostLost = many * (lostCosts + 1)
+	p.lostRoleLimit = many * (lostMemberCost + 1)
 	lose := func(i int) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -77,7 +77,7 @@ func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
 	for i := range many {
 		lose(i)
 	}
-	p.noteNoCopy(p.members[0]) // the pool has been read
+	p.noteNoIntentStore(p.members[0]) // the pool has been read
 	if n := len(p.Members(time.Now())); n != many || !p.Complete() {
 		t.Errorf("%d of %d are missed, complete: %v", n, many, p.Complete())
 	}
@@ -93,9 +93,9 @@ func TestPollThatEndsAfterARemovalDoesNotDropTheLostMember(t *testing.T) {
 	f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
 	p.Learn("http://a", f, nil, now)
 	n := p.At("http://a")
-	look, _, _, _ := p.startLook(n, now)
+	seq, _, _, _ := p.startPoll(n, now)
 	p.SetMembers(nil, now)
-	p.finishLook(n, look, f, nil, now)
+	p.finishPoll(n, seq, f, nil, now)
 	if m, _ := p.Find("", f.ID); !m.LostDisk {
 		t.Error("the pool has forgotten content that no member has")
 	}

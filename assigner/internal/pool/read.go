@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// marksPause limits how often a plain indexer is asked for its checkpoints, which requires listing all of its
-// providers. The interval is marksPause times the duration of the previous request.
-const marksPause = 20
+// checkpointsPause limits how often a plain indexer is asked for its checkpoints, which requires listing all of its
+// providers. The interval is checkpointsPause times the duration of the previous request.
+const checkpointsPause = 20
 
 // RefreshFacts is the maximum age of facts that change continuously: the progress and load of publishers. A change of
 // roles is read by the next poll.
@@ -42,7 +42,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	began := time.Now()
 	node, err := ix.Node(ctx)
 	switch {
-	case foreign(err):
+	case isUnsupported(err):
 		return p.readPlain(ctx, ix, old)
 	case err != nil:
 		return nil, fmt.Errorf("read status: %w", err)
@@ -58,7 +58,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	}
 	roles, err := ix.Roles(ctx, version)
 	switch {
-	case foreign(err):
+	case isUnsupported(err):
 		return p.readPlain(ctx, ix, old)
 	case err != nil:
 		return nil, fmt.Errorf("read roles: %w", err)
@@ -93,18 +93,18 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, fmt.Errorf("read assignments: %w", err)
 	}
 	f := PlainFacts(st, assigned)
-	if old == nil || old.ID != f.ID || time.Since(old.marked) >= marksPause*old.marksTook {
-		p.readMarks(ctx, ix, f)
+	if old == nil || old.ID != f.ID || time.Since(old.checkpointsAt) >= checkpointsPause*old.checkpointsTook {
+		p.readCheckpoints(ctx, ix, f)
 	} else {
-		f.keepMarks(old)
+		f.keepCheckpoints(old)
 	}
 	p.readPreferred(ctx, ix, f)
 	return f, nil
 }
 
-// keepMarks copies the progress of each publisher from old.
-func (f *Facts) keepMarks(old *Facts) {
-	f.marked, f.marksTook = old.marked, old.marksTook
+// keepCheckpoints copies the progress of each publisher from old.
+func (f *Facts) keepCheckpoints(old *Facts) {
+	f.checkpointsAt, f.checkpointsTook = old.checkpointsAt, old.checkpointsTook
 	for n := range f.Roles {
 		r := &f.Roles[n]
 		if was := old.Role(r.Publisher); was != nil {
@@ -113,11 +113,11 @@ func (f *Facts) keepMarks(old *Facts) {
 	}
 }
 
-// readMarks fetches a plain indexer's progress for each publisher. If the request fails, the progress remains unknown.
-func (p *Pool) readMarks(ctx context.Context, ix Client, f *Facts) {
+// readCheckpoints fetches a plain indexer's progress for each publisher. If the request fails, the progress remains unknown.
+func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 	began := time.Now()
 	infos, err := ix.Providers(ctx)
-	f.marked, f.marksTook = began, time.Since(began)
+	f.checkpointsAt, f.checkpointsTook = began, time.Since(began)
 	if err != nil {
 		p.cfg.Logger.Debug("cannot read an indexer's providers; drains wait for them", "indexer", f.ID, "err", err)
 		return
@@ -181,7 +181,7 @@ func holdEnds(n admin.NodeStatus, old *Facts, asked time.Time) (at time.Time) {
 	return asked
 }
 
-// foreign reports whether err means that the indexer does not implement the requested API, as with storetheindex.
-func foreign(err error) bool {
+// isUnsupported reports whether err means that the indexer does not implement the requested API, as with storetheindex.
+func isUnsupported(err error) bool {
 	return errors.Is(err, admin.ErrNotSupported) || errors.Is(err, admin.ErrNotFound)
 }

@@ -101,7 +101,7 @@ func TestProvidersTellHowFarAPlainIndexerIs(t *testing.T) {
 	}
 	infos := []find.ProviderInfo{info("a", "p", "2"), info("b", "p", "1"), info("c", "behind", "1"), info("d", "failed", "1"), info("e", "elsewhere", "1")}
 	infos[2].Lag, infos[3].LastError = 3, "no entries"
-	newPool().readMarks(t.Context(), listing{infos: infos}, f)
+	newPool().readCheckpoints(t.Context(), listing{infos: infos}, f)
 	for _, h := range f.Held(time.Now()) {
 		if h.Current != (h.Publisher == "p") || h.Unsure == (h.Publisher == "empty") {
 			t.Errorf("%s: %+v", string(h.Publisher), h)

@@ -18,8 +18,8 @@ import (
 const stragglerWait = time.Second
 
 var (
-	errNoCopy      = errors.New("it cannot store intents")
-	errForeignCopy = errors.New("it stores the intents of another pool: remove it from one of the two pools")
+	errNoIntentStore  = errors.New("it cannot store intents")
+	errForeignIntents = errors.New("it stores the intents of another pool: remove it from one of the two pools")
 )
 
 // replica is what the pool knows about a member's copy of the intents.
@@ -42,7 +42,7 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	if ok {
 		r.err = p.exchangeWith(ctx, n, keeper, &r)
 	} else {
-		r.readAt, r.err = time.Now(), errNoCopy
+		r.readAt, r.err = time.Now(), errNoIntentStore
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return r.err // not the member's fault
@@ -52,7 +52,7 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	if !r.readAt.Before(n.replica.readAt) {
 		n.replica = r
 	}
-	if errors.Is(r.err, errNoCopy) {
+	if errors.Is(r.err, errNoIntentStore) {
 		n.intentsFailure.note(nil)
 	} else {
 		n.intentsFailure.note(r.err)
@@ -63,11 +63,11 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	return r.err
 }
 
-// noteNoCopy records a successful poll of a member that cannot store intents.
-func (p *Pool) noteNoCopy(n *Member) {
+// noteNoIntentStore records a successful poll of a member that cannot store intents.
+func (p *Pool) noteNoIntentStore(n *Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.replica = replica{readAt: time.Now(), err: errNoCopy}
+	n.replica = replica{readAt: time.Now(), err: errNoIntentStore}
 }
 
 // exchangeWith does the calls of an exchange, and records their results in r.
@@ -75,9 +75,9 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 	began := time.Now()
 	own, digest := p.cfg.Requests.Entries()
 	stored, err := keeper.PollState(ctx, poolstate.Poll{Assigner: p.name, Have: []string{digest, r.digest}})
-	if foreign(err) {
+	if isUnsupported(err) {
 		*r = replica{readAt: began}
-		return errNoCopy
+		return errNoIntentStore
 	}
 	if err != nil {
 		return fmt.Errorf("read intents: %w", WithCause(err))
@@ -132,7 +132,7 @@ func (p *Pool) acceptable(n *Member, stored poolstate.Copy) (bool, error) {
 		return true, nil
 	}
 	if active, _ := p.cfg.Active(); inUse || !active {
-		return false, errForeignCopy
+		return false, errForeignIntents
 	}
 	return false, nil
 }
@@ -180,7 +180,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 			if stored > 0 && len(awaited) == 0 {
 				return stored
 			}
-			if giveUp == nil && (r.err == nil || errors.Is(r.err, errNoCopy)) {
+			if giveUp == nil && (r.err == nil || errors.Is(r.err, errNoIntentStore)) {
 				giveUp = time.After(stragglerWait)
 			}
 		}
@@ -192,7 +192,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 func (p *Pool) CanReplicate() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.isLostDisk() && !errors.Is(n.replica.err, errNoCopy) })
+	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.isLostDisk() && !errors.Is(n.replica.err, errNoIntentStore) })
 }
 
 // NeedsMap reports whether a Signpost indexer of the pool is too old to store intents. Such an indexer only has the
@@ -201,7 +201,7 @@ func (p *Pool) NeedsMap() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.members, func(n *Member) bool {
-		return n.up() && !n.facts.Plain && errors.Is(n.replica.err, errNoCopy)
+		return n.up() && !n.facts.Plain && errors.Is(n.replica.err, errNoIntentStore)
 	})
 }
 
@@ -210,12 +210,12 @@ func (p *Pool) NeedsMap() bool {
 func (p *Pool) identify(now time.Time) {
 	p.mu.Lock()
 	unread := func(n *Member) bool {
-		if p.cfg.Requests.Lost() && n.earlier && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain) {
+		if p.cfg.Requests.Lost() && n.oldMapUnread && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain) {
 			return true
 		}
-		return n.replica.readAt.IsZero() && (n.up() || !n.asked())
+		return n.replica.readAt.IsZero() && (n.up() || !n.wasPolled())
 	}
-	ready := p.untaken == nil && !p.lastContact().IsZero() && p.cfg.Absent(now) == 0 && !slices.ContainsFunc(p.members, unread)
+	ready := p.unmergedMap == nil && !p.lastContact().IsZero() && p.cfg.Absent(now) == 0 && !slices.ContainsFunc(p.members, unread)
 	p.mu.Unlock()
 	if !ready {
 		return

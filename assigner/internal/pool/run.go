@@ -15,9 +15,9 @@ const (
 	// planPause limits planning to a fifth of one core when the facts change constantly. After a plan that took time t,
 	// Run waits for planPause*t.
 	planPause = 4
-	// firstLooks is how long the first plan waits for every member to be polled once. Otherwise the members that
+	// firstPollWait is how long the first plan waits for every member to be polled once. Otherwise the members that
 	// respond first would get all publishers.
-	firstLooks = time.Second
+	firstPollWait = time.Second
 )
 
 // Run polls the members, and plans and dispatches steps whenever something changes, until ctx is canceled. It also
@@ -25,33 +25,33 @@ const (
 func (p *Pool) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { p.leaveMaps(ctx) })
+	wg.Go(func() { p.distributeMaps(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
-	first, looked := time.After(firstLooks), sync.OnceFunc(p.firstPlan.Done)
-	defer looked()
+	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
+	defer markReady()
 	for {
 		for _, n := range p.starting() {
 			p.start(ctx, &wg, n)
 		}
-		if first != nil && (!p.allLooked() || p.cfg.Pending()) {
+		if first != nil && (!p.allPolled() || p.cfg.Pending()) {
 			select {
 			case <-ctx.Done():
 				return
 			case <-p.changed: // for example, after a member's first poll
-			case <-time.After(firstLooks / 20):
+			case <-time.After(firstPollWait / 20):
 			case <-first:
 				first = nil
 			}
 			continue
 		}
-		if p.recall() && first != nil {
+		if p.mergeNewestMap() && first != nil {
 			continue // the pool map may have added members that have not been polled
 		}
 		first = nil
-		looked()
+		markReady()
 		p.identify(time.Now())
 		requested := p.cfg.Requests.Changed() // subscribe before reading the intents, so that no change is missed
-		p.TellStates(time.Now())
+		p.RecordStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
 		if active && p.mayPlan(time.Now()) {
@@ -87,32 +87,32 @@ func (p *Pool) Plan(now time.Time) {
 	v := p.view(now)
 	d := plan.Decide(v)
 	p.addSurplus(v, &d)
-	p.HandOut(d, now)
+	p.Dispatch(d, now)
 }
 
 // start starts a member's goroutines: one that polls, several that execute steps, and one that delivers announces. They
 // stop when ctx is canceled or the member leaves the pool.
 func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 	ctx, stop := context.WithCancel(ctx)
-	context.AfterFunc(n.stays, stop)
-	wg.Go(func() { p.readRepeatedly(ctx, n) })
+	context.AfterFunc(n.membership, stop)
+	wg.Go(func() { p.pollLoop(ctx, n) })
 	for range stepWorkers {
-		wg.Go(func() { p.carryOut(ctx, n) })
+		wg.Go(func() { p.executeCalls(ctx, n) })
 	}
 	wg.Go(func() { p.cfg.SendAnnounces(ctx, n) })
 }
 
-// readRepeatedly polls n once per poll interval and after steps, with backoff while the polls fail.
-func (p *Pool) readRepeatedly(ctx context.Context, n *Member) {
+// pollLoop polls n once per poll interval and after steps, with backoff while the polls fail.
+func (p *Pool) pollLoop(ctx context.Context, n *Member) {
 	for ctx.Err() == nil {
-		wait.Or(ctx, p.look(ctx, n), n.lookNow)
+		wait.Or(ctx, p.poll(ctx, n), n.pollNow)
 	}
 }
 
-// look polls n once, and returns the time until the next poll.
-func (p *Pool) look(ctx context.Context, n *Member) time.Duration {
+// poll polls n once, and returns the time until the next poll.
+func (p *Pool) poll(ctx context.Context, n *Member) time.Duration {
 	started := time.Now()
-	look, ix, old, mapped := p.startLook(n, started)
+	seq, ix, old, mapped := p.startPoll(n, started)
 	f, err := p.read(ctx, ix, old)
 	if ctx.Err() != nil {
 		return 0
@@ -124,18 +124,18 @@ func (p *Pool) look(ctx context.Context, n *Member) time.Duration {
 		p.readBranches(ctx, w, old, f)
 	}
 	now := time.Now()
-	p.cfg.Metrics.lookSeconds.Observe(now.Sub(started).Seconds())
-	return p.finishLook(n, look, f, err, now)
+	p.cfg.Metrics.pollSeconds.Observe(now.Sub(started).Seconds())
+	return p.finishPoll(n, seq, f, err, now)
 }
 
-// carryOut executes calls from n's queue until ctx is canceled.
-func (p *Pool) carryOut(ctx context.Context, n *Member) {
+// executeCalls executes calls from n's queue until ctx is canceled.
+func (p *Pool) executeCalls(ctx context.Context, n *Member) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case t := <-n.calls:
-			if !wait.For(ctx, p.untilIntroduced(n, time.Now())) {
+			if !wait.For(ctx, p.untilDiscovered(n, time.Now())) {
 				return
 			}
 			active, _ := p.cfg.Active()
@@ -145,7 +145,7 @@ func (p *Pool) carryOut(ctx context.Context, n *Member) {
 			}
 			t.Steps = steps
 			if t.Kind == plan.Assign && p.hasUnmappedOffChain() {
-				p.leaveMap(ctx, p.hasUnmappedOffChain)
+				p.distributeMap(ctx, p.hasUnmappedOffChain)
 			}
 			call, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 			outcomes, err := t.Do(call, ix)
@@ -160,17 +160,17 @@ func (p *Pool) carryOut(ctx context.Context, n *Member) {
 }
 
 // readShared reads what assigners store at n: the intents and the pool map. The arguments are those of readMap.
-func (p *Pool) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, earlier bool) {
+func (p *Pool) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
 	if f.Plain {
-		p.noteNoCopy(n)
+		p.noteNoIntentStore(n)
 		return
 	}
-	if errors.Is(p.exchange(ctx, n), errForeignCopy) {
+	if errors.Is(p.exchange(ctx, n), errForeignIntents) {
 		p.ignoreMap(n)
 		return
 	}
 	if old == nil {
 		p.cancelGiveUp(n, f.ID)
 	}
-	p.readMap(ctx, n, ix, old, f, earlier)
+	p.readMap(ctx, n, ix, old, f, oldMapUnread)
 }

@@ -63,56 +63,56 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
-// BoundStay is the note that is shown for a member whose Bound field is true.
-const BoundStay = "publishers that are pinned to it stay until you unpin them with signpost pool assign"
+// PinnedNote is the note that is shown for a member whose Bound field is true.
+const PinnedNote = "publishers that are pinned to it stay until you unpin them with signpost pool assign"
 
 // Trouble describes the member's problem: the cause, the remedy if that is certain, and when its publishers will be
 // reassigned.
 func (s Seen) Trouble() string {
-	said := s.Admin
+	msg := s.Admin
 	if s.State != StateStandalone && s.State != StateRefusing {
-		said += " is " + string(s.State)
+		msg += " is " + string(s.State)
 	}
 	if s.Error != "" {
-		said += ": " + s.Error
+		msg += ": " + s.Error
 	}
 	switch {
 	case s.Publishers() == 0 || s.LostAt.IsZero():
 	case s.At.Before(s.LostAt):
-		said += "; its publishers move to other indexers at " + Clock(s.LostAt) + " unless it recovers"
+		msg += "; its publishers move to other indexers at " + Clock(s.LostAt) + " unless it recovers"
 	default:
-		said += "; its publishers are moving to other indexers"
+		msg += "; its publishers are moving to other indexers"
 	}
 	if s.Bound {
-		said += "; " + BoundStay
+		msg += "; " + PinnedNote
 	}
-	return said
+	return msg
 }
 
 // Members returns a snapshot of all members, in configuration order.
 func (p *Pool) Members(now time.Time) []Seen {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.seen(now)
+	return p.snapshots(now)
 }
 
-// seen is Members for a caller that holds mu.
-func (p *Pool) seen(now time.Time) []Seen {
+// snapshots is Members for a caller that holds mu.
+func (p *Pool) snapshots(now time.Time) []Seen {
 	all := make([]Seen, len(p.members))
 	for i, n := range p.members {
-		all[i] = p.see(n, now)
+		all[i] = p.snapshot(n, now)
 	}
 	return all
 }
 
-// see returns a snapshot of n. The caller holds mu.
-func (p *Pool) see(n *Member, now time.Time) Seen {
+// snapshot returns a snapshot of n. The caller holds mu.
+func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	s := Seen{
-		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.hinted,
-		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.looked,
+		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.fromMap,
+		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.lastSuccess,
 		Steps: len(n.underway), Leaving: n.leaving, Expected: p.expected(n, now), Moved: n.moved,
 	}
-	s.New = p.introductionLeft(n, now) > 0
+	s.New = p.discoveryLeft(n, now) > 0
 	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
@@ -134,7 +134,7 @@ func (p *Pool) Find(adminURL string, id peer.ID) (Seen, bool) {
 	defer p.mu.Unlock()
 	for _, n := range p.members {
 		if text.Host(n.Admin) == text.Host(adminURL) || id != "" && n.facts != nil && n.facts.ID == id {
-			return p.see(n, time.Now()), true
+			return p.snapshot(n, time.Now()), true
 		}
 	}
 	return Seen{}, false

@@ -44,8 +44,8 @@ const (
 	EventStuck  = "drain-stuck" // a drain cannot finish
 )
 
-// askedLately is how long after an operator's request a state change is attributed to that request.
-const askedLately = time.Minute
+// attributionWindow is how long after an operator's request a state change is attributed to that request.
+const attributionWindow = time.Minute
 
 // event returns an event about n.
 func (n *Member) event(text string) events.Event {
@@ -56,53 +56,53 @@ func (n *Member) event(text string) events.Event {
 // already in the pool, as after a restart of the assigner.
 func (p *Pool) noteJoined(n *Member, now time.Time) {
 	e := n.event("indexer at " + n.Admin + " joins the pool")
-	n.told = p.cfg.Events.LastState(n.Admin)
-	if p.adds.admin == n.Admin {
-		n.wish = p.adds.Wish
+	n.reportedState = p.cfg.Events.LastState(n.Admin)
+	if p.addRequest.admin == n.Admin {
+		n.lastRequest = p.addRequest.Wish
 	}
-	if n.told == "" || n.told == StateRemoved {
-		e = p.turn(n, StateJoining, e, now)
+	if n.reportedState == "" || n.reportedState == StateRemoved {
+		e = p.enterState(n, StateJoining, e, now)
 	}
 	p.note(e)
 }
 
 // noteLeft records an event for a member that has left the pool.
 func (p *Pool) noteLeft(n *Member, now time.Time) {
-	p.note(p.turn(n, StateRemoved, n.event("indexer at "+n.Admin+" leaves the pool"), now))
+	p.note(p.enterState(n, StateRemoved, n.event("indexer at "+n.Admin+" leaves the pool"), now))
 }
 
-// TellStates records events for state changes that no poll caused, such as those due to a timeout or an intent.
-func (p *Pool) TellStates(now time.Time) {
+// RecordStates records events for state changes that no poll caused, such as those due to a timeout or an intent.
+func (p *Pool) RecordStates(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		p.tell(n, now)
+		p.recordEvents(n, now)
 	}
 }
 
-// tell records an event for each message in n.news. If n's state has changed, the last event carries the new state. The
-// caller holds mu.
-func (p *Pool) tell(n *Member, now time.Time) {
-	s := p.life(n, now)
-	if s != n.told && len(n.news) == 0 {
-		n.news = append(n.news, p.stateText(n, s, now))
+// recordEvents records an event for each message in n.pendingEvents. If n's state has changed, the last event carries
+// the new state. The caller holds mu.
+func (p *Pool) recordEvents(n *Member, now time.Time) {
+	s := p.historyState(n, now)
+	if s != n.reportedState && len(n.pendingEvents) == 0 {
+		n.pendingEvents = append(n.pendingEvents, p.stateText(n, s, now))
 	}
-	for i, text := range n.news {
+	for i, text := range n.pendingEvents {
 		e := n.event(text)
-		if s != n.told && i == len(n.news)-1 {
-			e = p.turn(n, s, e, now)
+		if s != n.reportedState && i == len(n.pendingEvents)-1 {
+			e = p.enterState(n, s, e, now)
 		}
 		p.note(e)
 	}
-	n.news = nil
+	n.pendingEvents = nil
 }
 
-// life returns n's state for the event history, which ignores outages that are too short for an event.
-func (p *Pool) life(n *Member, now time.Time) State {
+// historyState returns n's state for the event history, which ignores outages that are too short for an event.
+func (p *Pool) historyState(n *Member, now time.Time) State {
 	s := p.state(n, now)
 	switch {
 	case !n.up() && n.outage == "":
-		return n.told
+		return n.reportedState
 	case s == StateUnknown:
 		return StateDown
 	}
@@ -112,7 +112,7 @@ func (p *Pool) life(n *Member, now time.Time) State {
 func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 	switch s {
 	case StateLost, StateCrashing, StateDown:
-		seen := p.see(n, now)
+		seen := p.snapshot(n, now)
 		seen.State = s
 		return seen.Trouble()
 	case StateDrained:
@@ -125,16 +125,16 @@ func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 	return string(s)
 }
 
-// turn records that n has entered state s. It returns e with the state, and with the operator who requested it.
-func (p *Pool) turn(n *Member, s State, e events.Event, now time.Time) events.Event {
-	why := p.askedBy(n, s, now)
-	n.told, n.wish = s, intents.Wish{}
+// enterState records that n has entered state s. It returns e with the state, and with the operator who requested it.
+func (p *Pool) enterState(n *Member, s State, e events.Event, now time.Time) events.Event {
+	why := p.requestFor(n, s, now)
+	n.reportedState, n.lastRequest = s, intents.Wish{}
 	e.State, e.Admin, e.By, e.Reason = s, n.Admin, why.By, why.Reason
 	return e
 }
 
-// askedBy returns the operator request that put n into state s, or the zero value if there was none.
-func (p *Pool) askedBy(n *Member, s State, now time.Time) intents.Wish {
+// requestFor returns the operator request that put n into state s, or the zero value if there was none.
+func (p *Pool) requestFor(n *Member, s State, now time.Time) intents.Wish {
 	switch s {
 	case StateDraining, StateDrained:
 		d, _ := p.requests().DrainOf(Seen{Facts: n.facts}.ID())
@@ -142,14 +142,14 @@ func (p *Pool) askedBy(n *Member, s State, now time.Time) intents.Wish {
 	case StateDown, StateLost, StateCrashing, StateRefusing, StateStandalone:
 		return intents.Wish{}
 	}
-	if now.Sub(n.wish.Since) > askedLately {
+	if now.Sub(n.lastRequest.Since) > attributionWindow {
 		return intents.Wish{}
 	}
-	return n.wish
+	return n.lastRequest
 }
 
-// adds is the most recent request to add a member, with that member's admin URL.
-type adds struct {
+// addRequest is the most recent request to add a member, with that member's admin URL.
+type addRequest struct {
 	admin string
 	intents.Wish
 }
@@ -159,10 +159,10 @@ type adds struct {
 func (p *Pool) Asked(id peer.ID, adminURL string, why intents.Wish) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.adds = adds{adminURL, why}
+	p.addRequest = addRequest{adminURL, why}
 	for _, n := range p.members {
 		if n.Admin == adminURL || n.facts != nil && n.facts.ID == id {
-			n.wish = why
+			n.lastRequest = why
 		}
 	}
 }

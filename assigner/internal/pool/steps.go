@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// HandOut queues the steps of a plan at their indexers. Steps that exceed a queue's limits are dropped, and a later
+// Dispatch queues the steps of a plan at their indexers. Steps that exceed a queue's limits are dropped, and a later
 // plan includes them again. Steps with the same kind and source are batched into one call if the indexers support that.
-func (p *Pool) HandOut(d plan.Decision, now time.Time) {
+func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	byID := make(map[peer.ID]*Member, len(p.members))
@@ -32,7 +32,7 @@ func (p *Pool) HandOut(d plan.Decision, now time.Time) {
 	open := make(map[group]*call)
 	var calls []*call
 	taken := make(map[peer.ID]plan.Kind) // one step per publisher, except that assignments and handoffs may be combined
-	for _, s := range p.ripeReleases(d.Steps, now) {
+	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
 		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.underway) >= maxUnderway {
 			continue
@@ -112,7 +112,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	switch result := resultOf(err); {
 	case errors.As(err, &fromSource): // n was not called
 	case result == notSent, result == noAnswer && t.Kind != plan.Handoff:
-		p.holdSteps(n, err, now)
+		p.suspendSteps(n, err, now)
 	case result != noAnswer:
 		n.stepFailures, n.stepsAfter = 0, time.Time{}
 	}
@@ -125,9 +125,9 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 		p.finishStep(n, s, serr, now)
 	}
 	if n.queued == 0 || failed {
-		n.lookSoon()
+		n.pollSoon()
 		if from := p.byID(t.Handoff.FrozenID); from != nil {
-			from.lookSoon()
+			from.pollSoon()
 		}
 	}
 }
@@ -140,9 +140,9 @@ func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	if u == nil || u.Step != s {
 		return // the member was reset during the call, or is now a different indexer
 	}
-	u.look = n.looks
+	u.lastPoll = n.pollCount
 	if from := p.byID(s.From); from != nil {
-		u.source = from.looks
+		u.source = from.pollCount
 	}
 	switch result {
 	case accepted, already:
@@ -151,7 +151,7 @@ func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 		p.noteGot(n, s.Publisher)
 		p.noteStep(s, nil)
 	case noAnswer:
-		u.State, u.until = StepUnsure, now.Add(unsureCalls*p.cfg.CallTimeout)
+		u.State, u.until = StepUnsure, now.Add(unconfirmedTimeouts*p.cfg.CallTimeout)
 		if s.Kind == plan.Handoff {
 			// The target may have been waiting for an unresponsive source. Back off for this publisher only, because
 			// the target may be healthy.
@@ -196,9 +196,9 @@ func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	r.until = now.Add(wait.Backoff(r.times, p.cfg.PollInterval, maxRefusal))
 }
 
-// holdSteps suspends all steps for an unresponsive indexer for a backoff period. Concurrent failures increase the
+// suspendSteps suspends all steps for an unresponsive indexer for a backoff period. Concurrent failures increase the
 // backoff only once.
-func (p *Pool) holdSteps(n *Member, err error, now time.Time) {
+func (p *Pool) suspendSteps(n *Member, err error, now time.Time) {
 	if now.Before(n.stepsAfter) {
 		return
 	}

@@ -12,18 +12,18 @@ import (
 // Learn records the result of a poll of the member with the given admin URL, if there is such a member.
 func (p *Pool) Learn(adminURL string, f *Facts, err error, now time.Time) {
 	if n := p.At(adminURL); n != nil {
-		look, _, _, _ := p.startLook(n, now)
-		p.finishLook(n, look, f, err, now)
+		seq, _, _, _ := p.startPoll(n, now)
+		p.finishPoll(n, seq, f, err, now)
 		if err == nil {
-			p.noteNoCopy(n)
+			p.noteNoIntentStore(n)
 		}
 	}
 }
 
 // LearnMap processes m as if it had been read from the member with the given admin URL.
 func (p *Pool) LearnMap(adminURL string, m *admin.PoolMap, now time.Time) {
-	p.takeMap(p.At(adminURL), m, false, now)
-	p.recall()
+	p.adoptMap(p.At(adminURL), m, false, now)
+	p.mergeNewestMap()
 }
 
 // Map returns the pool map that would be written to the indexers.
@@ -32,10 +32,10 @@ func (p *Pool) Map(now time.Time) admin.PoolMap {
 	return m
 }
 
-// LookAll polls each member once.
-func (p *Pool) LookAll(ctx context.Context) {
+// PollAll polls each member once.
+func (p *Pool) PollAll(ctx context.Context) {
 	for _, s := range p.Members(time.Now()) {
-		p.look(ctx, p.At(s.Admin))
+		p.poll(ctx, p.At(s.Admin))
 	}
 }
 

@@ -43,7 +43,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 			continue
 		}
 		for publisher, u := range n.underway {
-			if !n.doubted(u, now) {
+			if !n.unconfirmed(u, now) {
 				v.Busy = append(v.Busy, publisher)
 			}
 		}
