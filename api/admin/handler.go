@@ -340,7 +340,8 @@ func syncOptions(r *http.Request) (o SyncOptions, err error) {
 		return o, err
 	}
 	var text string
-	switch err = readBody(r, &text); {
+	err = readBody(r, &text)
+	switch {
 	case errors.Is(err, errNoBody):
 		return o, nil
 	case err == nil:

@@ -130,7 +130,8 @@ func merge(ad cid.Cid, answers []Ad, all bool) Ad {
 }
 
 func better(a, b Ad) bool {
-	if x, y := rank(a), rank(b); x != y {
+	x, y := rank(a), rank(b)
+	if x != y {
 		return x > y
 	}
 	// For an indexed ad, prefer the earliest report. Otherwise prefer the latest.

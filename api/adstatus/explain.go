@@ -79,7 +79,8 @@ func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name,
 func Explain(ctx context.Context, finder find.Finder, source Source, query string) (r Report, status int) {
 	id, noPeer := peer.Decode(query[:min(len(query), maxQuery)])
 	c, _, noCID := find.ParseCID(query[:min(len(query), maxQuery)])
-	switch ad, noAd := ParseAd(query); {
+	ad, noAd := ParseAd(query)
+	switch {
 	case len(query) > maxQuery:
 		r = Report{Title: "This is not a peer ID or CID", Problem: "It is too long.", mood: isNoKey}
 	case noPeer == nil:

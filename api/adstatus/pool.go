@@ -157,7 +157,8 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 		readings []judge.Reading
 	}
 	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) (s status, err error) {
-		if err = p.status(ctx, ix, fetch.Ask{Path: Path + id.String()}, &s.raw); err != nil && s.raw == nil {
+		err = p.status(ctx, ix, fetch.Ask{Path: Path + id.String()}, &s.raw)
+		if err != nil && s.raw == nil {
 			return s, err
 		}
 		var said syncs
@@ -167,9 +168,11 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 		if last := said.lastRun(); last != nil {
 			s.at = last.StartTime
 		}
-		if s.readings = said.Readings; s.readings == nil {
+		s.readings = said.Readings
+		if s.readings == nil {
 			info, unread := p.provider(ctx, ix, id)
-			if err = cmp.Or(err, unread); info != nil {
+			err = cmp.Or(err, unread)
+			if info != nil {
 				s.readings = []judge.Reading{judge.ReadingOf(info)}
 			}
 		}
@@ -292,7 +295,8 @@ func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Co
 
 // provider returns nil if the indexer does not know the provider.
 func (p *Pool) provider(ctx context.Context, ix Indexer, id peer.ID) (info *find.ProviderInfo, err error) {
-	if err = p.ask(ctx, ix.Find, fetch.Ask{Path: "/providers/" + id.String()}, &info); fetch.StatusOf(err) == http.StatusNotFound {
+	err = p.ask(ctx, ix.Find, fetch.Ask{Path: "/providers/" + id.String()}, &info)
+	if fetch.StatusOf(err) == http.StatusNotFound {
 		err = nil
 	}
 	return info, err

@@ -175,7 +175,8 @@ func templateData(cfg Config, q url.Values) (*shown, int) {
 	if s.About != "" && cfg.Events != nil {
 		s.Events = cfg.Events(s.About)
 	}
-	if s.Publisher = queryValue(q, "publisher"); s.Publisher != "" {
+	s.Publisher = queryValue(q, "publisher")
+	if s.Publisher != "" {
 		return s, s.search()
 	}
 	return s, http.StatusOK
@@ -189,18 +190,21 @@ func queryValue(q url.Values, key string) string {
 func (s *shown) search() (status int) {
 	id, err := userinput.PeerID(s.Publisher)
 	if err != nil && len(s.Publisher) >= minSearchLength && s.cfg.Find != nil {
-		if s.Found, s.MoreFound = s.cfg.Find(s.Publisher); len(s.Found) == 0 {
+		s.Found, s.MoreFound = s.cfg.Find(s.Publisher)
+		if len(s.Found) == 0 {
 			s.Problem = "No publisher or indexer matches the search."
 			return http.StatusNotFound
 		}
-		if id = s.Found[0].ID; s.MoreFound || s.Found[len(s.Found)-1].ID != id {
+		id = s.Found[0].ID
+		if s.MoreFound || s.Found[len(s.Found)-1].ID != id {
 			return http.StatusOK
 		}
 	} else if err != nil {
 		s.Problem = "That is not a peer ID. To search, enter at least four characters of a name or peer ID."
 		return http.StatusBadRequest
 	}
-	if s.Detail = s.cfg.Publisher(id); s.Detail == nil {
+	s.Detail = s.cfg.Publisher(id)
+	if s.Detail == nil {
 		s.Problem = "No indexer has this publisher, and no announce from it has arrived."
 		return http.StatusNotFound
 	}

@@ -73,7 +73,8 @@ func (p *Pool) Tell(events []Event, most int) []*Line {
 			e.Publisher = "" // the text names it
 		}
 		k := e
-		if k.Time = (time.Time{}); k.Publisher != "" {
+		k.Time = (time.Time{})
+		if k.Publisher != "" {
 			k.Publisher = "any"
 		}
 		l := known[k]

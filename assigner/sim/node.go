@@ -116,7 +116,8 @@ func (r *role) stop() {
 	r.filled = 0
 	if last := len(r.ranges) - 1; last >= 0 && r.ranges[last].To == "" {
 		r.ranges = slices.Clone(r.ranges)
-		if r.ranges[last].To = name(r.height); r.ranges[last].To == r.ranges[last].From { // the range is empty
+		r.ranges[last].To = name(r.height)
+		if r.ranges[last].To == r.ranges[last].From { // the range is empty
 			r.ranges = r.ranges[:last]
 		}
 	}

@@ -144,7 +144,8 @@ func (w *World) fewestMoves() (moves int) {
 		rates = slices.DeleteFunc(rates, func(r float64) bool { return r > high-least })
 		n := most(rates, sums[i]-high)
 		for k, r := range rates {
-			if r = min(r, lowShare*mean-least); k < n {
+			r = min(r, lowShare*mean-least)
+			if k < n {
 				lacking -= r
 			} else {
 				more = append(more, r)

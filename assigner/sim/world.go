@@ -148,7 +148,8 @@ type Assigner struct {
 // act makes a plan and executes it. Steps that do not reach their node are planned again in a later tick.
 func (a *Assigner) act() {
 	w := a.w
-	if a.moved = min(a.moved+float64(w.cfg.Moves)*w.cfg.Tick.Hours(), float64(max(w.cfg.Moves/60, 1))); a.moved > 0 {
+	a.moved = min(a.moved+float64(w.cfg.Moves)*w.cfg.Tick.Hours(), float64(max(w.cfg.Moves/60, 1)))
+	if a.moved > 0 {
 		a.seen.Moves = int(a.moved)
 	}
 	started := time.Now()

@@ -106,7 +106,8 @@ func (s *Standby) run(ctx context.Context) {
 func (s *Standby) checked(answered bool) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.streak++; answered != s.active {
+	s.streak++
+	if answered != s.active {
 		s.streak = 0
 	}
 	if s.streak < checksNeeded {

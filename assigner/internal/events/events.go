@@ -189,7 +189,8 @@ func (l *Log) Find(q Query) (found []Event, newest uint64) {
 		if about {
 			at = e.Admin
 		} else if q.States && e.Admin == at {
-			if about = e.Indexer == ""; !about { // either its ID was not known yet, or another indexer had this URL
+			about = e.Indexer == ""
+			if !about { // either its ID was not known yet, or another indexer had this URL
 				at = ""
 			}
 		}

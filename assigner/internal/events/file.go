@@ -40,7 +40,8 @@ func (f *file) read() (kept []Event, err error) {
 				kept = append(kept, e)
 			}
 		}
-		if end = ""; len(b) > 0 && b[len(b)-1] != '\n' {
+		end = ""
+		if len(b) > 0 && b[len(b)-1] != '\n' {
 			end = "\n"
 		}
 	}

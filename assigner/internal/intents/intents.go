@@ -304,7 +304,8 @@ func (in *Requests) Pin(publisher peer.ID, indexers []peer.ID) error {
 
 // SetName sets a publisher's display name. An empty name deletes it.
 func (in *Requests) SetName(n Name) error {
-	switch n.Name = PlainText(n.Name); {
+	n.Name = PlainText(n.Name)
+	switch {
 	case n.Name == "":
 		drop(&in.Names, n.Publisher)
 		return nil

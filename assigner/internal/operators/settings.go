@@ -34,7 +34,8 @@ func (o *Operators) set(r *request, read func(*request) setting) (Done, error) {
 	s, dry := read(r), r.boolParam("dry-run", true)
 	err := r.err
 	if dry {
-		if in := o.Requests.Current(); err == nil {
+		in := o.Requests.Current()
+		if err == nil {
 			err = s.change(&in)
 		}
 		return Done{Text: s.summary, DryRun: true}, err
@@ -93,7 +94,8 @@ func undrain(r *request) setting {
 	if err != nil { // an admin URL; a peer ID is accepted even if it has left the pool
 		id = r.indexer().ID()
 	}
-	if r.event.Indexer = id; r.err == nil {
+	r.event.Indexer = id
+	if r.err == nil {
 		r.o.Pool.Asked(id, "", r.origin())
 	}
 	return setting{

@@ -133,7 +133,8 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 	v := o.Pool.Peek(now)
 	for _, ix := range v.Indexers {
 		for n := range ix.Held {
-			if h := &ix.Held[n]; ix.ID == m.ID() { // ignore the newest ads; the indexer waits for their replication when it shuts down
+			h := &ix.Held[n]
+			if ix.ID == m.ID() { // ignore the newest ads; the indexer waits for their replication when it shuts down
 				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
 			}
 		}

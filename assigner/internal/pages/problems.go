@@ -65,7 +65,8 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 	for _, k := range known {
 		if k.Up {
 			for _, c := range k.Facts.Node.Conditions {
-				if c.From = k.Host(); c.Code != health.Frozen {
+				c.From = k.Host()
+				if c.Code != health.Frozen {
 					all = append(all, c)
 				}
 			}
@@ -81,7 +82,8 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 // conditionOf returns the condition of a member that is unusable or frozen. For any other member, the condition's code
 // is empty. A member that may still be starting is reported only as information, unless urgent is true.
 func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
-	if texts.problemText = stateProblems[k.State]; texts.One != "" {
+	texts.problemText = stateProblems[k.State]
+	if texts.One != "" {
 		c = health.PoolNodeSilent.Since(cmp.Or(k.Failing, k.ReadAt, k.At))
 		c.Detail, texts.Text = k.Trouble(), k.Error
 		if k.Publishers() > 0 {
@@ -142,7 +144,8 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Since: p.Since}
 	for _, c := range p.At {
 		at, ok := cards[c]
-		if at.Name = c.From; ok {
+		at.Name = c.From
+		if ok {
 			at.Missing = missing[c.From]
 		} else if details {
 			at.Text = c.Detail

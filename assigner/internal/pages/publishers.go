@@ -92,7 +92,8 @@ func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publishe
 		if s := r.IndexSeconds; s > 0 && r.Role == admin.RoleOwner && !r.Frozen && !r.Silent && (p.IndexSeconds == 0 || s < p.IndexSeconds) {
 			p.IndexSeconds = s // content is findable as soon as the fastest owner has it
 		}
-		if p.Rate = max(p.Rate, r.MultihashesPerSecond); !r.Silent || j.Whole == 0 {
+		p.Rate = max(p.Rate, r.MultihashesPerSecond)
+		if !r.Silent || j.Whole == 0 {
 			p.Multihashes += float64(r.Multihashes)
 		}
 	}

@@ -73,7 +73,8 @@ func (t *tally) weigh() {
 		}
 	}
 	for _, v := range []*float64{&t.scale.load, &t.scale.lag, &t.scale.stored} {
-		if *v = *v / max(n, 1); *v == 0 {
+		*v = *v / max(n, 1)
+		if *v == 0 {
 			*v = 1
 		}
 	}

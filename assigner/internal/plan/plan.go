@@ -279,7 +279,8 @@ func Decide(v View) Decision {
 	for i := range short {
 		d.Steps = t.assign(&short[i], d.Steps)
 		if short[i].owned == 0 {
-			if d.Unplaced++; len(d.Homeless) < maxHomeless {
+			d.Unplaced++
+			if len(d.Homeless) < maxHomeless {
 				d.Homeless = append(d.Homeless, short[i].publisher)
 			}
 		}

@@ -105,7 +105,8 @@ func highestFirst(a, b placement) int {
 // setUnprovenQuota sets t.unprovenQuota to the number of publishers without an advertisement that may still be
 // assigned, or to -1 if there is no limit. Publishers on a plain indexer are not counted, because it reports no height.
 func (t *tally) setUnprovenQuota() {
-	if t.unprovenQuota = -1; t.v.MaxStrangers == 0 {
+	t.unprovenQuota = -1
+	if t.v.MaxStrangers == 0 {
 		return
 	}
 	t.unprovenQuota = t.v.MaxStrangers

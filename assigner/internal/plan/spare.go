@@ -135,7 +135,8 @@ func adviceToDrain(v View, ix *Indexer, days float64) Advice {
 			}
 		}
 	}
-	if a.Fetched = len(Needing(v, ix.ID)); a.Fetched > 0 {
+	a.Fetched = len(Needing(v, ix.ID))
+	if a.Fetched > 0 {
 		a.Bytes = ix.Stored
 	}
 	return a

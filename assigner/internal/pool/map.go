@@ -74,7 +74,8 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	oldMapUnread, known := n.oldMapUnread, uint64(0)
-	if n.oldMapUnread = false; p.newestMap != nil {
+	n.oldMapUnread = false
+	if p.newestMap != nil {
 		known = p.newestMap.Version
 	}
 	if !oldMapUnread && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
