@@ -190,7 +190,8 @@ func open(cfg Config, l links) (*Assigner, error) {
 		return nil, err
 	}
 	a.pool = pool.New(pool.Config{
-		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication, Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
+		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication,
+		Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
 		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.operators.MergeMap(m, tokenFile) },
 		Pending:  a.pending,

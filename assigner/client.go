@@ -135,7 +135,13 @@ func (c *Client) ChangeTask(ctx context.Context, id, do, indexer string, w Wish)
 // Command reports the status of the command that restarts an indexer. result is CommandBegun before it runs, or
 // CommandFailed with the reason in text. Command returns admin.ErrRefused if the indexer must not be restarted now.
 func (c *Client) Command(ctx context.Context, id, indexer, result, text string) error {
-	_, err := c.do(ctx, http.MethodPut, operators.TasksPath, Wish{}, neturl.Values{"id": {id}, "do": {"command"}, "indexer": {indexer}, "result": {result}, "text": {text}}, "")
+	_, err := c.do(ctx, http.MethodPut, operators.TasksPath, Wish{}, neturl.Values{
+		"id":      {id},
+		"do":      {"command"},
+		"indexer": {indexer},
+		"result":  {result},
+		"text":    {text},
+	}, "")
 	return err
 }
 
@@ -162,17 +168,27 @@ func (c *Client) Unfreeze(ctx context.Context, indexer string, w Wish) (Done, er
 
 // SetReplication overrides the number of replicas for a publisher. A value of 0 restores the default.
 func (c *Client) SetReplication(ctx context.Context, publisher peer.ID, copies int, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.ReplicationPath, w, neturl.Values{"publisher": {publisher.String()}, "copies": {strconv.Itoa(copies)}}, nil)
+	return c.do(ctx, http.MethodPut, operators.ReplicationPath, w, neturl.Values{
+		"publisher": {publisher.String()},
+		"copies":    {strconv.Itoa(copies)},
+	}, nil)
 }
 
 // Pin pins a publisher to indexers. An empty list unpins it.
 func (c *Client) Pin(ctx context.Context, publisher peer.ID, indexers []string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{"publisher": {publisher.String()}, "indexer": {strings.Join(indexers, ",")}}, nil)
+	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{
+		"publisher": {publisher.String()},
+		"indexer":   {strings.Join(indexers, ",")},
+	}, nil)
 }
 
 // Move moves one replica of a publisher between two indexers, and pins the publisher to the resulting set of indexers.
 func (c *Client) Move(ctx context.Context, publisher peer.ID, from, to string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{"publisher": {publisher.String()}, "from": {from}, "indexer": {to}}, nil)
+	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{
+		"publisher": {publisher.String()},
+		"from":      {from},
+		"indexer":   {to},
+	}, nil)
 }
 
 // SetAllowed allows or denies a publisher. An empty publisher sets the policy for all publishers and clears the
@@ -182,7 +198,8 @@ func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool
 	if publisher != "" {
 		who = publisher.String()
 	}
-	return c.do(ctx, http.MethodPut, operators.PolicyPath, w, neturl.Values{map[bool]string{true: "allow", false: "deny"}[allowed]: {who}}, nil)
+	return c.do(ctx, http.MethodPut, operators.PolicyPath, w,
+		neturl.Values{map[bool]string{true: "allow", false: "deny"}[allowed]: {who}}, nil)
 }
 
 // SetName sets a publisher's display name. An empty name deletes it.

@@ -51,8 +51,10 @@ func (a *Assigner) openFiles() (err error) {
 		return err
 	}
 	a.charts = charts.Open(cfg.IntentsFile, a.cfg.Logger)
-	dropped := promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{Namespace: "signpost", Subsystem: "assigner", Name: "events_dropped_total",
-		Help: "Events that the assigner could not write to the --events file. If it grows, check the disk of that file."})
+	dropped := promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{
+		Namespace: "signpost", Subsystem: "assigner", Name: "events_dropped_total",
+		Help: "Events that the assigner could not write to the --events file. If it grows, check the disk of that file.",
+	})
 	a.events, err = events.Open(cfg.EventsFile, cfg.stateFile(".states"), dropped, a.cfg.Logger)
 	return err
 }
@@ -83,7 +85,8 @@ func (a *Assigner) openOperating() error {
 	}
 	a.operators, err = operators.Open(operators.Config{
 		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.shared,
-		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
+		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken,
+		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
 	if err != nil {
@@ -99,7 +102,8 @@ func (a *Assigner) openOperating() error {
 			m, _ := a.pool.Find(adminURL, "")
 			// A drained indexer may leave before the assigner has told it to release its publishers. A lost indexer can
 			// be dropped too, because the pool keeps a placeholder until others have its content.
-			released := m.Publishers() == 0 || m.State == StateLost || a.intents.Current().Drained(m.ID()) && a.operators.Removable(m) == nil
+			released := m.Publishers() == 0 || m.State == StateLost ||
+				a.intents.Current().Drained(m.ID()) && a.operators.Removable(m) == nil
 			if m.ID() == "" || !released {
 				return false
 			}
@@ -107,8 +111,11 @@ func (a *Assigner) openOperating() error {
 			return true
 		},
 		NoteFile: a.noteRoster(EventPoolFile), NoteName: a.noteRoster(EventMember),
-		Failures: promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{Namespace: "signpost", Subsystem: "assigner", Name: "dns_failures_total",
-			Help: "Failed DNS lookups of names in the pool. If it grows, check the names and --resolver."}), Logger: a.cfg.Logger,
+		Failures: promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{
+			Namespace: "signpost", Subsystem: "assigner", Name: "dns_failures_total",
+			Help: "Failed DNS lookups of names in the pool. If it grows, check the names and --resolver.",
+		}),
+		Logger: a.cfg.Logger,
 	}, linesOf(a.cfg.Members))
 	return err
 }
@@ -210,7 +217,8 @@ func (a *Assigner) openAnnounces() (err error) {
 		},
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
 		Allowed: func(publisher peer.ID) bool { return a.intents.Current().Policy.Allows(publisher) },
-		Journal: journal, CallTimeout: a.cfg.CallTimeout, Links: announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
+		Journal: journal, CallTimeout: a.cfg.CallTimeout,
+		Links:  announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
 		Logger: a.cfg.Logger, Metrics: a.announceMetrics,
 	})
 	return err

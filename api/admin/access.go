@@ -400,7 +400,8 @@ func (a *Audit) heard(h http.Handler, caller Caller) http.Handler {
 		}
 		start, m := time.Now(), httpsnoop.Metrics{Code: http.StatusOK}
 		defer func() { // also if h panics
-			a.write(slog.LevelInfo, r, "admin action", "caller", caller.Name, "role", caller.Right.String(), "status", m.Code, "elapsed", time.Since(start))
+			a.write(slog.LevelInfo, r, "admin action", "caller", caller.Name, "role", caller.Right.String(),
+				"status", m.Code, "elapsed", time.Since(start))
 		}()
 		m.CaptureMetrics(w, func(w http.ResponseWriter) { h.ServeHTTP(w, r) })
 	})

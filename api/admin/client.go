@@ -114,7 +114,10 @@ func (c *Client) Unfreeze(ctx context.Context) error {
 }
 
 func (c *Client) Hold(ctx context.Context, d time.Duration, reason string) error {
-	return c.call(ctx, http.MethodPut, holdPath, url.Values{"seconds": {strconv.FormatFloat(d.Seconds(), 'f', -1, 64)}, "reason": {reason}}, nil, nil)
+	return c.call(ctx, http.MethodPut, holdPath, url.Values{
+		"seconds": {strconv.FormatFloat(d.Seconds(), 'f', -1, 64)},
+		"reason":  {reason},
+	}, nil, nil)
 }
 
 func (c *Client) Progress(ctx context.Context, publisher peer.ID) (Progress, error) {
@@ -126,7 +129,8 @@ func (c *Client) Requeue(ctx context.Context, ad cid.Cid) error {
 }
 
 func (c *Client) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
-	return c.call(ctx, http.MethodPost, adsPath+ad.String()+"/skip", url.Values{"publisher": {publisher.String()}, "reason": {reason}}, nil, nil)
+	return c.call(ctx, http.MethodPost, adsPath+ad.String()+"/skip",
+		url.Values{"publisher": {publisher.String()}, "reason": {reason}}, nil, nil)
 }
 
 func (c *Client) Policy(ctx context.Context) (Policy, error) { return ask[Policy](ctx, c, PolicyPath) }

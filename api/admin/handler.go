@@ -135,8 +135,12 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		h.routeReference(mux, reg)
 	}
 	if op := cfg.Ingest; op != nil {
-		mux.HandleFunc(progressPath, h.serve(methods{http.MethodGet: ofPeer(func(r *http.Request, id peer.ID) (any, error) { return op.Progress(r.Context(), id) })}))
-		mux.HandleFunc(adsPath, h.serve(methods{http.MethodPost: func(r *http.Request) (any, error) { return http.StatusAccepted, adAction(r, op) }}))
+		mux.HandleFunc(progressPath, h.serve(methods{
+			http.MethodGet: ofPeer(func(r *http.Request, id peer.ID) (any, error) { return op.Progress(r.Context(), id) }),
+		}))
+		mux.HandleFunc(adsPath, h.serve(methods{
+			http.MethodPost: func(r *http.Request) (any, error) { return http.StatusAccepted, adAction(r, op) },
+		}))
 	}
 	if n := cfg.Node; n != nil {
 		mux.HandleFunc(NodePath, h.serve(methods{http.MethodGet: value(n.Node)}))

@@ -28,7 +28,9 @@ func (h *handler) routeReference(mux *http.ServeMux, reg Registry) {
 	mux.HandleFunc("/ingest/allow/", h.serve(methods{http.MethodPut: forPeer(reg.Allow)}))
 	mux.HandleFunc("/ingest/block/", h.serve(methods{http.MethodPut: forPeer(reg.Block)}))
 	mux.HandleFunc("/markadprocessed/", h.serve(methods{http.MethodPut: ofPeer(h.markAd)}))
-	mux.HandleFunc("/importproviders", h.serve(methods{http.MethodPost: act(func(r *http.Request) error { return importProviders(r, reg) })}))
+	mux.HandleFunc("/importproviders", h.serve(methods{
+		http.MethodPost: act(func(r *http.Request) error { return importProviders(r, reg) }),
+	}))
 	telemetry := h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) { return telemetryOf(r, reg) }})
 	mux.HandleFunc("/telemetry/providers", telemetry)
 	mux.HandleFunc("/telemetry/providers/", telemetry)

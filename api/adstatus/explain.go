@@ -142,7 +142,8 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	case a.Frozen:
 		r.is(isWaiting, "It arrived while the indexer was frozen. Another indexer will fetch it, or this one will when it is unfrozen.")
 	case a.Replicating:
-		r.is(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, or in a minute at the latest.")
+		r.is(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, "+
+			"or in a minute at the latest.")
 	case a.State == Pending:
 		r.is(isWaiting, "It is waiting to be indexed.")
 		if a.Reason != "" {
@@ -203,7 +204,8 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 		r.is(isSilent, "The pool has not reached the publisher for a long time, so clients do not find its content."+
 			" Start the publisher, and announce its current address.")
 		return
-	case info != nil && j.State.Found() && slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
+	case info != nil && j.State.Found() &&
+		slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
 		r.is(isRefused, "The pool refused the last advertisement. The reason is below.")
 		return
 	case last != nil && last.Error != "" && j.State == judge.Indexed: // the sync status is more recent than the stored state
@@ -305,7 +307,9 @@ func (r *Report) content(ctx context.Context, finder find.Finder, c cid.Cid) {
 		}
 		return
 	}
-	r.is(isUnknown, "No provider is known. Check that its provider has published it. An advertisement is normally indexed soon after its announce. To see what is delaying it, look up the provider's peer ID.")
+	r.is(isUnknown, "No provider is known. Check that its provider has published it. "+
+		"An advertisement is normally indexed soon after its announce. "+
+		"To see what is delaying it, look up the provider's peer ID.")
 }
 
 // upcoming formats the time of a scheduled event, which may be overdue.

@@ -50,7 +50,8 @@ func linked(s string) template.HTML {
 		html = `<span class="id">` + look.Address(s) + `</span>`
 	}
 	return template.HTML(text.ReplaceIDs(string(html), func(id string) string {
-		return `<a class="id" href="./` + id + `"><span class="brief">` + text.Short(id) + `</span><span class="whole">` + id + `</span></a>`
+		return `<a class="id" href="./` + id + `">` +
+			`<span class="brief">` + text.Short(id) + `</span><span class="whole">` + id + `</span></a>`
 	}))
 }
 
@@ -183,5 +184,6 @@ func drawIndexTimes(times []indexTime, now time.Time) template.HTML {
 		}
 		longest[n] = t.Longest
 	}
-	return look.Spark("from announce to indexed, longest time in each six hours of the last week", "s", indexPeriods*indexPeriod, 0, text.Seconds, longest)
+	return look.Spark("from announce to indexed, longest time in each six hours of the last week", "s",
+		indexPeriods*indexPeriod, 0, text.Seconds, longest)
 }

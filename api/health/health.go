@@ -160,7 +160,8 @@ func (b *Board) runChecks(now time.Time) {
 		switch {
 		case detail != "" && !was:
 			c = check.Code.Since(now)
-			b.cfg.Logger.Log(context.Background(), levels[c.Severity], "condition begins", "code", c.Code, "severity", c.Severity, "detail", detail, "remedy", c.Remedy)
+			b.cfg.Logger.Log(context.Background(), levels[c.Severity], "condition begins",
+				"code", c.Code, "severity", c.Severity, "detail", detail, "remedy", c.Remedy)
 		case detail == "" && was:
 			delete(b.present, check.Code)
 			b.cfg.Logger.Info("condition ends", "code", check.Code, "elapsed", now.Sub(c.Since).Round(time.Second))
@@ -217,7 +218,9 @@ func (c Condition) String() string {
 	return strings.TrimSpace(fmt.Sprintf("%s (%s): %s", c.Code, c.Severity, c.Detail))
 }
 
-var conditionDesc = prometheus.NewDesc("signpost_health_condition", "1 while a condition is present, by code and severity. signpost health URL prints its details and the remedy.", []string{"code", "severity"}, nil)
+var conditionDesc = prometheus.NewDesc("signpost_health_condition",
+	"1 while a condition is present, by code and severity. signpost health URL prints its details and the remedy.",
+	[]string{"code", "severity"}, nil)
 
 // Describe implements prometheus.Collector. A Board exports one series for each code that it checks.
 func (b *Board) Describe(ch chan<- *prometheus.Desc) { ch <- conditionDesc }

@@ -85,7 +85,8 @@ var (
 	pageTemplate = template.Must(template.New("page").Funcs(templateFuncs).ParseFS(files, "*.html"))
 	script       = template.JS(pageJS)
 	head         = look.Head("Signpost pool")
-	top          = look.Top("", look.Link{URL: "#nodes", Text: "Indexers"}, look.Link{URL: "#publishers", Text: "Publishers"}, look.Link{URL: "#moves", Text: "Moves"}, look.Link{URL: "#events", Text: "Events"})
+	top          = look.Top("", look.Link{URL: "#nodes", Text: "Indexers"}, look.Link{URL: "#publishers", Text: "Publishers"},
+		look.Link{URL: "#moves", Text: "Moves"}, look.Link{URL: "#events", Text: "Events"})
 )
 
 // shown is the data passed to the templates.

@@ -85,11 +85,14 @@ func (p Plot) SVG() []byte {
 		return plotTop + float64(plotHigh-plotTop-plotBottom)*(1-(v-p.From)/(top-p.From))
 	}
 	var b bytes.Buffer
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n", plotWide, plotHigh)
-	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="#fff"/><text x="%d" y="18" font-size="13">%s</text>`+"\n", plotWide, plotHigh, plotLeft, html.EscapeString(p.Title))
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">`+"\n",
+		plotWide, plotHigh)
+	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="#fff"/><text x="%d" y="18" font-size="13">%s</text>`+"\n",
+		plotWide, plotHigh, plotLeft, html.EscapeString(p.Title))
 	for k := range 6 {
 		v, at := p.From+(top-p.From)*float64(k)/5, end*time.Duration(k)/5
-		fmt.Fprintf(&b, `<path d="M%d %.1fH%d" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end">%.3g</text>`+"\n", plotLeft, y(v), plotWide-plotRight, plotLeft-5, y(v)+4, v)
+		fmt.Fprintf(&b, `<path d="M%d %.1fH%d" stroke="#ddd"/><text x="%d" y="%.1f" text-anchor="end">%.3g</text>`+"\n",
+			plotLeft, y(v), plotWide-plotRight, plotLeft-5, y(v)+4, v)
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%s</text>`+"\n", x(at), plotHigh-plotBottom+16, text.Took(at))
 	}
 	fmt.Fprintf(&b, `<text x="%d" y="%d">%s, over virtual time</text>`+"\n", plotLeft, plotHigh-6, html.EscapeString(p.Unit))

@@ -86,7 +86,8 @@ func (w *World) chains() {
 			top = max(top, r.height)
 		}
 		// A replica ends either in an open range or at the newest ad that any node has ingested.
-		if top > 0 && !p.hadLostNode && holdings.Copies(parts, admin.Range{}, 0, 1)+holdings.Copies(parts, admin.Range{To: name(top)}, 0, 1) == 0 {
+		replicas := holdings.Copies(parts, admin.Range{}, 0, 1) + holdings.Copies(parts, admin.Range{To: name(top)}, 0, 1)
+		if top > 0 && !p.hadLostNode && replicas == 0 {
 			w.unexplained++
 		}
 	}

@@ -50,5 +50,6 @@ func (t *Table) noAddress(time.Time) string {
 		return ""
 	}
 	some := slices.Min(slices.Collect(maps.Keys(publishers)))
-	return fmt.Sprintf("%s, such as %s: no indexer knows the publisher's address, so the publisher must send an announce", text.Count(len(publishers), "publisher"), some)
+	return fmt.Sprintf("%s, such as %s: no indexer knows the publisher's address, so the publisher must send an announce",
+		text.Count(len(publishers), "publisher"), some)
 }

@@ -122,9 +122,11 @@ func unavailable(reason, text string) *Error {
 // Errors for announces that cannot be accepted now.
 var (
 	ErrNoRoom      = unavailable("no_room", "too many publishers are waiting for an indexer: announce again later")
-	ErrJournalFull = unavailable("journal_full", "the assigner's journal is full of announces that no indexer has accepted: announce again later; the pool's operator should check the indexers")
-	ErrNotTaken    = unavailable("not_taken", "no indexer has accepted the announce yet: announce again later")
-	errPassive     = unavailable("passive", "this assigner is a standby, and the primary cannot accept the announce now: announce again later")
+	ErrJournalFull = unavailable("journal_full", "the assigner's journal is full of announces that no indexer has accepted: "+
+		"announce again later; the pool's operator should check the indexers")
+	ErrNotTaken = unavailable("not_taken", "no indexer has accepted the announce yet: announce again later")
+	errPassive  = unavailable("passive",
+		"this assigner is a standby, and the primary cannot accept the announce now: announce again later")
 )
 
 // Run receives announces from gossip, delivers announces to receivers outside the pool, and runs the standby's health

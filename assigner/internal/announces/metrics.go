@@ -47,7 +47,10 @@ func (t *Table) Checks() []health.Check {
 		checks = append(checks, health.Check{Code: health.GossipAlone, Look: func(time.Time) string { return health.Alone(g.Peers()) }})
 	}
 	dropped := &health.Growth{Within: 10 * time.Minute, Counters: lost}
-	checks = append(checks, health.Check{Code: health.AnnouncesDropped, Look: dropped.Said("announces refused with 503, evicted, or dropped from gossip: %.0f")})
+	checks = append(checks, health.Check{
+		Code: health.AnnouncesDropped,
+		Look: dropped.Said("announces refused with 503, evicted, or dropped from gossip: %.0f"),
+	})
 	if t.journal != nil {
 		failed := &health.Growth{Within: time.Minute, Counters: []prometheus.Collector{m.failures}}
 		checks = append(checks, health.Check{Code: health.JournalFailed, Look: failed.Said("failed writes: %.0f")})

@@ -342,7 +342,8 @@ func (in *Requests) Propose(p Proposal) (Proposal, error) {
 	case len(p.Ask) > maxAsk:
 		return p, fmt.Errorf("%w: the request is too large to store for a second operator", admin.ErrBadRequest)
 	case len(in.Proposals) >= maxProposals:
-		return p, fmt.Errorf("%w: %d requests are already waiting for a second operator: confirm or withdraw some first", admin.ErrRefused, maxProposals)
+		return p, fmt.Errorf("%w: %d requests are already waiting for a second operator: confirm or withdraw some first",
+			admin.ErrRefused, maxProposals)
 	}
 	p.Text, p.Wish = PlainText(p.Text), Plain(p.Wish)
 	in.Proposals = append(slices.Clone(in.Proposals), p)
@@ -353,7 +354,8 @@ func (in *Requests) Propose(p Proposal) (Proposal, error) {
 func (in *Requests) TakeProposal(id string) (Proposal, error) {
 	n := slices.IndexFunc(in.Proposals, func(p Proposal) bool { return p.ID == id })
 	if n < 0 {
-		return Proposal{}, fmt.Errorf("%w: no request %.100q is waiting for a second operator; signpost pool list shows the pending requests", admin.ErrNotFound, id)
+		return Proposal{}, fmt.Errorf("%w: no request %.100q is waiting for a second operator; "+
+			"signpost pool list shows the pending requests", admin.ErrNotFound, id)
 	}
 	p := in.Proposals[n]
 	in.Proposals = slices.Delete(slices.Clone(in.Proposals), n, n+1)

@@ -31,7 +31,7 @@ import (
 //	except 12D3KooW...
 //	rebalance off
 //	exempt 12D3KooW... since=2026-11-27T03:00:00Z reason="it is the newest"
-//	proposal k3jf7a ask="PUT /signpost/v1/pool/drain?indexer=12D3KooW..." text="indexer 12D3KooW... is drained" since=2026-11-27T03:00:00Z by="alice"
+//	proposal k3jf7a ask="PUT /signpost/v1/pool/drain?indexer=12D3KooW..." text="..." since=2026-11-27T03:00:00Z by="alice"
 //
 // The first line gives the format version. Other lines that start with "#" are comments. Times are in RFC 3339 format,
 // and strings use Go's quoting rules.

@@ -195,8 +195,10 @@ func (o *Operators) Look(id peer.ID) Explanation {
 			continue
 		}
 		x.Places = append(x.Places, Place{
-			Indexer: m.ID(), State: m.State, Role: r.Role, Continued: r.Continued, Plain: m.Facts.Plain, Ranges: r.Ranges, Since: r.Since, Mark: r.Mark,
-			Height: r.Height, Pending: r.Pending, Filling: r.Filling, Load: r.MultihashesPerSecond, NeverFetched: r.NeverFetched, LastError: r.LastError,
+			Indexer: m.ID(), State: m.State, Role: r.Role, Continued: r.Continued,
+			Plain: m.Facts.Plain, Ranges: r.Ranges, Since: r.Since, Mark: r.Mark,
+			Height: r.Height, Pending: r.Pending, Filling: r.Filling,
+			Load: r.MultihashesPerSecond, NeverFetched: r.NeverFetched, LastError: r.LastError,
 		})
 		if r.NeverFetched {
 			x.Waiting = "the publisher's head has not been fetched yet: " + r.LastError
@@ -281,7 +283,8 @@ func (o *Operators) noRoom(now time.Time) string {
 			}
 		}
 		if len(pinned) > 0 {
-			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s", id, strings.Join(pinned, ", ")))
+			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s",
+				id, strings.Join(pinned, ", ")))
 		}
 	}
 	return strings.Join(summary, "; ")

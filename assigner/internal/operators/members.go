@@ -75,7 +75,9 @@ func (o *Operators) addable(l admin.PoolLine) error {
 	poolFile, err := filepath.Abs(o.PoolFile)
 	beside := err == nil && o.PoolFile != "" && filepath.IsAbs(l.TokenFile) && filepath.Dir(l.TokenFile) == filepath.Dir(poolFile)
 	if !beside && !slices.ContainsFunc(o.Roster.Lines(), func(f admin.PoolLine) bool { return f.TokenFile == l.TokenFile }) {
-		return fmt.Errorf("%w: token-file %s: use the absolute path of a file that is in the pool file's directory or is named in the pool file", admin.ErrNotAllowed, l.TokenFile)
+		return fmt.Errorf("%w: token-file %s: "+
+			"use the absolute path of a file that is in the pool file's directory or is named in the pool file",
+			admin.ErrNotAllowed, l.TokenFile)
 	}
 	if o.ReadToken == nil {
 		return fmt.Errorf("%w: token files are not configured", admin.ErrBadRequest)
@@ -88,7 +90,8 @@ func (o *Operators) addable(l admin.PoolLine) error {
 
 func (o *Operators) removeMember(r *request) (Done, error) {
 	dry, name := r.boolParam("dry-run", true), r.value("indexer")
-	if r.err == nil && slices.ContainsFunc(o.Requests.Current().Added, func(l admin.PoolLine) bool { return l.Name() != "" && l.Name() == name }) {
+	hasName := func(l admin.PoolLine) bool { return l.Name() != "" && l.Name() == name }
+	if r.err == nil && slices.ContainsFunc(o.Requests.Current().Added, hasName) {
 		return o.removeName(r, name, dry)
 	}
 	m := r.anyMember(name)
@@ -112,7 +115,8 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	if dry {
 		// Scripts repeat a dry run until the drain is complete. The Helm chart does so before it stops the pod.
 		if m.Up && m.Publishers() > 0 && o.Requests.Current().Drained(m.ID()) {
-			return done, fmt.Errorf("%w: indexer %s is still draining: it owns or holds %s", admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
+			return done, fmt.Errorf("%w: indexer %s is still draining: it owns or holds %s",
+				admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
 		}
 		return done, nil
 	}
@@ -132,7 +136,8 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 // missedNote explains what happens to publishers that have content only on removed indexers.
 func missedNote(publishers int) string {
 	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it; until they have it, "+
-		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503; to abandon that content, remove the indexer again",
+		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503; "+
+		"to abandon that content, remove the indexer again",
 		text.Count(publishers, "publisher"))
 }
 
@@ -185,7 +190,8 @@ func (o *Operators) Removable(m pool.Seen) error {
 	}
 	first := "drain it first (signpost pool drain), and remove it when it is drained"
 	if !m.Up {
-		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) + ": remove it after that, or restart it to keep them there"
+		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) +
+			": remove it after that, or restart it to keep them there"
 	}
 	return fmt.Errorf("%w: removing indexer %s would leave too few replicas of %s (%s): %s",
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
@@ -253,7 +259,8 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 			continue
 		}
 		o.Events.Add(events.Event{Kind: pool.EventMember, Indexer: mm.ID, Text: fmt.Sprintf(
-			"an indexer with %s is in the pool map but not in the pool: if it is still running, add it with signpost pool add find=%s ingest=URL admin=%s",
+			"an indexer with %s is in the pool map but not in the pool: "+
+				"if it is still running, add it with signpost pool add find=%s ingest=URL admin=%s",
 			text.Count(len(mm.Publishers), "publisher"), mm.Find, mm.Admin)})
 	}
 	o.mapMerged = true

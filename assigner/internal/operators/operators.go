@@ -156,8 +156,16 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(EventsPath, o.dispatch(methods{http.MethodGet: o.getEvents}))
 	mux.HandleFunc(PlanPath, o.dispatch(methods{http.MethodGet: o.getPlan}))
 	mux.HandleFunc(ExplainPath, o.dispatch(methods{http.MethodGet: o.getExplain}))
-	mux.HandleFunc(AdvicePath, o.dispatch(methods{http.MethodGet: o.getAdvice, http.MethodPut: o.setting(exempt), http.MethodDelete: o.setting(unexempt)}))
-	mux.HandleFunc(TasksPath, o.dispatch(methods{http.MethodGet: o.getTasks, http.MethodPost: o.action(o.beginTask), http.MethodPut: o.action(o.changeTask)}))
+	mux.HandleFunc(AdvicePath, o.dispatch(methods{
+		http.MethodGet:    o.getAdvice,
+		http.MethodPut:    o.setting(exempt),
+		http.MethodDelete: o.setting(unexempt),
+	}))
+	mux.HandleFunc(TasksPath, o.dispatch(methods{
+		http.MethodGet:  o.getTasks,
+		http.MethodPost: o.action(o.beginTask),
+		http.MethodPut:  o.action(o.changeTask),
+	}))
 	mux.HandleFunc(MembersPath, o.dispatch(methods{http.MethodPost: o.action(o.addMember), http.MethodDelete: o.action(o.removeMember)}))
 	mux.HandleFunc(DrainPath, o.dispatch(methods{http.MethodPut: o.setting(drain), http.MethodDelete: o.setting(undrain)}))
 	mux.HandleFunc(ProposalsPath, o.dispatch(methods{http.MethodPut: o.action(o.confirm), http.MethodDelete: o.action(o.withdraw)}))
@@ -338,7 +346,8 @@ func (r *request) anyMember(indexer string) pool.Seen {
 	id, _ := intents.DecodePeer(indexer) // empty for a URL
 	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
 	if !ok {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list", admin.ErrNotFound, indexer))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list",
+			admin.ErrNotFound, indexer))
 	}
 	return m
 }
@@ -347,7 +356,8 @@ func (r *request) anyMember(indexer string) pool.Seen {
 func (r *request) member(indexer string) pool.Seen {
 	m := r.anyMember(indexer)
 	if m.ID() == "" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s has never responded, so its peer ID is unknown: try again when it is up", admin.ErrUnavailable, m.Admin))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s has never responded, so its peer ID is unknown: "+
+			"try again when it is up", admin.ErrUnavailable, m.Admin))
 	}
 	return m
 }
@@ -400,7 +410,13 @@ func (o *Operators) getEvents(hr *http.Request) (any, error) {
 		}
 		return id
 	}
-	q := events.Query{Since: number("since", 64), Limit: int(number("limit", 31)), Publisher: id("publisher"), Indexer: id("indexer"), States: r.boolParam("states", true)}
+	q := events.Query{
+		Since:     number("since", 64),
+		Limit:     int(number("limit", 31)),
+		Publisher: id("publisher"),
+		Indexer:   id("indexer"),
+		States:    r.boolParam("states", true),
+	}
 	found, newest := o.Events.Find(q)
 	return EventPage{Events: append([]events.Event{}, found...), Newest: newest}, r.err
 }

@@ -32,7 +32,8 @@ func (o *Operators) requireApproval(r *request) error {
 // propose stores r as a proposal for another operator to confirm. text describes the command.
 func (o *Operators) propose(r *request, text string) (Done, error) {
 	if admin.NameOf(r.Request) == "" {
-		return Done{}, fmt.Errorf("%w: this command requires two named operators, and your token has no name: use the token of a named operator in the assigner's --admin-token-file", admin.ErrRefused)
+		return Done{}, fmt.Errorf("%w: this command requires two named operators, and your token has no name: "+
+			"use the token of a named operator in the assigner's --admin-token-file", admin.ErrRefused)
 	}
 	q := r.URL.Query()
 	for _, key := range []string{"by", "reason", "dry-run"} {
@@ -41,7 +42,12 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 	if id := r.event.Indexer; id != "" {
 		q.Set("indexer", id.String()) // by then, another indexer may be at the same address
 	}
-	p := intents.Proposal{ID: strings.ToLower(rand.Text()[:6]), Ask: r.Method + " " + r.URL.Path + "?" + q.Encode(), Text: text, Wish: r.origin()}
+	p := intents.Proposal{
+		ID:   strings.ToLower(rand.Text()[:6]),
+		Ask:  r.Method + " " + r.URL.Path + "?" + q.Encode(),
+		Text: text,
+		Wish: r.origin(),
+	}
 	err := o.changeIntents(r, func(in *intents.Requests) (err error) {
 		p, err = in.Propose(p)
 		return err
@@ -95,11 +101,13 @@ func confirmable(p intents.Proposal, name string, override bool, reason string) 
 	case time.Since(p.Since) >= ProposalAge:
 		return fmt.Errorf("%w: the request from %s expired after a day: repeat the command", admin.ErrNotFound, p.By)
 	case name == "":
-		return fmt.Errorf("%w: your token has no name: use the token of a named operator in the assigner's --admin-token-file", admin.ErrRefused)
+		return fmt.Errorf("%w: your token has no name: use the token of a named operator in the assigner's --admin-token-file",
+			admin.ErrRefused)
 	case override && strings.TrimSpace(reason) == "":
 		return fmt.Errorf("%w: overriding the second approval requires a reason", admin.ErrBadRequest)
 	case !override && intents.PlainText(name) == p.By:
-		return fmt.Errorf("%w: you cannot confirm your own request: ask another operator, or in an emergency override with a reason", admin.ErrRefused)
+		return fmt.Errorf("%w: you cannot confirm your own request: ask another operator, or in an emergency override with a reason",
+			admin.ErrRefused)
 	}
 	return nil
 }
@@ -145,7 +153,10 @@ func (o *Operators) ExpireProposals(now time.Time) {
 	})
 	for _, p := range waiting {
 		if err == nil && old(p) { // after an error, the next call retries
-			o.Events.Add(events.Event{Kind: EventOperator, Text: "request expired, because no second operator confirmed it within a day: " + p.Text + " (" + p.By + ")"})
+			o.Events.Add(events.Event{
+				Kind: EventOperator,
+				Text: "request expired, because no second operator confirmed it within a day: " + p.Text + " (" + p.By + ")",
+			})
 		}
 	}
 }

@@ -93,11 +93,13 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 	}
 	switch {
 	case node.LostShare > s.Lost:
-		return s.to(StepFailed, now, "the indexer lost more postings during the re-index: check its disk and repair the store before you retry")
+		return s.to(StepFailed, now, "the indexer lost more postings during the re-index: "+
+			"check its disk and repair the store before you retry")
 	case !set.MarkWhole:
 		return s.to(StepDone, now, "%s", skippedNote)
 	case skippedNote != "":
-		return s.to(StepFailed, now, "%s, so the index is not marked as complete; to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
+		return s.to(StepFailed, now, "%s, so the index is not marked as complete; "+
+			"to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
 	}
 	// Use force, because any syncs that are still running are unrelated to the lost postings.
 	if err := m.Client.MarkWhole(ctx, true); err != nil {

@@ -34,8 +34,8 @@ func (o *Operators) set(r *request, read func(*request) setting) (Done, error) {
 	s, dry := read(r), r.boolParam("dry-run", true)
 	err := r.err
 	if dry {
-		in := o.Requests.Current()
 		if err == nil {
+			in := o.Requests.Current()
 			err = s.change(&in)
 		}
 		return Done{Text: s.summary, DryRun: true}, err
@@ -56,7 +56,8 @@ func drain(r *request) setting {
 	}}
 	s.summary = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
 	if m.Publishers() > 0 {
-		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained", m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeTargets(m.ID()))
+		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained",
+			m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeTargets(m.ID()))
 	}
 	return s
 }
@@ -193,7 +194,10 @@ const AllPublishers = "all"
 func name(r *request) setting {
 	publisher := r.publisher()
 	is := intents.Name{Publisher: publisher, Name: r.value("name")}
-	s := setting{summary: fmt.Sprintf("publisher %s is now named %q", publisher, is.Name), change: func(in *intents.Requests) error { return in.SetName(is) }}
+	s := setting{
+		summary: fmt.Sprintf("publisher %s is now named %q", publisher, is.Name),
+		change:  func(in *intents.Requests) error { return in.SetName(is) },
+	}
 	if is.Name == "" {
 		s.summary = fmt.Sprintf("publisher %s has no name", publisher)
 	}
@@ -210,10 +214,14 @@ func policy(r *request) setting {
 		word = "are refused"
 	}
 	if allow+deny == AllPublishers {
-		return setting{needsApproval: true, summary: "all publishers " + word + ", without exception", change: func(in *intents.Requests) error {
-			in.Policy = intents.Policy{Deny: deny != ""}
-			return nil
-		}}
+		return setting{
+			needsApproval: true,
+			summary:       "all publishers " + word + ", without exception",
+			change: func(in *intents.Requests) error {
+				in.Policy = intents.Policy{Deny: deny != ""}
+				return nil
+			},
+		}
 	}
 	id := r.peer("", allow+deny)
 	r.event.Publisher = id

@@ -100,7 +100,8 @@ func (o *Operators) changeTask(r *request) (Done, error) {
 func pauseDrain(r *request, indexer, do string) setting {
 	id := r.peer("", indexer)
 	if do != "pause" && do != "resume" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can only be paused or resumed; to cancel it, run signpost pool undrain", admin.ErrRefused))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can only be paused or resumed; to cancel it, run signpost pool undrain",
+			admin.ErrRefused))
 	}
 	r.event.Indexer = id
 	return setting{

@@ -29,8 +29,18 @@ type taskBehavior struct {
 }
 
 var taskBehaviors = map[TaskKind]taskBehavior{
-	TaskUpgrade: {(*Operators).upgrade, "restarted", "no further indexer will be restarted", "the remaining indexers will not be restarted"},
-	TaskReindex: {(*Operators).reindex, "re-indexed", "no further indexer will start to re-index", "an indexer that has started to re-index will still finish"},
+	TaskUpgrade: {
+		advance: (*Operators).upgrade,
+		done:    "restarted",
+		paused:  "no further indexer will be restarted",
+		ended:   "the remaining indexers will not be restarted",
+	},
+	TaskReindex: {
+		advance: (*Operators).reindex,
+		done:    "re-indexed",
+		paused:  "no further indexer will start to re-index",
+		ended:   "an indexer that has started to re-index will still finish",
+	},
 }
 
 // Run advances tasks and expires proposals until ctx is canceled.
@@ -101,7 +111,8 @@ func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 			continue
 		}
 		if m.ID() == "" {
-			return t, fmt.Errorf("%w: the indexer at %s has never responded: try again when it is up, or list the other indexers explicitly", admin.ErrUnavailable, m.Admin)
+			return t, fmt.Errorf("%w: the indexer at %s has never responded: "+
+				"try again when it is up, or list the other indexers explicitly", admin.ErrUnavailable, m.Admin)
 		}
 		t.Steps = append(t.Steps, TaskStep{Indexer: m.ID(), Find: m.Find, Ingest: m.Ingest, Admin: m.Admin, State: StepPending})
 	}
@@ -192,7 +203,8 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	case s.finished():
 		return s, fmt.Errorf("%w: the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
 	case s.State == StepAway || s.State == StepThawing:
-		return s, fmt.Errorf("%w: indexer %s is being restarted: wait until it is back, or the step has failed", admin.ErrRefused, s.Indexer)
+		return s, fmt.Errorf("%w: indexer %s is being restarted: wait until it is back, or the step has failed",
+			admin.ErrRefused, s.Indexer)
 	}
 	return s.to(StepSkipped, now, "%s", reason), nil
 }

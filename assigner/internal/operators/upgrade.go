@@ -48,7 +48,8 @@ func (s UpgradeSettings) maxDown(n int) (int, error) {
 		most = n * most / 100
 	}
 	if !valid || most < 1 {
-		return 0, fmt.Errorf("%w: max-down=%q of %d indexers: want a positive number, or a percentage up to 100%% that is at least one indexer",
+		return 0, fmt.Errorf("%w: max-down=%q of %d indexers: "+
+			"want a positive number, or a percentage up to 100%% that is at least one indexer",
 			admin.ErrBadRequest, s.MaxDown, n)
 	}
 	return most, nil
@@ -128,13 +129,14 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 	case err != nil:
 		return err.Error()
 	case len(others)+1 > most:
-		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time", text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
+		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time",
+			text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
 	}
 	v := o.Pool.Peek(now)
 	for _, ix := range v.Indexers {
 		for n := range ix.Held {
-			h := &ix.Held[n]
 			if ix.ID == m.ID() { // ignore the newest ads; the indexer waits for their replication when it shuts down
+				h := &ix.Held[n]
 				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
 			}
 		}
@@ -144,7 +146,8 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 		return ""
 	}
 	return fmt.Sprintf("%s with fewer than %d complete replicas on other responding indexers, such as %s",
-		text.Count(len(publishers), "publisher"), set.MinCopies, strings.ReplaceAll(intents.PeerList(publishers[:min(len(publishers), 3)]), ",", ", "))
+		text.Count(len(publishers), "publisher"), set.MinCopies,
+		strings.ReplaceAll(intents.PeerList(publishers[:min(len(publishers), 3)]), ",", ", "))
 }
 
 // Results that a client reports for the command that restarts an indexer.

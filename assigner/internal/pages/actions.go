@@ -51,7 +51,11 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 // taskActions returns the actions for an unfinished task.
 func taskActions(t operators.Task) (as []page.Action) {
 	add := func(label, do, ask string) {
-		as = append(as, page.Action{Label: label, Do: actionRequest(http.MethodPut, operators.TasksPath, "id", t.ID) + "&do=" + do, Ask: ask})
+		as = append(as, page.Action{
+			Label: label,
+			Do:    actionRequest(http.MethodPut, operators.TasksPath, "id", t.ID) + "&do=" + do,
+			Ask:   ask,
+		})
 	}
 	switch t.State {
 	case operators.TaskRunning:

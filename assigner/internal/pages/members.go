@@ -163,7 +163,14 @@ func Placements(p *pool.Pool, now time.Time) []Placement {
 		}
 		facts[s.Facts.ID] = s.Facts
 		for _, r := range s.Facts.Roles {
-			row := Placement{Publisher: r.Publisher, Indexer: s.Facts.ID, Role: r.Role, Continued: r.Continued, State: s.State, Filling: r.Filling}
+			row := Placement{
+				Publisher: r.Publisher,
+				Indexer:   s.Facts.ID,
+				Role:      r.Role,
+				Continued: r.Continued,
+				State:     s.State,
+				Filling:   r.Filling,
+			}
 			if r.NeverFetched {
 				row.Unfetched = r.LastError
 			}

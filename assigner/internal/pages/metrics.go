@@ -22,7 +22,8 @@ var (
 		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; absent while none grows.",
 		nil, nil)
 	slowest = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds",
-		"Seconds from announce to indexed for the slowest publisher, or its wait so far. The label name is its display name or its peer ID.",
+		"Seconds from announce to indexed for the slowest publisher, or its wait so far. "+
+			"The label name is its display name or its peer ID.",
 		[]string{"publisher", "name"}, nil)
 )
 
@@ -45,6 +46,7 @@ func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(allFull, prometheus.GaugeValue, p.AllFullIn.Seconds())
 	}
 	if id := p.SlowPublisher; id != "" {
-		ch <- prometheus.MustNewConstMetric(slowest, prometheus.GaugeValue, p.LongestIndex, id.String(), strings.ToValidUTF8(cmp.Or(p.Called[id], id.String()), ""))
+		ch <- prometheus.MustNewConstMetric(slowest, prometheus.GaugeValue, p.LongestIndex, id.String(),
+			strings.ToValidUTF8(cmp.Or(p.Called[id], id.String()), ""))
 	}
 }

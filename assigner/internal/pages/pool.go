@@ -102,7 +102,8 @@ func nodeOf(k pool.Seen) page.Node {
 	n := page.Node{
 		ID: m.ID, Name: k.Host(), Admin: m.Admin, State: string(m.State), Why: m.FrozenWhy, Error: m.Error, Moves: k.LostAt,
 		Usage: m.Usage, UsageOf: m.UsageOf, DiskUsage: -1, RoomBytes: m.RoomBytes, FreeBytes: -1, StoredBytes: m.StoredBytes,
-		Owned: m.Owned, Held: m.Publishers - m.Owned, Rate: m.MultihashesPerSecond, Lag: m.PendingAds, Plain: m.Plain, Seen: k.ReadAt, Lookups: -1,
+		Owned: m.Owned, Held: m.Publishers - m.Owned, Rate: m.MultihashesPerSecond,
+		Lag: m.PendingAds, Plain: m.Plain, Seen: k.ReadAt, Lookups: -1,
 		Actions: nodeActions(k),
 	}
 	f := k.Facts
@@ -156,7 +157,13 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 
 // vitals computes the pool's key figures from its indexers and the states of its publishers.
 func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
-	v := page.Vitals{Lookups: -1, IndexSeconds: -1, LongestIndex: s.Slowest.IndexSeconds, SlowPublisher: s.Slowest.ID, StillWaits: s.Slowest.Lag > 0}
+	v := page.Vitals{
+		Lookups:       -1,
+		IndexSeconds:  -1,
+		LongestIndex:  s.Slowest.IndexSeconds,
+		SlowPublisher: s.Slowest.ID,
+		StillWaits:    s.Slowest.Lag > 0,
+	}
 	var room, growth float64 // bytes, and bytes per second
 	hasRoom := false
 	for _, n := range nodes {
@@ -209,7 +216,8 @@ func addBacklog(v *page.Vitals, b announces.Backlog) {
 func (ps *Pages) Samples() map[string]float64 {
 	p, _ := ps.Make(time.Now())
 	all := map[string]float64{
-		"lookups": p.Lookups, "lookup": cmp.Or(p.LookupSeconds, -1), "asked": cmp.Or(p.Asked, -1), "asked-lookup": cmp.Or(p.AskedSeconds, -1),
+		"lookups": p.Lookups, "lookup": cmp.Or(p.LookupSeconds, -1),
+		"asked": cmp.Or(p.Asked, -1), "asked-lookup": cmp.Or(p.AskedSeconds, -1),
 		"index": p.IndexSeconds, "lagging": float64(p.Lagging), "disk": -1,
 	}
 	all["failed"] = -1
@@ -263,7 +271,8 @@ func (gs stepGroups) Largest(steps int) (all []page.Steps, more int) {
 		all = append(all, *g)
 	}
 	slices.SortFunc(all, func(a, b page.Steps) int {
-		return cmp.Or(cmp.Compare(b.Total, a.Total), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.From, b.From), cmp.Compare(a.On, b.On), cmp.Compare(a.Why, b.Why))
+		return cmp.Or(cmp.Compare(b.Total, a.Total), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.From, b.From),
+			cmp.Compare(a.On, b.On), cmp.Compare(a.Why, b.Why))
 	})
 	all = all[:min(len(all), StepsShown)]
 	for _, g := range all {

@@ -29,12 +29,14 @@ var stateProblems = map[pool.State]problemText{
 }
 
 var (
-	joining          = problemText{" has not responded yet", "%d indexers have not responded yet", "wait a minute; it may still be starting"}
+	joining = problemText{" has not responded yet", "%d indexers have not responded yet",
+		"wait a minute; it may still be starting"}
 	frozenByOperator = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content",
 		"run signpost pool unfreeze when it may ingest again"}
 	frozenFull = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content",
 		"add an indexer, or free disk space and run signpost pool unfreeze"}
-	frozenWithRoom = problemText{" is still frozen, although it has room again", "%d indexers are still frozen, although they have room again",
+	frozenWithRoom = problemText{" is still frozen, although it has room again",
+		"%d indexers are still frozen, although they have room again",
 		"run signpost pool unfreeze"}
 )
 

@@ -89,7 +89,8 @@ func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publishe
 		if len(j.At) == 0 && (p.Node == "" || r.Role == admin.RoleOwner) || len(j.At) > 0 && r.Indexer == j.At[0] {
 			p.Node, p.Gaps = r.Indexer, r.Gaps
 		}
-		if s := r.IndexSeconds; s > 0 && r.Role == admin.RoleOwner && !r.Frozen && !r.Silent && (p.IndexSeconds == 0 || s < p.IndexSeconds) {
+		if s := r.IndexSeconds; s > 0 && r.Role == admin.RoleOwner && !r.Frozen && !r.Silent &&
+			(p.IndexSeconds == 0 || s < p.IndexSeconds) {
 			p.IndexSeconds = s // content is findable as soon as the fastest owner has it
 		}
 		p.Rate = max(p.Rate, r.MultihashesPerSecond)
@@ -114,5 +115,6 @@ func ownersOf(readings []judge.Reading) string {
 
 // worse orders publishers so that those that most need attention come first.
 func worse(a, b page.Publisher) int {
-	return cmp.Or(cmp.Compare(b.Standing.State.Need(), a.Standing.State.Need()), cmp.Compare(b.Lag, a.Lag), cmp.Compare(b.IndexSeconds, a.IndexSeconds), cmp.Compare(a.ID, b.ID))
+	return cmp.Or(cmp.Compare(b.Standing.State.Need(), a.Standing.State.Need()), cmp.Compare(b.Lag, a.Lag),
+		cmp.Compare(b.IndexSeconds, a.IndexSeconds), cmp.Compare(a.ID, b.ID))
 }

@@ -125,7 +125,8 @@ func (t *tally) improve(best *move, from, to *participant, back bool) {
 			return // the remaining publishers are larger, so they do not fit either
 		}
 		gain := now - from.imbalance(-o.rate) - to.imbalance(o.rate)
-		if gain > best.gain && o.movable && (back || o.previousOwner != to.ID) && !to.gets[o.publisher] && !to.Plain && t.canAccept(to.entry, o.publisher) {
+		if gain > best.gain && o.movable && (back || o.previousOwner != to.ID) && !to.gets[o.publisher] && !to.Plain &&
+			t.canAccept(to.entry, o.publisher) {
 			*best = move{from, to, n, gain}
 		}
 	}

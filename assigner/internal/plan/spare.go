@@ -67,9 +67,15 @@ func Advise(v View) Advice {
 	case v.Unread > 0:
 		return Advice{Why: string(WaitsUnread)}
 	case others <= copies:
-		return Advice{Why: fmt.Sprintf("the pool has %s for %s: with one indexer fewer, it would have no spare if another one fails", text.Count(len(eligible), "active indexer"), text.Count(copies, "replica"))}
+		return Advice{
+			Why: fmt.Sprintf("the pool has %s for %s: with one indexer fewer, it would have no spare if another one fails",
+				text.Count(len(eligible), "active indexer"), text.Count(copies, "replica")),
+		}
 	case load/float64(others) > max(most, minCapacity):
-		return Advice{Why: fmt.Sprintf("each remaining indexer would have to ingest %.0f multihashes per second, more than any does now", load/float64(others))}
+		return Advice{
+			Why: fmt.Sprintf("each remaining indexer would have to ingest %.0f multihashes per second, more than any does now",
+				load/float64(others)),
+		}
 	}
 	slices.SortStableFunc(eligible, func(a, b *Indexer) int { return cmp.Or(cmp.Compare(a.Stored, b.Stored), cmp.Compare(a.ID, b.ID)) })
 	longest := -1.0

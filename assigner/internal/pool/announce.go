@@ -55,7 +55,8 @@ func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 			continue
 		}
 		for _, r := range n.facts.Roles {
-			if r.Role == admin.RoleOwner && !n.facts.Frozen && r.Mark == "" && !r.Unsure && r.Pending == 0 && r.Gaps == 0 && !r.NeverFetched {
+			if r.Role == admin.RoleOwner && !n.facts.Frozen && r.Mark == "" && !r.Unsure && r.Pending == 0 &&
+				r.Gaps == 0 && !r.NeverFetched {
 				publishers[r.Publisher] = nil
 			}
 		}

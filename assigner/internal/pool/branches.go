@@ -27,7 +27,8 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 			}
 		}
 	}
-	if old != nil && old.ID == f.ID && old.Node.Started.Equal(f.Node.Started) { // after a restart, it may have been restored from a snapshot
+	// Earlier answers are discarded after a restart, because the indexer may have been restored from a snapshot.
+	if old != nil && old.ID == f.ID && old.Node.Started.Equal(f.Node.Started) {
 		f.known = old.known
 	}
 	var err error
@@ -41,7 +42,8 @@ func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		if f := n.facts; f != nil && !f.Plain && (!n.up() || f.Resting(now, p.cfg.Grace) || p.cleaning.Load() || p.requests().Drained(f.ID)) {
+		if f := n.facts; f != nil && !f.Plain &&
+			(!n.up() || f.Resting(now, p.cfg.Grace) || p.cleaning.Load() || p.requests().Drained(f.ID)) {
 			facts = append(facts, f)
 		}
 	}

@@ -33,7 +33,10 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	}
 	// batch calls f, a method of the roles API. If the indexer does not support that API, batch falls back to plain,
 	// which may be nil.
-	batch := func(f func(context.Context, []peer.ID) ([]admin.Outcome, error), plain func(context.Context, peer.ID) error) ([]error, error) {
+	batch := func(
+		f func(context.Context, []peer.ID) ([]admin.Outcome, error),
+		plain func(context.Context, peer.ID) error,
+	) ([]error, error) {
 		done, err := f(ctx, ids)
 		if isUnsupported(err) && len(ids) == 1 && plain != nil {
 			return nil, plain(ctx, ids[0])
@@ -68,7 +71,8 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	}
 	offers, err := c.From.Close(ctx, ids)
 	if err != nil {
-		return nil, &sourceError{fmt.Errorf("%w: so the previous owner, %s, did not close the publisher", WithCause(err), c.Handoff.FrozenID)}
+		return nil, &sourceError{fmt.Errorf("%w: so the previous owner, %s, did not close the publisher",
+			WithCause(err), c.Handoff.FrozenID)}
 	}
 	out := offered(ids, offers)
 	var good []admin.Offer

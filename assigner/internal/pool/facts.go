@@ -105,7 +105,8 @@ func (f *Facts) Same(g *Facts) bool {
 	if (f.Unassigned == nil) != (g.Unassigned == nil) {
 		return false
 	}
-	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
+	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
+		f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b admin.PublisherRole) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn)
@@ -206,7 +207,20 @@ func FactsOf(m admin.MappedMember) *Facts {
 	}
 	roles := make([]admin.PublisherRole, 0, len(m.Publishers))
 	for _, p := range m.Publishers {
-		roles = append(roles, admin.PublisherRole{Publisher: p.Publisher, Role: p.Role, Continued: p.Continued, Ranges: p.Ranges, Mark: p.Mark, Height: p.Height, LeansOn: p.LeansOn, Addr: p.Addr, OffChain: p.OffChain, OffChainParts: p.OffChainParts, Top: p.Top, Unsure: p.Unsure || m.Plain})
+		roles = append(roles, admin.PublisherRole{
+			Publisher:     p.Publisher,
+			Role:          p.Role,
+			Continued:     p.Continued,
+			Ranges:        p.Ranges,
+			Mark:          p.Mark,
+			Height:        p.Height,
+			LeansOn:       p.LeansOn,
+			Addr:          p.Addr,
+			OffChain:      p.OffChain,
+			OffChainParts: p.OffChainParts,
+			Top:           p.Top,
+			Unsure:        p.Unsure || m.Plain,
+		})
 	}
 	f.SetRoles(roles)
 	return f
@@ -214,7 +228,13 @@ func FactsOf(m admin.MappedMember) *Facts {
 
 // Mapped converts f to a pool map entry. It is the inverse of FactsOf.
 func (f *Facts) Mapped(adminURL string) admin.MappedMember {
-	m := admin.MappedMember{ID: f.ID, Admin: adminURL, Plain: f.Plain, Frozen: f.Frozen, Publishers: make([]admin.MappedPublisher, 0, len(f.Roles))}
+	m := admin.MappedMember{
+		ID:         f.ID,
+		Admin:      adminURL,
+		Plain:      f.Plain,
+		Frozen:     f.Frozen,
+		Publishers: make([]admin.MappedPublisher, 0, len(f.Roles)),
+	}
 	if f.Node.FrozenBy == admin.FrozenByMaintenance {
 		m.HeldUntil = f.HeldUntil
 	}
@@ -222,7 +242,20 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 		if f.Plain {
 			r.Mark = "" // a reader would mistake it for freshly polled progress
 		}
-		m.Publishers = append(m.Publishers, admin.MappedPublisher{Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Unsure: r.Unsure, LeansOn: r.LeansOn, Addr: r.Addr, OffChain: r.OffChain, OffChainParts: r.OffChainParts})
+		m.Publishers = append(m.Publishers, admin.MappedPublisher{
+			Publisher:     r.Publisher,
+			Role:          r.Role,
+			Continued:     r.Continued,
+			Ranges:        r.Ranges,
+			Mark:          r.Mark,
+			Height:        r.Height,
+			Top:           r.Top,
+			Unsure:        r.Unsure,
+			LeansOn:       r.LeansOn,
+			Addr:          r.Addr,
+			OffChain:      r.OffChain,
+			OffChainParts: r.OffChainParts,
+		})
 	}
 	return m
 }

@@ -159,7 +159,13 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	if i < 0 {
 		return false
 	}
-	p.note(events.Event{Kind: EventMember, Indexer: id, State: StateRemoved, Admin: p.members[i].Admin, Text: "lost indexer dropped: " + why})
+	p.note(events.Event{
+		Kind:    EventMember,
+		Indexer: id,
+		State:   StateRemoved,
+		Admin:   p.members[i].Admin,
+		Text:    "lost indexer dropped: " + why,
+	})
 	p.members = slices.Delete(slices.Clone(p.members), i, i+1)
 	p.changes++
 	wait.Wake(p.changed)
@@ -201,7 +207,12 @@ func missingRoles(members []Seen, gone *Facts, byBranch bool) (roles []admin.Pub
 		}
 		had := r // ignore the ads that it had not fetched yet
 		had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
-		readings := append(Readings(others, r.Publisher), judge.Reading{Indexer: gone.ID, Silent: true, Plain: gone.Plain, PublisherRole: had})
+		readings := append(Readings(others, r.Publisher), judge.Reading{
+			Indexer:       gone.ID,
+			Silent:        true,
+			Plain:         gone.Plain,
+			PublisherRole: had,
+		})
 		for i := 0; i < len(readings) && !byBranch; i++ {
 			readings[i].Known = nil
 		}

@@ -27,7 +27,10 @@ func (m *Metrics) step(k plan.Kind, r result) {
 
 // setPool sets the gauges.
 func (m *Metrics) setPool(states map[State]int, publishers, unplaced int) {
-	for _, s := range []State{StateActive, StateFrozen, StateResting, StateStandby, StateDraining, StateDrained, StateDown, StateCrashing, StateLost, StateUnknown, StateStandalone, StateRefusing} {
+	for _, s := range []State{
+		StateActive, StateFrozen, StateResting, StateStandby, StateDraining, StateDrained,
+		StateDown, StateCrashing, StateLost, StateUnknown, StateStandalone, StateRefusing,
+	} {
 		m.indexers.WithLabelValues(string(s)).Set(float64(states[s]))
 	}
 	m.publishers.Set(float64(publishers))

@@ -235,7 +235,11 @@ func (p *Pool) starting() []*Member {
 func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
 	for id, n := range d.Stuck {
 		if p.last.Stuck[id] == 0 {
-			p.note(events.Event{Kind: EventStuck, Indexer: id, Text: fmt.Sprintf("the drain cannot finish: no other indexer can accept %s", text.Count(n, "publisher"))})
+			p.note(events.Event{
+				Kind:    EventStuck,
+				Indexer: id,
+				Text:    fmt.Sprintf("the drain cannot finish: no other indexer can accept %s", text.Count(n, "publisher")),
+			})
 		}
 	}
 	p.last = d
@@ -288,7 +292,9 @@ func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.T
 	}
 	wasUp := n.up()
 	if err == nil && n.outage != "" {
-		n.outage, n.pendingEvents = "", append(n.pendingEvents, fmt.Sprintf("%s is responding again after %v", n.Admin, now.Sub(n.failing).Round(time.Second)))
+		n.outage = ""
+		downtime := now.Sub(n.failing).Round(time.Second)
+		n.pendingEvents = append(n.pendingEvents, fmt.Sprintf("%s is responding again after %v", n.Admin, downtime))
 	}
 	if err == nil && n.facts != nil && !n.fromMap && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
 		p.noteRestart(n, now)
@@ -376,7 +382,9 @@ func (p *Pool) noteOutage(n *Member, now time.Time) {
 func (p *Pool) noteRestart(n *Member, now time.Time) {
 	n.pendingEvents = append(n.pendingEvents, "restarted")
 	if n.crashes.Restarted(now) {
-		n.pendingEvents = append(n.pendingEvents, n.crashes.Text()+": it gets no steps until it has stayed up for that long, and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
+		n.pendingEvents = append(n.pendingEvents,
+			n.crashes.Text()+": it gets no steps until it has stayed up for that long, "+
+				"and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
 	}
 }
 

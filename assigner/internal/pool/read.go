@@ -53,7 +53,8 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)
 	}
 	version := ""
-	if old != nil && old.ID == f.ID && time.Since(old.read) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshEach) && old.Frozen == f.Frozen {
+	if old != nil && old.ID == f.ID && time.Since(old.read) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshEach) &&
+		old.Frozen == f.Frozen {
 		version = old.version
 	}
 	roles, err := ix.Roles(ctx, version)

@@ -116,7 +116,8 @@ func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
-		s.Bound = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }))
+		pinsHere := func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }
+		s.Bound = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, pinsHere))
 	}
 	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now))
 	switch {

@@ -26,7 +26,14 @@ func Readings(members []Seen, id peer.ID) (readings []judge.Reading) {
 
 // Reading converts one of the member's roles to the input of package judge.
 func (m *Seen) Reading(r *admin.PublisherRole) judge.Reading {
-	return judge.Reading{Indexer: m.Facts.ID, Silent: !m.Up, Frozen: m.Facts.Frozen && !m.Resting, Plain: m.Facts.Plain, Known: m.Facts.known, PublisherRole: *r}
+	return judge.Reading{
+		Indexer:       m.Facts.ID,
+		Silent:        !m.Up,
+		Frozen:        m.Facts.Frozen && !m.Resting,
+		Plain:         m.Facts.Plain,
+		Known:         m.Facts.known,
+		PublisherRole: *r,
+	}
 }
 
 // Unread returns the number of members without facts.

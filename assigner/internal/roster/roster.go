@@ -71,10 +71,13 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 	r.lines.Store(new([]admin.PoolLine))
 	r.absent.Store(new(absence))
 	r.added.Store(new([]admin.PoolLine))
-	r.names = &members.Names{Ask: cfg.Ask, Note: cfg.NoteName, Failures: cfg.Failures, Keep: func(m admin.PoolMember, _ time.Duration) bool {
-		id, waited := cfg.Known(m.Admin)
-		return (id != "" || waited) && !cfg.Left(m.Admin)
-	}}
+	r.names = &members.Names{
+		Ask: cfg.Ask, Note: cfg.NoteName, Failures: cfg.Failures,
+		Keep: func(m admin.PoolMember, _ time.Duration) bool {
+			id, waited := cfg.Known(m.Admin)
+			return (id != "" || waited) && !cfg.Left(m.Admin)
+		},
+	}
 	use := func(lines []admin.PoolLine) error {
 		r.lines.Store(&lines)
 		r.names.LookUp(ctx, r.all())
@@ -120,7 +123,8 @@ func (r *Roster) Elsewhere(adminURL string) bool {
 
 // MembersOf returns the members for a DNS name that an operator has added.
 func (r *Roster) MembersOf(name string) []admin.PoolMember {
-	return r.names.Members(slices.DeleteFunc(slices.Clone(r.cfg.Requests.Current().Added), func(l admin.PoolLine) bool { return l.Name() != name }))
+	return r.names.Members(slices.DeleteFunc(slices.Clone(r.cfg.Requests.Current().Added),
+		func(l admin.PoolLine) bool { return l.Name() != name }))
 }
 
 // Absent returns the number of unresolved DNS names. New publishers must wait for them, because each may yield indexers
