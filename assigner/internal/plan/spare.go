@@ -68,8 +68,8 @@ func Advise(v View) Advice {
 		return Advice{Why: string(WaitsUnread)}
 	case others <= copies:
 		return Advice{
-			Why: fmt.Sprintf("the pool has %s for %s: with one indexer fewer, it would have no spare if another one fails",
-				text.Count(len(eligible), "active indexer"), text.Count(copies, "replica")),
+			Why: fmt.Sprintf("with one indexer fewer, the pool would have no spare for a failure (active indexers: %d, replicas: %d)",
+				len(eligible), copies),
 		}
 	case load/float64(others) > max(most, minCapacity):
 		return Advice{

@@ -45,11 +45,11 @@ func TestThePoolSaysWhichIndexerItCouldDoWithout(t *testing.T) {
 		"all exempt":       {func(v *View) { eachIndexer(v, func(ix *Indexer) { ix.Exempt = true }) }, "exempt"},
 		"no room":          {func(v *View) { eachIndexer(v, func(ix *Indexer) { ix.Room = gigabyte }) }, "full in 0 days"},
 		"much load":        {func(v *View) { eachIndexer(v, func(ix *Indexer) { ix.Held[0].Load = 1e6 }) }, "1333333 multihashes per second"},
-		"three copies":     {func(v *View) { v.Copies = map[peer.ID]int{"a": 3} }, "for 3 replicas"},
+		"three copies":     {func(v *View) { v.Copies = map[peer.ID]int{"a": 3} }, "replicas: 3"},
 		"one is a day old": {func(v *View) { v.Indexers[2].Watched = false }, "growth rate of indexer"},
 		"one is unread":    {func(v *View) { v.Unread = 1 }, "not responded yet"},
 		"one drains":       {func(v *View) { v.Indexers[3].Draining = true }, "A"},
-		"two drain":        {func(v *View) { v.Indexers[3].Draining, v.Indexers[2].Draining = true, true }, "for 1 replica:"},
+		"two drain":        {func(v *View) { v.Indexers[3].Draining, v.Indexers[2].Draining = true, true }, "replicas: 1"},
 	} {
 		v := roomy(4)
 		test.change(&v)
