@@ -111,10 +111,10 @@ func TestTheOperatorsWishesAreKept(t *testing.T) {
 		do   func() (Done, error)
 		says string // in the answer
 	}{
-		{"drain", func() (Done, error) { return c.Drain(ctx, x, why) }, "indexer " + x + " gives its 1 publisher to others"},
+		{"drain", func() (Done, error) { return c.Drain(ctx, x, why) }, "indexer " + x + " hands off its 1 publisher"},
 		{"drain by URL", func() (Done, error) { return c.Drain(ctx, url("admin", "y"), why) }, "indexer " + y},
 		{"undrain", func() (Done, error) { return c.Undrain(ctx, y, why) }, "accepts publishers again"},
-		{"replication", func() (Done, error) { return c.SetReplication(ctx, ot.p, 3, why) }, "3 copies"},
+		{"replication", func() (Done, error) { return c.SetReplication(ctx, ot.p, 3, why) }, "3 replicas"},
 		{"move", func() (Done, error) { return c.Move(ctx, ot.p, x, y, why) }, "moves from " + x + " to " + y},
 		{"deny all", func() (Done, error) { return c.SetAllowed(ctx, "", false, why) }, "all publishers are refused"},
 		{"allow one", func() (Done, error) { return c.SetAllowed(ctx, ot.p, true, why) }, "are accepted"},

@@ -144,7 +144,7 @@ func TestOutagesAreEvents(t *testing.T) {
 		for n := range back { // an outage is pool.Seen at the next look, up to a second late
 			back[n] = strings.Replace(back[n], "after 1m59s", "after 2m", 1)
 		}
-		s.mustSay(back, "admin.B answers again, after 2m")
+		s.mustSay(back, "admin.B is responding again after 2m")
 		s.setMode("B", hung)
 		s.pass(10 * time.Minute)
 		s.setMode("B", locked)

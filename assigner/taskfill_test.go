@@ -31,11 +31,11 @@ func TestTasksSayHowMuchTimeIsLeft(t *testing.T) {
 	}
 	see("lost", 0, role("a", 1000, 0), role("b", 1000, 0))
 	see("heir", time.Minute, role("a", 0, 500), role("b", 0, 500), role("new", 0, 500))
-	if got := tasks(time.Minute); got != "fill: older ads of 2 publishers are fetched, 0 % are here, about 3m20s left" {
+	if got := tasks(time.Minute); got != "fill: fetching older ads of 2 publishers, 0 % done, about 3m20s left" {
 		t.Errorf("at the beginning: %q", got)
 	}
 	see("heir", 2*time.Minute, role("a", 400, 100), role("b", 100, 400), role("new", 70, 500))
-	if got := tasks(2 * time.Minute); !strings.HasSuffix(got, "of 2 publishers are fetched, 25 % are here, about 2m30s left") {
+	if got := tasks(2 * time.Minute); !strings.HasSuffix(got, "of 2 publishers, 25 % done, about 2m30s left") {
 		t.Errorf("after a minute: %q", got)
 	}
 	see("heir", 3*time.Minute, role("a", 1000, 0), role("b", 1000, 0), role("new", 1e6, 500))

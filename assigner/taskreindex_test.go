@@ -314,7 +314,7 @@ func marksWhole(t *testing.T, passOver func(*restartable)) {
 			t.Fatalf("steps %+v, want the two that are damaged", task.Steps)
 		}
 		u.wait("failed: done failed")
-		if !strings.Contains(u.text(1), "passed over: 3 publishers") {
+		if !strings.Contains(u.text(1), "skipped 3 publishers") {
 			t.Errorf("it says %q", u.text(1))
 		}
 		if got := fmt.Sprint(u.nodes[0].whole, u.nodes[1].whole, u.nodes[2].whole); got != "0 1 0" {

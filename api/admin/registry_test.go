@@ -140,7 +140,7 @@ func TestRegistryOverHTTP(t *testing.T) {
 	}{
 		{"PATCH", PublishersPath + "/" + p, `{"Interval":"2h0m0s"}`, 200, `"Retry":"1m0s"`, "publisher " + p},
 		{"PATCH", PublishersPath + "/" + p, `{"Interval":"soon"}`, 400, "invalid duration", "publisher " + p},
-		{"PUT", PublishersPath + "/" + p, `{"Interval":"2h"} x`, 400, "follows", "publisher " + p},
+		{"PUT", PublishersPath + "/" + p, `{"Interval":"2h"} x`, 400, "after the JSON value", "publisher " + p},
 		{"PUT", PublishersPath + "/nobody", `{}`, 400, "Cannot decode peer id", ""},
 		{"DELETE", PublishersPath + "/" + p, "", 405, "", ""},
 		{"PUT", PolicyPath, `{"Alow":true}`, 400, "unknown field", ""},

@@ -285,7 +285,7 @@ func TestHostileIntentsFilesAreRefused(t *testing.T) {
 		"other version":      {"# signpost intents 2\n", "line 1:"},
 		"half a line":        {head + "drain 12D3Koo", "line 2: drain:"},
 		"unknown word":       {head + "\n# c\nexplode " + id, "line 4: explode: unknown keyword"},
-		"unknown key":        {head + "drain " + id + " until=x", `line 2: drain: unknown word "until"`},
+		"unknown key":        {head + "drain " + id + " until=x", `line 2: drain: unknown field "until"`},
 		"bad time":           {head + "drain " + id + " since=yesterday", "line 2: drain:"},
 		"open quote":         {head + "drain " + id + ` reason="x y`, "line 2: drain:"},
 		"copies":             {head + "replication " + id + " 0", "line 2: replication:"},
@@ -298,7 +298,7 @@ func TestHostileIntentsFilesAreRefused(t *testing.T) {
 		"long peer ID":       {head + "drain " + strings.Repeat("1", 512+1), "want a peer ID: failed to parse peer ID: too long"},
 		"remove of none":     {head + "remove since=2026-01-01T00:00:00Z", "line 2: remove:"},
 		"proposal of nobody": {head + "proposal k3 ask=x since=2026-01-01T00:00:00Z", "line 2: proposal: want an ID"},
-		"exempt for what":    {head + "exempt " + id + " until=x", `line 2: exempt: unknown word "until"`},
+		"exempt for what":    {head + "exempt " + id + " until=x", `line 2: exempt: unknown field "until"`},
 		"switch of sorts":    {head + "rebalance maybe", "line 2: rebalance:"},
 	} {
 		t.Run(name, func(t *testing.T) {
