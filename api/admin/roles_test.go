@@ -218,7 +218,7 @@ func TestBatchesAreBounded(t *testing.T) {
 		return b
 	}
 	for _, path := range []string{closePath, openPath, backfillPath, releasePath} {
-		if code, body := post(path, text(many)); code != 400 || !strings.Contains(body, "batch of 257 publishers, at most 256") {
+		if code, body := post(path, text(many)); code != 400 || !strings.Contains(body, "batch of 257 publishers, want at most 256") {
 			t.Errorf("%s: %d %q", path, code, body)
 		}
 		if code, body := post(path, text(many[1:])); code != 200 {
