@@ -358,10 +358,14 @@ func (s *pageStory) twelve(t *testing.T) {
 	everyLook(tb, s.artefacts, "twelve", checkPage)
 	tb.do("check all", chromedp.Click(chromedp.CSS("#checks button")))
 	eventually(t, "all are checked", func() error {
-		if text := read(tb, "text", chromedp.Text(pageBody)); !strings.Contains(text, "11 of 11 checked: 7 have it now") {
-			return errors.New(text)
+		text := read(tb, "text", chromedp.Text(pageBody))
+		if strings.Contains(text, "11 of 11 checked: 7 have it now") {
+			return nil
 		}
-		return nil
+		if strings.Contains(text, "11 of 11 checked") && strings.Contains(text, "try again") { // an indexer was slow
+			tb.do("check all again", chromedp.Click(chromedp.CSS("#checks button")))
+		}
+		return errors.New(text)
 	})
 	for _, said := range []string{`HTTP: [0-9.]+ m?s`, `HTTP: does not have it now`, `HTTP: refuses connections`, `Bitswap: [0-9.]+ m?s`, `cannot be checked`} {
 		sees(tb, said)
