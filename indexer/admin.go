@@ -192,11 +192,17 @@ func (a local) Freeze(context.Context) error {
 }
 
 func (a local) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions) error {
+	if o.Ad.Defined() && o.Depth > 0 {
+		return fmt.Errorf("%w: depth counts from the signed head, so it cannot be combined with adcid", admin.ErrBadRequest)
+	}
 	opts := ingest.SyncOptions{Depth: o.Depth, Resync: o.Resync}
 	if o.Addr != nil {
 		opts.Addrs = []multiaddr.Multiaddr{o.Addr}
 	}
 	err := a.ix.ingester.Sync(publisher, opts)
+	if err == nil && o.Ad.Defined() {
+		err = a.ix.ingester.Notify(peer.AddrInfo{ID: publisher, Addrs: opts.Addrs}, o.Ad)
+	}
 	if errors.Is(err, ingest.ErrBusy) {
 		return fmt.Errorf("%w: %s", admin.ErrSyncRunning, publisher)
 	}

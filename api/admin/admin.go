@@ -26,6 +26,7 @@ package admin
 import (
 	"context"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 )
@@ -95,4 +96,7 @@ type SyncOptions struct {
 	Depth int
 	// Resync also reprocesses advertisements that have already been applied.
 	Resync bool
+	// Ad, if it is defined, is an advertisement that the sync must reach. The indexer syncs to the signed head, and retries
+	// as after an announce until Ad is in the chain. Ad cannot be combined with a positive Depth.
+	Ad cid.Cid
 }

@@ -99,6 +99,9 @@ func (c *Client) Sync(ctx context.Context, publisher peer.ID, o SyncOptions) err
 	if o.Resync {
 		query.Set("resync", "true")
 	}
+	if o.Ad.Defined() {
+		query.Set("adcid", o.Ad.String())
+	}
 	var body any
 	if len(o.Addr) > 0 {
 		body = o.Addr.String()

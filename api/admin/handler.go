@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
@@ -342,6 +343,11 @@ func syncOptions(r *http.Request) (o SyncOptions, err error) {
 	o.Depth = int(depth)
 	if o.Resync, err = strconv.ParseBool(cmp.Or(query.Get("resync"), "false")); err != nil {
 		return o, err
+	}
+	if ad := query.Get("adcid"); ad != "" {
+		if o.Ad, err = cid.Decode(ad); err != nil {
+			return o, errors.New("cannot decode advertisement cid")
+		}
 	}
 	var text string
 	err = readBody(r, &text)
