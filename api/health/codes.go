@@ -44,6 +44,8 @@ const (
 	AnnouncesDropped Code = "announces-dropped"
 	DenylistStale    Code = "denylist-stale"
 	DenylistShrunk   Code = "denylist-shrunk"
+	FollowFailing    Code = "follow-failing"
+	FollowBehind     Code = "follow-behind"
 )
 
 // The conditions of a frontend.
@@ -119,6 +121,10 @@ var definitions = []Definition{
 	{DenylistShrunk, Warning, "indexer, frontend",
 		"the denylist file has lost most of its entries, so the previous list is still in effect",
 		"restore the file, or confirm the shorter list with the line that the detail names"},
+	{FollowFailing, Warning, "indexer, assigner", "a followed index is down, empty or invalid, so changes may be missed",
+		"check the URL in --follow and the network; indexed content is kept, and the daemon retries automatically"},
+	{FollowBehind, Warning, "indexer, assigner", "the site is more than ten minutes behind a followed index, or reaches none of its publishers",
+		"wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"},
 	{LookupsFailing, Critical, "frontend", "clients get errors or partial results for at least 1 % of their lookups",
 		"restart or reconnect the indexers that the detail names"},
 	{BackendFailing, Warning, "frontend", "lookups at an indexer are slow or fail",

@@ -142,6 +142,24 @@ groups:
           doc: doc/reference/health.md#denylist-shrunk
           summary: "the denylist file has lost most of its entries, so the previous list is still in effect"
           remedy: "restore the file, or confirm the shorter list with the line that the detail names"
+      - alert: SignpostFollowFailing
+        expr: signpost_health_condition{code="follow-failing"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: follow-failing
+          doc: doc/reference/health.md#follow-failing
+          summary: "a followed index is down, empty or invalid, so changes may be missed"
+          remedy: "check the URL in --follow and the network; indexed content is kept, and the daemon retries automatically"
+      - alert: SignpostFollowBehind
+        expr: signpost_health_condition{code="follow-behind"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: follow-behind
+          doc: doc/reference/health.md#follow-behind
+          summary: "the site is more than ten minutes behind a followed index, or reaches none of its publishers"
+          remedy: "wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"
       - alert: SignpostLookupsFailing
         expr: signpost_health_condition{code="lookups-failing"} == 1
         for: 2m

@@ -1,0 +1,232 @@
+package follow
+
+import (
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// FeedPath is where indexers and frontends serve their Feed.
+const FeedPath = "/signpost/v1/heads"
+
+const (
+	providersPath = "/providers"
+
+	feedHeader     = "X-Signpost-Heads"    // on /providers: this server has a feed
+	cursorHeader   = "X-Signpost-Cursor"   // the value of "after" for the next request
+	completeHeader = "X-Signpost-Complete" // "true" if the response has all publishers
+
+	// feedWait is how long a request waits for a change. With feedReadTimeout, it stays below the 30 s that clients and
+	// servers allow for a response.
+	feedWait        = 15 * time.Second
+	feedReadTimeout = 10 * time.Second
+	// While requests are waiting, the feed reads the providers every feedRefresh. If a read is slow, the interval grows
+	// to feedRest times its duration, which bounds the load that anonymous clients can cause.
+	feedRefresh = 250 * time.Millisecond
+	feedRest    = 5
+	// maxFeedRequests limits the concurrent requests, and maxCursors the cursors from which a client can resume.
+	maxFeedRequests = 256
+	maxCursors      = 1024
+)
+
+// Feed serves a long poll for changed heads. It does no work while no request is waiting. It is safe for concurrent use.
+//
+// A cursor is a digest of the whole list, and not a sequence number. It therefore stays valid across a restart and at
+// the other frontends of a pool, as long as they have seen the same list.
+type Feed struct {
+	providers func(context.Context) ([]find.ProviderInfo, error)
+	requests  chan struct{} // semaphore
+
+	// lock guards the fields below. It is a channel so that a request can stop waiting for a slow read.
+	lock    chan struct{}
+	current *feedState // nil before the first successful read
+	err     error      // of the last read
+	expires time.Time
+}
+
+// feedState is one version of the list. It is immutable.
+type feedState struct {
+	hints   list
+	version int             // number of changes so far
+	changed map[peer.ID]int // the version in which each hint last changed
+	cursors []string        // of the most recent versions; the last is that of this version
+}
+
+// NewFeed returns a Feed of the list that providers returns.
+func NewFeed(providers func(context.Context) ([]find.ProviderInfo, error)) *Feed {
+	return &Feed{providers: providers, requests: make(chan struct{}, maxFeedRequests), lock: make(chan struct{}, 1)}
+}
+
+// Handler serves the feed at FeedPath and passes other requests to next. It advertises the feed in the responses to
+// /providers, so that followers need not probe other implementations for it.
+func (f *Feed) Handler(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case FeedPath:
+			f.serve(w, r)
+			return
+		case providersPath:
+			w.Header().Set(feedHeader, FeedPath)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Access-Control-Allow-Origin", "*")
+	w.Header().Set("Cache-Control", "no-store")
+	if !api.Method(w, r, http.MethodGet) {
+		return
+	}
+	select {
+	case f.requests <- struct{}{}:
+		defer func() { <-f.requests }()
+	default:
+		api.Error(w, http.StatusTooManyRequests, "too many followers are waiting: poll /providers instead")
+		return
+	}
+	after := r.URL.Query().Get("after")
+	state, err := f.await(r.Context(), after)
+	if err != nil {
+		api.Error(w, http.StatusServiceUnavailable, "the providers cannot be listed")
+		return
+	}
+	records, complete := state.since(after)
+	w.Header().Set("Content-Type", api.MediaJSON)
+	w.Header().Set(cursorHeader, state.cursor())
+	w.Header().Set(completeHeader, strconv.FormatBool(complete))
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout)) // else the earlier deadline applies
+	var body io.Writer = w
+	if complete && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		w.Header().Set("Content-Encoding", "gzip")
+		compressed, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
+		defer compressed.Close()
+		body = compressed
+	}
+	_ = json.NewEncoder(body).Encode(records) // fails only if the client has left
+}
+
+// await returns the current state as soon as its cursor differs from after, or when the wait has ended.
+func (f *Feed) await(ctx context.Context, after string) (*feedState, error) {
+	timeout := time.After(feedWait)
+	for {
+		state, expires, err := f.state(ctx)
+		if err != nil || state.cursor() != after {
+			return state, err
+		}
+		select {
+		case <-time.After(time.Until(expires)):
+		case <-timeout:
+			return state, nil
+		case <-api.Stopping(ctx):
+			return state, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// state returns the current state and the time at which it expires. It reads the providers if necessary.
+func (f *Feed) state(ctx context.Context) (*feedState, time.Time, error) {
+	select {
+	case f.lock <- struct{}{}:
+		defer func() { <-f.lock }()
+	case <-ctx.Done():
+		return nil, time.Time{}, ctx.Err()
+	}
+	start := time.Now()
+	if start.Before(f.expires) {
+		return f.current, f.expires, f.err
+	}
+	// Other requests share the result, so the read continues if this client leaves.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), feedReadTimeout)
+	defer cancel()
+	infos, err := f.providers(ctx)
+	partial := errors.As(err, new(*find.PartialError)) && len(infos) > 0
+	f.err = err
+	if err == nil || partial {
+		f.current = f.current.next(listOf(infos), partial)
+		f.err = nil
+	}
+	f.expires = start.Add(max(feedRefresh, min(feedRest*time.Since(start), feedWait)))
+	return f.current, f.expires, f.err
+}
+
+func listOf(infos []find.ProviderInfo) list {
+	l := make(list, len(infos))
+	for _, p := range infos {
+		if p.Publisher != nil {
+			provider := listedProvider{p.AddrInfo.ID, p.LastAdvertisement}
+			l.add(p.Publisher.ID, provider, text.All(p.Publisher.Addrs), p.LastAdvertisementTime, p.Inactive || p.LastError != "")
+		}
+	}
+	return l
+}
+
+// next returns the state that follows s, which may be nil. If hints is partial, the publishers that it lacks keep their
+// previous hints.
+func (s *feedState) next(hints list, partial bool) *feedState {
+	if s == nil {
+		s = &feedState{}
+	}
+	cursors := s.cursors[max(0, len(s.cursors)-maxCursors+1):]
+	for id, h := range s.hints {
+		switch {
+		case hints[id] != nil:
+		case partial:
+			hints[id] = h
+		default:
+			cursors = nil // only a complete list can tell clients that a publisher is gone
+		}
+	}
+	var digest uint64
+	for _, h := range hints {
+		digest += h.digest
+	}
+	cursor := strconv.FormatUint(digest, 36)
+	if len(s.cursors) > 0 && cursor == s.cursor() {
+		return s
+	}
+	next := &feedState{hints: hints, version: s.version + 1, changed: make(map[peer.ID]int, len(hints))}
+	next.cursors = append(slices.Clone(cursors), cursor)
+	for id, h := range hints {
+		next.changed[id] = next.version
+		if old := s.hints[id]; old != nil && old.digest == h.digest {
+			next.changed[id] = s.changed[id]
+		}
+	}
+	return next
+}
+
+func (s *feedState) cursor() string { return s.cursors[len(s.cursors)-1] }
+
+// since returns the records of the publishers that have changed after a cursor. If the cursor is unknown, it returns all
+// records, and complete is true.
+func (s *feedState) since(cursor string) (records []record, complete bool) {
+	seen := 0
+	for n, c := range s.cursors {
+		if c == cursor {
+			seen = s.version - (len(s.cursors) - 1 - n)
+		}
+	}
+	records = []record{}
+	for id := range s.hints {
+		if s.changed[id] > seen {
+			records = append(records, s.hints[id].records(id)...)
+		}
+	}
+	return records, seen == 0
+}

@@ -1,0 +1,161 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/metrics"
+)
+
+// DefaultInterval is the default time between two reads of a provider list.
+const DefaultInterval = time.Minute
+
+// Site is the indexer or pool that follows. Its methods must be safe for concurrent use.
+type Site interface {
+	// Active reports whether the site should follow now. It returns false for a passive standby.
+	Active() bool
+	// Allows reports whether the site's policy accepts a provider's advertisements from a publisher.
+	Allows(publisher, provider peer.ID) bool
+	// Progress returns a function that reports the site's progress with a publisher. The function may use a snapshot,
+	// because the caller uses it for only one pass over the publishers.
+	Progress() func(publisher peer.ID) Progress
+	// Announce tells the site to sync a publisher, which has just served the announced head at the announced address.
+	Announce(ctx context.Context, a message.Announce) error
+}
+
+// Progress is a site's progress with one publisher. The zero value describes an unknown publisher.
+type Progress struct {
+	Mark cid.Cid // the newest advertisement such that it and all older ones are done
+	// Passed reports whether an advertisement is older than Mark. It is nil if the site cannot tell.
+	Passed  func(ad cid.Cid) bool
+	Addr    string        // where the site last reached the publisher
+	Done    uint64        // number of advertisements that are done
+	Pending int           // number of advertisements that are known but not done
+	Walking bool          // part of the chain has not been read yet
+	Lag     time.Duration // how long advertisements have been pending
+	Error   string        // why the last sync failed
+}
+
+// has reports whether the site has applied an advertisement and all older ones.
+func (p Progress) has(ad cid.Cid) bool {
+	return ad.Defined() && (ad == p.Mark || p.Passed != nil && p.Passed(ad))
+}
+
+// busy reports whether the site has unfinished work for the publisher.
+func (p Progress) busy() bool { return p.Pending > 0 || p.Walking }
+
+// HeadFunc fetches and verifies a publisher's signed head.
+type HeadFunc func(ctx context.Context, publisher peer.AddrInfo) (cid.Cid, error)
+
+// HeadsFrom returns a HeadFunc that uses client, and thus applies its address checks.
+func HeadsFrom(client *ipnisync.Client) HeadFunc {
+	return func(ctx context.Context, info peer.AddrInfo) (cid.Cid, error) {
+		publisher, err := client.Publisher(info)
+		if err != nil {
+			return cid.Undef, err
+		}
+		head, err := publisher.Head(ctx)
+		if err != nil {
+			return cid.Undef, err
+		}
+		return head.Head, nil
+	}
+}
+
+// Config configures a Follower.
+type Config struct {
+	URLs       []string      // base URLs of the find APIs to follow
+	Interval   time.Duration // 0 means DefaultInterval
+	Site       Site
+	Head       HeadFunc
+	Logger     *slog.Logger          // may be nil
+	Registerer prometheus.Registerer // may be nil
+}
+
+// Validate returns an error if urls or interval cannot be used in a Config.
+func Validate(urls []string, interval time.Duration) error {
+	if interval < 0 {
+		return errors.New("the interval is negative")
+	}
+	_, err := parseURLs(urls)
+	return err
+}
+
+// parseURLs parses the base URLs of indexes. It also accepts the URL of an index's provider list.
+func parseURLs(urls []string) (bases []*url.URL, err error) {
+	for _, u := range urls {
+		base, err := api.ParseBaseURL(u)
+		if err != nil {
+			return nil, err
+		}
+		base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), providersPath)
+		if slices.ContainsFunc(bases, func(b *url.URL) bool { return b.Redacted() == base.Redacted() }) {
+			return nil, fmt.Errorf("%s is given twice", base.Redacted())
+		}
+		bases = append(bases, base)
+	}
+	return bases, nil
+}
+
+// Follower follows any number of indexes, each independently of the others. It is safe for concurrent use.
+type Follower struct {
+	site     Site
+	sources  []*source
+	trackers []*tracker // parallel to sources
+}
+
+// New returns a Follower. It makes no requests until Run is called.
+func New(cfg Config) (*Follower, error) {
+	bases, err := parseURLs(cfg.URLs)
+	if err != nil {
+		return nil, fmt.Errorf("follow: %w", err)
+	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	f := &Follower{site: cfg.Site}
+	m := metrics.New[followMetrics](cfg.Registerer)
+	for _, base := range bases {
+		f.sources = append(f.sources, newSource(base, cmp.Or(cfg.Interval, DefaultInterval)))
+		f.trackers = append(f.trackers, newTracker(base.Redacted(), cfg, m))
+	}
+	return f, nil
+}
+
+// Run follows the indexes until ctx is canceled. It returns nil after all of its goroutines have exited.
+func (f *Follower) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	for n, t := range f.trackers {
+		updates := make(chan update)
+		wg.Go(func() { f.sources[n].run(ctx, f.site.Active, updates) })
+		wg.Go(func() { t.run(ctx, updates) })
+	}
+	wg.Wait()
+	return nil
+}
+
+// Status returns the state of each followed index, in the order of Config.URLs. It returns nil while the site is not
+// active.
+func (f *Follower) Status() (all []admin.Followed) {
+	if len(f.trackers) == 0 || !f.site.Active() {
+		return nil
+	}
+	for _, t := range f.trackers {
+		all = append(all, *t.status.Load())
+	}
+	return all
+}

@@ -1,0 +1,184 @@
+package follow
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Limits on a provider list. The sizes apply after decompression.
+const (
+	maxListBytes   = 512 << 20
+	maxRecordBytes = 16 << 20 // a record includes all of its provider's extended providers
+	maxProviders   = 250_000
+	maxAddrs       = 4
+	maxAddrBytes   = 256
+	maxIDBytes     = 128 // of a peer ID or a CID
+)
+
+// record is the part of an element of /providers that a follower uses.
+type record struct {
+	AddrInfo              struct{ ID string }
+	LastAdvertisement     cid.Cid
+	LastAdvertisementTime string `json:",omitempty"`
+	Publisher             struct {
+		ID    string
+		Addrs []string
+	}
+	Inactive  bool   `json:",omitempty"`
+	LastError string `json:",omitempty"`
+}
+
+// hint is what an index says about one publisher. It is immutable once its list is complete.
+type hint struct {
+	providers []listedProvider
+	addrs     []string
+	updated   time.Time // when the index last applied one of the publisher's advertisements
+	failing   bool      // the index reports an error for the publisher
+	// digest covers everything except updated. It does not depend on the order of the providers, or on the process
+	// that computed it.
+	digest uint64
+}
+
+// listedProvider is a provider and its last advertisement, which may be undefined. storetheindex reports a different
+// advertisement for each provider of a publisher.
+type listedProvider struct {
+	id peer.ID
+	ad cid.Cid
+}
+
+// list holds the hints of an index, by publisher.
+type list map[peer.ID]*hint
+
+// add merges the record of one provider into the hint for its publisher. The newest record supplies the addresses.
+func (l list) add(publisher peer.ID, provider listedProvider, addrs []string, updated time.Time, failing bool) {
+	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return len(addr) > maxAddrBytes })
+	addrs = slices.Clone(addrs[:min(len(addrs), maxAddrs)])
+	if !provider.ad.Defined() && len(addrs) == 0 {
+		return // a registered provider without a chain
+	}
+	h := l[publisher]
+	if h == nil {
+		h = &hint{}
+		l[publisher] = h
+	}
+	if len(h.addrs) == 0 || len(addrs) > 0 && updated.After(h.updated) {
+		h.addrs = addrs
+	}
+	if updated.After(h.updated) {
+		h.updated = updated
+	}
+	h.providers = append(h.providers, provider)
+	h.failing = h.failing || failing
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %t", string(publisher), string(provider.id), provider.ad.KeyString(), addrs, failing))
+	h.digest += binary.BigEndian.Uint64(sum[:])
+}
+
+// addRecord adds a record in JSON, and reports whether it is valid.
+func (l list) addRecord(raw []byte) bool {
+	var r record
+	if json.Unmarshal(raw, &r) != nil || max(len(r.AddrInfo.ID), len(r.Publisher.ID), r.LastAdvertisement.ByteLen()) > maxIDBytes {
+		return false
+	}
+	provider, err := peer.Decode(r.AddrInfo.ID)
+	if err != nil {
+		return false
+	}
+	if r.Publisher.ID == "" {
+		return true
+	}
+	publisher, err := peer.Decode(r.Publisher.ID)
+	if err != nil {
+		return false
+	}
+	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime) // it only determines the order of work
+	l.add(publisher, listedProvider{provider, r.LastAdvertisement}, r.Publisher.Addrs, updated, r.Inactive || r.LastError != "")
+	return true
+}
+
+// records converts a hint back to the records of its providers.
+func (h *hint) records(publisher peer.ID) []record {
+	var r record
+	r.Publisher.ID = publisher.String()
+	r.Publisher.Addrs = h.addrs
+	if !h.updated.IsZero() {
+		r.LastAdvertisementTime = h.updated.UTC().Format(time.RFC3339)
+	}
+	if h.failing {
+		r.LastError = "see /providers"
+	}
+	records := make([]record, len(h.providers))
+	for n, p := range h.providers {
+		r.AddrInfo.ID = p.id.String()
+		r.LastAdvertisement = p.ad
+		records[n] = r
+	}
+	return records
+}
+
+// readList decodes a provider list one record at a time. It skips invalid records and returns their number, but fails
+// if the list is truncated, exceeds a limit, or has only invalid records.
+func readList(r io.Reader) (l list, invalid int, err error) {
+	body := &boundedReader{r: r}
+	dec := json.NewDecoder(body)
+	first, err := dec.Token()
+	if err != nil {
+		return nil, 0, fmt.Errorf("the response is not a provider list: %w", err)
+	}
+	l = make(list)
+	if first == nil { // Go encodes a nil slice as null
+		return l, 0, nil
+	}
+	if first != json.Delim('[') {
+		return nil, 0, errors.New("the response is not a provider list: want a JSON array")
+	}
+	var raw json.RawMessage
+	count := 0
+	for ; dec.More(); count++ {
+		if count == maxProviders {
+			return nil, 0, fmt.Errorf("the list has more than %d providers", maxProviders)
+		}
+		body.recordStart = dec.InputOffset()
+		if err := dec.Decode(&raw); err != nil {
+			return nil, 0, fmt.Errorf("read provider %d of the list: %w", count+1, err)
+		}
+		if !l.addRecord(raw) {
+			invalid++
+		}
+	}
+	if _, err := dec.Token(); err != nil {
+		return nil, 0, fmt.Errorf("read the end of the provider list: %w", err)
+	}
+	if invalid > 0 && invalid == count {
+		return nil, 0, errors.New("the response is not a provider list: no element is a valid provider")
+	}
+	return l, invalid, nil
+}
+
+// boundedReader enforces maxListBytes and maxRecordBytes. The second limit bounds the memory of the JSON decoder, which
+// buffers a whole record.
+type boundedReader struct {
+	r           io.Reader
+	read        int64
+	recordStart int64 // offset of the record that is being decoded
+}
+
+func (b *boundedReader) Read(p []byte) (int, error) {
+	switch {
+	case b.read > maxListBytes:
+		return 0, fmt.Errorf("the list is larger than %d MiB", maxListBytes>>20)
+	case b.read-b.recordStart > maxRecordBytes:
+		return 0, fmt.Errorf("the record is larger than %d MiB", maxRecordBytes>>20)
+	}
+	n, err := b.r.Read(p[:min(len(p), 1<<20)])
+	b.read += int64(n)
+	return n, err
+}

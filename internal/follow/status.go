@@ -1,0 +1,174 @@
+package follow
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+const (
+	// maxLag is the lag at which a follower reports health.FollowBehind.
+	maxLag = 10 * time.Minute
+	// rateWindow is the time constant of the average rate of advertisements.
+	rateWindow = time.Minute
+)
+
+// summary accumulates the status during a survey.
+type summary struct {
+	admin.Followed
+	finished  uint64  // advertisements finished since the last survey
+	done      uint64  // advertisements of reachable publishers that are done
+	unstarted int     // publishers that are behind, and of whose chains the site knows nothing yet
+	initial   bool    // a publisher of the first list is still behind
+	example   peer.ID // the publisher that UnreachableError describes
+}
+
+// add counts a publisher that the policy allows, and ends its initial sync unless it is behind.
+func (s *summary) add(e *entry, p Progress, now time.Time) {
+	problem := e.err
+	if e.announced.Defined() && now.Sub(e.moving) > rateWindow { // an error stays set until the whole chain is done
+		problem = cmp.Or(problem, p.Error)
+	}
+	switch {
+	case e.caughtUp:
+		s.CaughtUp++
+		s.done += e.done
+		e.initial = false
+	case problem != "":
+		s.Unreachable++
+		e.since = now // the lag is that of the site, and does not include the publisher's outage
+		if s.example == "" || e.publisher < s.example {
+			s.example = e.publisher
+			s.UnreachableError = problem
+		}
+	default:
+		s.Behind++
+		s.done += e.done
+		s.PendingAds += p.Pending
+		s.LagSeconds = max(s.LagSeconds, now.Sub(e.since).Seconds())
+		s.initial = s.initial || e.initial
+		if p.Done == 0 && p.Pending == 0 {
+			s.unstarted++
+		}
+	}
+	if e.err != "" {
+		e.initial = false
+	}
+}
+
+// status returns the result of the survey.
+func (s *summary) status(adsPerSecond float64) admin.Followed {
+	status := s.Followed
+	status.AdsPerSecond = adsPerSecond
+	if s.example != "" {
+		status.UnreachableError = fmt.Sprintf("%s: %s", s.example, api.PlainText(s.UnreachableError, maxErrorLength))
+	}
+	if !s.initial {
+		return status
+	}
+	// Chains that have not been read yet are assumed to have the average length of the others.
+	status.InitialSync = &admin.InitialSync{}
+	reachable := s.CaughtUp + s.Behind
+	known := float64(s.done) + float64(s.PendingAds)
+	if known == 0 || s.unstarted == reachable {
+		return status
+	}
+	total := known * float64(reachable) / float64(reachable-s.unstarted)
+	status.InitialSync.Done = float64(s.done) / total
+	if adsPerSecond > 0 {
+		status.InitialSync.SecondsLeft = (total - float64(s.done)) / adsPerSecond
+	}
+	return status
+}
+
+// adRate is an exponentially weighted average of the advertisements finished per second.
+type adRate struct {
+	last         time.Time
+	ads, seconds float64
+}
+
+// update adds the advertisements finished since the last call, and returns the rate. Rates below one advertisement in
+// 100 seconds are reported as 0.
+func (r *adRate) update(finished uint64, now time.Time) float64 {
+	if !r.last.IsZero() {
+		elapsed := now.Sub(r.last).Seconds()
+		decay := math.Exp(-elapsed / rateWindow.Seconds())
+		r.ads = r.ads*decay + float64(finished)
+		r.seconds = r.seconds*decay + elapsed
+	}
+	r.last = now
+	if r.seconds == 0 || r.ads/r.seconds < 0.01 {
+		return 0
+	}
+	return r.ads / r.seconds
+}
+
+// Checks returns the follower's health checks.
+func (f *Follower) Checks() []health.Check {
+	check := func(code health.Code, problem func(admin.Followed) string) health.Check {
+		return health.Check{Code: code, Look: func(time.Time) string {
+			var details []string
+			for _, s := range f.Status() {
+				if detail := problem(s); detail != "" {
+					details = append(details, s.URL+": "+detail)
+				}
+			}
+			return strings.Join(details, "; ")
+		}}
+	}
+	return []health.Check{
+		check(health.FollowFailing, func(s admin.Followed) string { return s.Error }),
+		check(health.FollowBehind, behind),
+	}
+}
+
+// behind returns the detail of health.FollowBehind, or "" if the condition does not hold.
+func behind(s admin.Followed) string {
+	switch {
+	case s.Unreachable > 0 && s.CaughtUp+s.Behind == 0:
+		return "no publisher is reachable; for example " + s.UnreachableError
+	case s.LagSeconds < maxLag.Seconds():
+		return ""
+	case s.InitialSync != nil:
+		return fmt.Sprintf("the initial sync is %d %% done, with %s behind", int(100*s.InitialSync.Done), text.Count(s.Behind, "publisher"))
+	}
+	return fmt.Sprintf("%s behind, by up to %s", text.Count(s.Behind, "publisher"), text.Seconds(s.LagSeconds))
+}
+
+type followMetrics struct {
+	publishers *prometheus.GaugeVec   `metric:"signpost_follow_publishers" labels:"index state" help:"Publishers of a followed index, by state: caught_up, behind, unreachable, or excluded by the policy."`
+	lag        *prometheus.GaugeVec   `metric:"signpost_follow_lag_seconds" labels:"index" help:"Longest time for which a reachable publisher of a followed index has been behind."`
+	pending    *prometheus.GaugeVec   `metric:"signpost_follow_pending_ads" labels:"index" help:"Known advertisements that remain to be applied for the publishers that are behind a followed index."`
+	rate       *prometheus.GaugeVec   `metric:"signpost_follow_ads_per_second" labels:"index" help:"Advertisements applied per second to catch up with a followed index, averaged over a minute."`
+	done       *prometheus.GaugeVec   `metric:"signpost_follow_initial_sync_ratio" labels:"index" help:"Estimated fraction of the initial sync that is done; 1 once it has finished."`
+	left       *prometheus.GaugeVec   `metric:"signpost_follow_initial_sync_left_seconds" labels:"index" help:"Estimated time until the initial sync finishes; 0 if it has finished or there is no estimate."`
+	requests   *prometheus.CounterVec `metric:"signpost_follow_requests_total" labels:"index result" help:"Requests to a followed index, by result: ok or failed."`
+}
+
+func (m *followMetrics) show(s admin.Followed) {
+	m.publishers.WithLabelValues(s.URL, "caught_up").Set(float64(s.CaughtUp))
+	m.publishers.WithLabelValues(s.URL, "behind").Set(float64(s.Behind))
+	m.publishers.WithLabelValues(s.URL, "unreachable").Set(float64(s.Unreachable))
+	m.publishers.WithLabelValues(s.URL, "excluded").Set(float64(s.Excluded))
+	m.lag.WithLabelValues(s.URL).Set(s.LagSeconds)
+	m.pending.WithLabelValues(s.URL).Set(float64(s.PendingAds))
+	m.rate.WithLabelValues(s.URL).Set(s.AdsPerSecond)
+	var initial admin.InitialSync
+	if s.InitialSync != nil {
+		initial = *s.InitialSync
+	} else if s.CaughtUp > 0 {
+		initial.Done = 1
+	}
+	m.done.WithLabelValues(s.URL).Set(initial.Done)
+	m.left.WithLabelValues(s.URL).Set(initial.SecondsLeft)
+}

@@ -1,0 +1,297 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// surveyEvery is the interval between two passes over all publishers. If a pass is slow, the interval grows to
+	// surveyRest times its duration.
+	surveyEvery = time.Second
+	surveyRest  = 10
+
+	// maxChecks limits the concurrent checks. Doubtful publishers and the backlog of the first list may each use only a
+	// part, so that there is always room for new content.
+	maxChecks         = 512
+	maxBacklogChecks  = 448
+	maxDoubtfulChecks = 64
+	// maxServerChecks limits the concurrent checks at one server.
+	maxServerChecks = 16
+	// maxQueued and maxServerQueued limit the checks that one survey schedules, in total and for one server.
+	maxQueued       = 4096
+	maxServerQueued = 256
+
+	// A failed check is retried with a backoff between these limits, or as soon as the publisher's hint changes.
+	checkRetryMin = 5 * time.Second
+	checkRetryMax = time.Hour
+	// announceAgain is the time after which an announce is repeated if the site has not acted on it.
+	announceAgain = 2 * time.Minute
+
+	maxErrorLength = 300
+)
+
+// tracker compares the hints of one index with the site's progress, and runs the checks that are needed. Only the
+// goroutine that calls run uses its fields, except for status.
+type tracker struct {
+	site    Site
+	head    HeadFunc
+	log     *slog.Logger
+	metrics *followMetrics
+	status  atomic.Pointer[admin.Followed] // never nil
+
+	entries map[peer.ID]*entry
+	index   admin.Followed // the fields of the status that describe the index itself
+	rate    adRate
+
+	queue    []*entry // checks that are due, the most urgent first
+	results  chan *check
+	wg       sync.WaitGroup
+	running  int
+	doubtful int            // running checks of doubtful publishers
+	servers  map[string]int // running checks by server
+}
+
+func newTracker(url string, cfg Config, m *followMetrics) *tracker {
+	t := &tracker{
+		site: cfg.Site, head: cfg.Head, log: cfg.Logger.With("followed", url), metrics: m,
+		entries: make(map[peer.ID]*entry),
+		index:   admin.Followed{URL: url},
+		results: make(chan *check, maxChecks),
+		servers: make(map[string]int),
+	}
+	t.status.Store(new(t.index))
+	return t
+}
+
+func (t *tracker) run(ctx context.Context, updates <-chan update) {
+	defer t.wg.Wait()
+	timer := time.NewTimer(surveyEvery)
+	defer timer.Stop()
+	var rested time.Time // no survey starts before this time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case u := <-updates:
+			t.apply(u, time.Now())
+			timer.Reset(time.Until(rested))
+		case c := <-t.results:
+			t.finish(c, time.Now())
+		case <-timer.C:
+			start := time.Now()
+			t.survey(start)
+			rested = start.Add(min(surveyRest*time.Since(start), surveyRest*surveyEvery))
+			timer.Reset(max(surveyEvery, time.Until(rested)))
+		}
+		t.dispatch(ctx)
+	}
+}
+
+// apply records the result of a request to the index.
+func (t *tracker) apply(u update, now time.Time) {
+	if u.err != nil {
+		t.metrics.requests.WithLabelValues(t.index.URL, "failed").Inc()
+		t.setError(u.err.Error())
+		return
+	}
+	t.metrics.requests.WithLabelValues(t.index.URL, "ok").Inc()
+	t.index.Live = u.live
+	t.index.LastRead = now.UTC()
+	if u.complete {
+		t.index.Invalid = u.invalid
+	}
+	if len(u.hints) == 0 && (u.complete || t.index.Error == noPublishers) {
+		t.setError(noPublishers)
+		return
+	}
+	t.setError("")
+	first := len(t.entries) == 0
+	for id, h := range u.hints {
+		e := t.entries[id]
+		if e == nil {
+			if len(t.entries) >= 2*maxProviders {
+				continue // only an endless series of incomplete lists gets here
+			}
+			e = &entry{publisher: id, initial: first}
+			t.entries[id] = e
+		}
+		if e.hint == nil || e.unlisted || e.hint.digest != h.digest {
+			e.unlisted = false
+			e.setHint(h, now)
+		}
+	}
+	if !u.complete {
+		return
+	}
+	for id, e := range t.entries {
+		if u.hints[id] == nil && !e.unlisted {
+			e.unlisted = true
+			e.setHint(e.hint, now)
+		}
+	}
+}
+
+const noPublishers = "the index lists no publishers"
+
+// setError records why the index cannot be followed, or that it can if problem is empty. It logs changes of that state.
+func (t *tracker) setError(problem string) {
+	problem = api.PlainText(problem, maxErrorLength)
+	switch {
+	case problem != "" && t.index.Error == "":
+		t.log.Warn("the followed index cannot be used; indexed content is kept", "err", problem)
+	case problem == "" && t.index.Error != "":
+		t.log.Info("the followed index can be used again")
+	}
+	t.index.Error = problem
+}
+
+// survey compares all publishers with the site's progress, schedules the checks that are due, and updates the status.
+func (t *tracker) survey(now time.Time) {
+	t.queue = nil
+	if !t.site.Active() {
+		return
+	}
+	progressOf := t.site.Progress()
+	sum := summary{Followed: t.index}
+	var due []*entry
+	for id, e := range t.entries {
+		allowed := slices.ContainsFunc(e.hint.providers, func(p listedProvider) bool { return t.site.Allows(id, p.id) })
+		var p Progress
+		if allowed && !e.caughtUp {
+			p = progressOf(id)
+			sum.finished += e.observe(p, now)
+		}
+		switch {
+		case e.unlisted && (!allowed || e.checked || !e.mark.Defined()):
+			delete(t.entries, id)
+			continue
+		case !allowed:
+			sum.Excluded++
+			e.since = now
+			continue
+		case !e.unlisted:
+			sum.add(e, p, now)
+		}
+		if e.needsCheck(p, now) {
+			due = append(due, e)
+		}
+	}
+	t.schedule(due)
+	t.publish(sum.status(t.rate.update(sum.finished, now)))
+}
+
+// schedule fills the queue. Among equally urgent publishers, those with the most recent advertisements come first.
+func (t *tracker) schedule(due []*entry) {
+	slices.SortFunc(due, func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.failures, b.failures), b.hint.updated.Compare(a.hint.updated))
+	})
+	queued := make(map[string]int)
+	for _, e := range due {
+		if len(t.queue) == maxQueued {
+			return
+		}
+		if server := e.server(); queued[server] < maxServerQueued {
+			queued[server]++
+			t.queue = append(t.queue, e)
+		}
+	}
+}
+
+// dispatch starts the queued checks that the limits allow.
+func (t *tracker) dispatch(ctx context.Context) {
+	t.queue = slices.DeleteFunc(t.queue, func(e *entry) bool {
+		switch {
+		case t.running >= maxChecks:
+			return false
+		case t.running >= maxBacklogChecks && (e.initial || e.doubtful()):
+			return false
+		case t.doubtful >= maxDoubtfulChecks && e.doubtful():
+			return false
+		case t.servers[e.server()] >= maxServerChecks:
+			return false
+		}
+		t.start(ctx, e)
+		return true
+	})
+}
+
+func (t *tracker) start(ctx context.Context, e *entry) {
+	c := &check{publisher: e.publisher, hint: e.hint, siteAddr: e.addr, server: e.server(), doubtful: e.doubtful()}
+	c.timeout = firstCheckTimeout
+	if e.failures > 0 {
+		c.timeout = retryCheckTimeout
+	}
+	e.checking = true
+	t.running++
+	t.servers[c.server]++
+	if c.doubtful {
+		t.doubtful++
+	}
+	t.wg.Go(func() {
+		c.run(ctx, t.head, t.site)
+		t.results <- c // has room for all running checks
+	})
+}
+
+// finish records the result of a check.
+func (t *tracker) finish(c *check, now time.Time) {
+	t.running--
+	t.servers[c.server]--
+	if t.servers[c.server] == 0 {
+		delete(t.servers, c.server)
+	}
+	if c.doubtful {
+		t.doubtful--
+	}
+	e := t.entries[c.publisher]
+	if e == nil {
+		return
+	}
+	e.checking = false
+	delay := announceAgain
+	if c.err != nil {
+		e.failures++
+		e.err = api.PlainText(text.Cause(c.err.Error()), maxErrorLength)
+		delay = wait.Backoff(e.failures, checkRetryMin, checkRetryMax)
+		t.log.Debug("listed publisher is unreachable", "publisher", c.publisher, "in", delay, "err", c.err)
+	} else {
+		e.failures = 0
+		e.err = ""
+	}
+	if c.hint != e.hint {
+		return // the head may have been fetched before the change that the new hint reports
+	}
+	if c.refused != nil {
+		e.retryAt = now.Add(wait.Backoff(1, checkRetryMin, checkRetryMax))
+		t.log.Debug("announce of a listed publisher was not accepted", "publisher", c.publisher, "err", c.refused)
+		return
+	}
+	e.checked = true
+	e.announced = c.head
+	e.retryAt = now.Add(delay)
+}
+
+// publish makes a status visible to other goroutines.
+func (t *tracker) publish(s admin.Followed) {
+	before := t.status.Swap(&s)
+	t.metrics.show(s)
+	switch {
+	case before.InitialSync == nil && s.InitialSync != nil:
+		t.log.Info("initial sync started", "publishers", s.Behind)
+	case before.InitialSync != nil && s.InitialSync == nil:
+		t.log.Info("initial sync finished", "publishers", s.CaughtUp, "unreachable", s.Unreachable)
+	}
+}
