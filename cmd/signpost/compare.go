@@ -39,12 +39,14 @@ func compareCommand() *cli.Command {
 		Usage:     "show where two or more indexes answer differently",
 		ArgsUsage: "URL URL...",
 		Description: "For operators who move to another index, or doubt a copy. Example:\n" +
+			"  signpost compare http://OLD:3000 http://NEW:3000\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000 --publisher 12D3KooW... --addr https://pub.example.com\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000 --manifest cids.txt\n\n" +
 			"Each URL is a frontend or indexer, of Signpost or storetheindex. The command looks up the same\n" +
 			"multihashes in all of them: those in a manifest with one CID per line (- for stdin), or a sample\n" +
-			"of a publisher's newest advertisements. It compares the providers, context IDs, metadata,\n" +
-			"addresses and number of results, and reports the differences for each provider.\n\n" +
+			"of the newest advertisements of --publisher. By default, it samples up to 20 random publishers\n" +
+			"of the first index. It compares the providers, context IDs, metadata, addresses and number of\n" +
+			"results, and reports the differences for each provider.\n\n" +
 			"Exit code: 0 if all results are equal, 1 if they differ, 2 for wrong usage, 3 if the comparison\n" +
 			"is inconclusive because an index did not answer or no index found any of the multihashes.",
 		Flags: []cli.Flag{
@@ -52,7 +54,8 @@ func compareCommand() *cli.Command {
 			stringFlag(flagPublisher, "", "`PEERID` of the publisher whose newest advertisements give the sample"),
 			settings.ListFlag(flagAddr, "with --publisher: `ADDR` (multiaddr or URL) of its chain; repeatable"),
 			&cli.IntFlag{Name: flagSample, Value: defaultPublisherSample, EnvVars: settings.Env(flagSample),
-				DefaultText: "the whole manifest, or 1000 with --publisher", Usage: "maximum `NUMBER` of multihashes to look up"},
+				DefaultText: "the whole manifest, or else 1000", Usage: "maximum `NUMBER` of multihashes to look up"},
+			boolFlag(flagAllowPrivate, "also sample publishers that the first index lists at private and loopback addresses"),
 			wideFlag(),
 		},
 		Action: runCompare,
@@ -75,7 +78,7 @@ func runCompare(c *cli.Context) error {
 		}
 		indexes = append(indexes, client)
 	}
-	keys, err := sample(c)
+	keys, err := sample(c, indexes)
 	if err != nil {
 		return err
 	}
@@ -98,7 +101,7 @@ func runCompare(c *cli.Context) error {
 }
 
 // sample returns the distinct multihashes to look up.
-func sample(c *cli.Context) ([]multihash.Multihash, error) {
+func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, error) {
 	var keys []multihash.Multihash
 	var err error
 	switch file, publisher := c.String(flagManifest), c.String(flagPublisher); {
@@ -108,8 +111,10 @@ func sample(c *cli.Context) ([]multihash.Multihash, error) {
 		keys, err = samplePublisher(c)
 	case file != "":
 		keys, err = sampleFile(c, file)
+	case len(indexes) == 0:
+		return nil, misused("give the URLs of two or more indexes")
 	default:
-		return nil, misused("what to ask for? Give --%s FILE, or --%s PEERID with --%s ADDR", flagManifest, flagPublisher, flagAddr)
+		keys, err = sampleIndex(c, indexes[0])
 	}
 	if err != nil {
 		return nil, err
@@ -183,17 +188,25 @@ func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 	if err != nil {
 		return nil, cli.Exit(err, exitUnknown)
 	}
-	var keys []multihash.Multihash
-	most := c.Int(flagSample)
-	for at, n := head.Head, 0; at.Defined() && n < sampledAds && len(keys) < most; n++ {
-		ad, chunk, err := firstChunk(c.Context, pub, at)
+	keys, err := sampleChain(c.Context, pub, head.Head, c.Int(flagSample))
+	if err != nil {
+		return nil, cli.Exit(err, exitUnknown)
+	}
+	return keys, nil
+}
+
+// sampleChain returns up to limit multihashes from an advertisement and its predecessors. After an error, it also
+// returns those that it has collected.
+func sampleChain(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid, limit int) (keys []multihash.Multihash, err error) {
+	for n := 0; at.Defined() && n < sampledAds && len(keys) < limit; n++ {
+		ad, chunk, err := firstChunk(ctx, pub, at)
 		if err != nil {
-			return nil, cli.Exit(err, exitUnknown)
+			return keys, err
 		}
-		keys = append(keys, thin(chunk, max(most/10, 1))...)
+		keys = append(keys, thin(chunk, max(limit/10, 1))...)
 		at = ad.PreviousID
 	}
-	return keys[:min(len(keys), most)], nil
+	return keys[:min(len(keys), limit)], nil
 }
 
 // firstChunk fetches an advertisement and the multihashes of its first entry chunk. It returns no multihashes if the

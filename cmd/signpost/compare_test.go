@@ -118,8 +118,8 @@ func TestCompareNamesWhatAnIndexLacks(t *testing.T) {
 		})
 	}
 	var out, errs bytes.Buffer
-	if code := run([]string{"signpost", "compare", full, full}, &out, &errs); code != 2 || !strings.Contains(errs.String(), "--manifest") {
-		t.Errorf("without a sample: %d %s", code, errs.String())
+	if code := run([]string{"signpost", "compare", full, full}, &out, &errs); code != 3 || !strings.Contains(errs.String(), "--manifest") {
+		t.Errorf("without publishers to sample: got exit code %d and %s, want 3 and a remedy", code, errs.String())
 	}
 	defer func(was *os.File) { os.Stdin = was }(os.Stdin)
 	if os.Stdin, err = os.Open(manifest); err != nil {
