@@ -30,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/follow"
 	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -82,6 +83,13 @@ type Config struct {
 	ReadToken func(file string) (string, error)
 	// Announces configures how announces are stored and forwarded.
 	Announces AnnounceConfig
+	// Follow lists the base URLs of other indexes. The pool syncs their publishers whenever their provider lists show a
+	// new head. The assigner then fetches signed heads from publishers itself.
+	Follow []string
+	// FollowInterval is the time between two reads of a followed index's provider list. Zero means one minute.
+	FollowInterval time.Duration
+	// AllowPrivate allows the publishers of followed indexes to have private and loopback addresses.
+	AllowPrivate bool
 	// Logger may be nil.
 	Logger *slog.Logger
 	// Registerer is where the metrics are registered. It may be nil.
@@ -103,6 +111,9 @@ func (c Config) Validate() error {
 	}
 	if err := c.Announces.validate(c.Gossip != nil); err != nil {
 		return err
+	}
+	if err := follow.Validate(c.Follow, c.FollowInterval); err != nil {
+		return fmt.Errorf("assigner: follow: %w", err)
 	}
 	if c.Operating.PoolFile != "" && len(c.Members) == 0 {
 		return nil
@@ -130,6 +141,8 @@ type Assigner struct {
 	charts          *charts.Day
 	frontends       frontends.Reports
 	peers           peers
+	follower        *follow.Follower
+	closeFollower   func() // closes the connections to publishers; nil if no index is followed
 }
 
 // links holds the assigner's network and disk dependencies. Tests replace them.
@@ -212,16 +225,23 @@ func open(cfg Config, l links) (*Assigner, error) {
 	if err := a.openAnnounces(); err != nil {
 		return a, err
 	}
+	if err := a.openFollower(); err != nil {
+		a.announces.Close()
+		return nil, err
+	}
 	replicas := pages.NewReplicaWatch(a.operators)
 	checks := slices.Concat(a.announces.Checks(), a.operators.Checks(), a.peerChecks())
 	checks = append(checks, health.Check{Code: health.UnderReplicated, Look: replicas.Detail})
+	if len(cfg.Follow) > 0 {
+		checks = append(checks, a.follower.Checks()...)
+	}
 	a.board = health.New(health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
 	})
 	a.pages = pages.New(pages.Config{
 		ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
-		Replicas: replicas, Announces: a.announces, Assigners: a.assigners,
+		Replicas: replicas, Announces: a.announces, Assigners: a.assigners, Following: a.follower.Status,
 	})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a.pages)
@@ -312,6 +332,7 @@ func (a *Assigner) Run(ctx context.Context) error {
 	start("serve", func(ctx context.Context) error {
 		return api.ServeDraining(ctx, a.cfg.Draining, a.cfg.Listener, a.handler(), a.cfg.Logger)
 	})
+	start("follow", a.follower.Run)
 	start("health", a.board.Run)
 	start("heartbeats", a.runHeartbeats)
 	a.operate(start)
@@ -329,6 +350,9 @@ func (a *Assigner) Close() {
 	}
 	if a.announces != nil { // nil if Open failed
 		a.announces.Close()
+	}
+	if a.closeFollower != nil {
+		a.closeFollower()
 	}
 	if a.http != nil {
 		a.http.CloseIdleConnections()

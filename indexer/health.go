@@ -35,6 +35,9 @@ func (ix *Indexer) newBoard() *health.Board {
 		{Code: health.PublishersUnreachable, Look: ix.book.unreachable},
 		{Code: health.PublisherUnfetched, Look: ix.unfetched},
 	}
+	if len(ix.cfg.Follow) > 0 {
+		checks = append(checks, ix.follower.Checks()...)
+	}
 	if ix.mirror != nil || ix.mirrorFrom != nil {
 		grown := &health.Growth{Within: lately, Counters: ix.ingester.MirrorFailures()}
 		checks = append(checks, health.Check{Code: health.MirrorFailing, Look: grown.Said("advertisements or blocks: %.0f")})

@@ -54,7 +54,9 @@ import (
 	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/copies"
+	"github.com/signpost-index/signpost/internal/follow"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/metering"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -83,6 +85,11 @@ type Config struct {
 	// AnyPublisher sets Publish in the policy, so that any signer may publish ads for any provider, apart from the
 	// policy's exceptions.
 	AnyPublisher bool
+	// Follow lists the base URLs of other indexes. The indexer syncs their publishers whenever their provider lists show
+	// a new head. It cannot be combined with AssignedOnly; in a pool, the assigner follows.
+	Follow []string
+	// FollowInterval is the time between two reads of a followed index's provider list. Zero means one minute.
+	FollowInterval time.Duration
 	// Polling configures the polling and removal of publishers that have stopped announcing.
 	Polling PollConfig
 	// PublisherRate limits the download rate from each publisher, in bytes per second. Zero means no limit.
@@ -154,6 +161,11 @@ func (c Config) Validate() error {
 		return errors.New("indexer: no key")
 	case c.Mirror != nil && c.MirrorTo == "" && c.MirrorFrom == "":
 		return errors.New("indexer: there is no mirror to serve")
+	case c.AssignedOnly && len(c.Follow) > 0:
+		return errors.New("indexer: a member of a pool cannot follow an index; its assigner can")
+	}
+	if err := follow.Validate(c.Follow, c.FollowInterval); err != nil {
+		return fmt.Errorf("indexer: follow: %w", err)
 	}
 	return nil
 }
@@ -170,6 +182,7 @@ type Indexer struct {
 	ingester  *ingest.Ingester
 	client    *ipnisync.Client
 	gossip    *gossip.Node
+	follower  *follow.Follower
 	registry  *prometheus.Registry
 	disk      *diskWatch
 	clients   *api.Limit // rate limiter for lookup clients
@@ -192,6 +205,7 @@ type Indexer struct {
 	seenProviders *lru.Cache[peer.ID, *seenProvider]
 	extendedPeers memo.Last[struct{}, extendedPeers]
 	jobs          *storeJobs
+	meter         *meter
 	checkpoints   *checkpoints
 	book          *publisherBook
 	restored      *restored
@@ -268,6 +282,7 @@ func (ix *Indexer) open() error {
 	ix.store = st
 	ix.records = bulk.NewLookups(st).(bulk.Lookups[store.Value])
 	ix.jobs = newStoreJobs(st, ix.log)
+	ix.meter = &meter{jobs: ix.jobs}
 	ix.checkpoints = openCheckpoints(ix)
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.close)
 	if err := ix.loadPolicy(); err != nil {
@@ -314,6 +329,9 @@ func (ix *Indexer) open() error {
 	}
 	ix.restored = openRestored(ix)
 	ix.copier = newCopier(ix)
+	if ix.follower, err = ix.newFollower(); err != nil {
+		return err
+	}
 	ix.board = ix.newBoard()
 	ix.log.Info("opened", "data", ix.cfg.DataDir, "frozen", st.Frozen(), "publishers", len(st.Publishers()), "elapsed", time.Since(start))
 	return nil
@@ -344,19 +362,21 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		g.Go(func() error { return api.ServeDraining(ctx, ix.cfg.Draining, ix.cfg.Find, ix.findHandler(ctx), ix.log) })
 	}
 	serve(ix.cfg.Ingest, ix.ingestHandler())
-	status, metering := ix.syncStatus(), &meter{jobs: ix.jobs}
-	serve(ix.cfg.Admin, api.Below("/sync/", status, api.Below(meteringPath, metering, admin.NewHandler(ix.Admin(), admin.HandlerConfig{
+	status := ix.syncStatus()
+	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload, Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(),
 		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))
-	serve(ix.cfg.Relay, api.Below(relay.Path+meteringPath, metering, relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
+	relayMetering := http.StripPrefix(relay.Path, ix.meter.handler(http.NotFoundHandler()))
+	serve(ix.cfg.Relay, api.Below(relay.Path+metering.Path, relayMetering, relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
 	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })
 	g.Go(func() error { return ix.copier.run(ctx) })
+	g.Go(func() error { return ix.follower.Run(ctx) })
 	g.Go(func() error { return ix.disk.run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.inventory.run(ctx) })
@@ -395,6 +415,8 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 		Logger: ix.log, Registerer: ix.registry, Version: ix.cfg.Version, Health: ix.ready,
 	})
 	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
+	h = follow.NewFeed(ix.cfg.Denylist.Finder(ix.Finder(), false).Providers).Handler(h)
+	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.serveMember), ix.meter.handler(h))
 	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
 	if ix.cfg.AssignedOnly {
 		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token

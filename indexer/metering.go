@@ -1,68 +1,69 @@
 package indexer
 
 import (
-	"cmp"
+	"context"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/metering"
 )
 
-const (
-	// meteringPath is the same as in storetheindex. Like the provider list, it requires no token, because proxies
-	// forward it to public statistics sites.
-	meteringPath = "/metering/providers"
-	// meteringRest is how long the counts are cached, as a multiple of the time needed to compute them. Counting thus
-	// uses at most 5 % of one CPU regardless of the index size, and nothing while there are no requests.
-	meteringRest = 20
-)
+// meteringRest is how long the counts are cached, as a multiple of the time needed to compute them. Counting thus uses at
+// most 5 % of one CPU regardless of the index size, and nothing while there are no requests.
+const meteringRest = 20
 
-// metering is the response, in storetheindex's format. Deleted is always zero, because a removal takes effect for all
-// multihashes of a context at once.
-type metering struct {
-	MeasuredAt time.Time
-	Totals     struct{ Active, Deleted, Invalid meteredTotal }
-	Providers  []meteredProvider
-}
-
-type meteredTotal struct{ Entries, KeyBytes, ValueBytes, Slots uint64 }
-
-type meteredProvider struct {
-	ProviderID                          string
-	Multihashes, Slots, DeletedContexts uint64
-}
-
-// meter counts the multihashes of each provider on demand.
+// meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
+// public statistics sites read them.
 type meter struct {
 	jobs *storeJobs
-	last atomic.Pointer[metering] // nil before the first count
+	last atomic.Pointer[metering.Member] // nil before the first count
 
 	counting sync.Mutex // held while counting; concurrent requests get the previous counts
 	fresh    time.Time  // when the cached counts expire
 }
 
-func (m *meter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Access-Control-Allow-Origin", "*")
-	if !api.Method(w, r, http.MethodGet) {
-		return
-	}
+// current returns the counts, or nil while another request makes the first count.
+func (m *meter) current() (*metering.Member, error) {
 	if m.counting.TryLock() {
 		defer m.counting.Unlock()
 		if err := m.count(); err != nil {
-			api.Error(w, http.StatusInternalServerError, err.Error())
-			return
+			return nil, err
 		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	}
-	if last := m.last.Load(); last != nil {
-		api.JSON(w, http.StatusOK, last)
+	return m.last.Load(), nil
+}
+
+// handler serves the counts in storetheindex's format, and passes other requests to next.
+func (m *meter) handler(next http.Handler) http.Handler {
+	return metering.Handler(func(context.Context, http.Header) (*metering.Report, error) {
+		counts, err := m.current()
+		if counts == nil {
+			return nil, err
+		}
+		return &counts.Report, nil
+	}, next)
+}
+
+// serveMember serves the counts to frontends.
+func (m *meter) serveMember(w http.ResponseWriter, r *http.Request) {
+	if !api.Method(w, r, http.MethodGet) {
 		return
 	}
-	w.WriteHeader(http.StatusNoContent)
+	switch counts, err := m.current(); {
+	case err != nil:
+		api.Error(w, http.StatusServiceUnavailable, err.Error())
+	case counts == nil:
+		w.WriteHeader(http.StatusNoContent)
+	default:
+		api.JSON(w, http.StatusOK, counts)
+	}
 }
 
 // count recomputes the counts if they have expired. The caller holds m.counting.
@@ -79,15 +80,31 @@ func (m *meter) count() error {
 	if err != nil {
 		return err
 	}
-	now := &metering{MeasuredAt: start.UTC().Truncate(time.Second)}
-	now.Totals.Active = meteredTotal{Entries: multihashes, ValueBytes: uint64(stats.PostingsBytes), Slots: stats.Postings}
+	now := &metering.Member{Chains: make(map[string]metering.Chain, len(counts))}
+	now.MeasuredAt = start.UTC().Truncate(time.Second)
+	now.Totals.Active = metering.Total{Entries: multihashes, ValueBytes: uint64(stats.PostingsBytes), Slots: stats.Postings}
 	for id, n := range counts {
-		now.Providers = append(now.Providers, meteredProvider{ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots})
+		now.Providers = append(now.Providers, metering.Provider{ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots})
+		if now.Chains[id.String()], err = m.chainOf(id); err != nil {
+			return err
+		}
 	}
-	slices.SortFunc(now.Providers, func(a, b meteredProvider) int {
-		return cmp.Or(cmp.Compare(b.Multihashes, a.Multihashes), cmp.Compare(a.ProviderID, b.ProviderID))
-	})
+	now.SortProviders()
 	m.last.Store(now)
 	m.fresh = time.Now().Add(meteringRest * time.Since(start))
 	return nil
+}
+
+// chainOf returns the part of a provider's chain that the indexer stores. Without a role, that is the whole chain.
+func (m *meter) chainOf(provider peer.ID) (metering.Chain, error) {
+	_, publisher, _, err := m.jobs.store.ProviderEntry(provider)
+	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}
+	if err != nil || publisher == "" {
+		return chain, err
+	}
+	role, ok, err := m.jobs.store.RoleState(publisher)
+	if ok {
+		chain.Ranges = rangesOf(role.Ranges)
+	}
+	return chain, err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/metering"
 )
 
 // TestAnybodyCanReadTheCounts of each provider's multihashes at the admin port, and the status of syncs:
@@ -15,17 +16,17 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(c *Config) { c.Access = admin.Access{Token: "a token of enough characters"} })
 	var longest time.Duration // of the requests
-	counts := func() (m metering) {
+	counts := func() (m metering.Report) {
 		t.Helper()
 		defer func(start time.Time) { longest = max(longest, time.Since(start)) }(time.Now())
-		status, header, body := n.call(http.MethodGet, n.admin+meteringPath, "")
+		status, header, body := n.call(http.MethodGet, n.admin+metering.Path, "")
 		if err := json.Unmarshal([]byte(body), &m); err != nil || status != http.StatusOK || header.Get("Access-Control-Allow-Origin") != "*" || m.MeasuredAt.IsZero() {
 			t.Fatalf("%d %v %s: %v", status, header, body, err)
 		}
 		return m
 	}
 	// Counts stay for meteringRest times as long as it took to make them, which is long on a busy machine.
-	await := func(what string, so func(metering) bool) {
+	await := func(what string, so func(metering.Report) bool) {
 		t.Helper()
 		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {
 			if within := testWait + meteringRest*longest; time.Since(start) > within {
@@ -45,7 +46,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	await("the counts are new", func(now metering) bool { return now.Providers != nil })
+	await("the counts are new", func(now metering.Report) bool { return now.Providers != nil })
 	m := counts()
 	var slots uint64
 	for _, p := range m.Providers {
@@ -57,10 +58,10 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 	if _, err := n.ix.store.RemoveProvider(info.ID); err != nil {
 		t.Fatal(err)
 	}
-	await("the removed provider is gone", func(now metering) bool { return len(now.Providers) < len(m.Providers) })
+	await("the removed provider is gone", func(now metering.Report) bool { return len(now.Providers) < len(m.Providers) })
 
 	for url, want := range map[string]int{
-		meteringPath: http.StatusOK, "/sync/status": http.StatusOK, "/sync/status/" + info.ID.String(): http.StatusOK, "/sync/status/ad/" + vectorHead: http.StatusOK, "/status": http.StatusUnauthorized,
+		metering.Path: http.StatusOK, "/sync/status": http.StatusOK, "/sync/status/" + info.ID.String(): http.StatusOK, "/sync/status/ad/" + vectorHead: http.StatusOK, "/status": http.StatusUnauthorized,
 	} {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {
 			if status, _, _ := n.call(method, n.admin+url, ""); status != want {
@@ -68,7 +69,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 			}
 		}
 	}
-	if status, _, _ := n.call(http.MethodPost, n.admin+meteringPath, ""); status != http.StatusMethodNotAllowed {
+	if status, _, _ := n.call(http.MethodPost, n.admin+metering.Path, ""); status != http.StatusMethodNotAllowed {
 		t.Errorf("POST: %d", status)
 	}
 }

@@ -19,6 +19,7 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.PoolMapVersion = n.ix.copier.members.Load().version
 	s.Replicas = n.ix.reliableReplicas()
 	s.Copies = n.ix.copier.progress()
+	s.Following = n.ix.follower.Status()
 	publishers := st.Publishers()
 	s.Publishers = len(publishers)
 	for _, id := range publishers {

@@ -110,6 +110,8 @@ type NodeStatus struct {
 	ReindexPassedOver int     `json:",omitzero"`
 	// Copies lists the running transfers to and from other indexers.
 	Copies []Copy `json:",omitempty"`
+	// Following describes the indexes that the indexer follows.
+	Following []Followed `json:",omitempty"`
 	// Conditions are the conditions of GET /signpost/v1/health, the most severe first.
 	Conditions []health.Condition `json:",omitempty"`
 }

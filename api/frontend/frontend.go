@@ -46,7 +46,9 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/follow"
 	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/metering"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/reach"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -302,6 +304,8 @@ func (f *Frontend) handler() http.Handler {
 	h := find.NewHandler(answers, find.Config{
 		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,
 	})
+	h = follow.NewFeed(answers.Providers).Handler(h)
+	h = metering.Handler(metering.NewPool(f.indexerURLs, f.http).Report, h)
 	h = api.Below("/routing/", routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
 	h = api.Below(reach.Path, f.visitors.Handler(reach.NewHandler(answers, f.cfg.AllowPrivate)), h)
 	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)
@@ -313,6 +317,14 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
 	return forPages(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+}
+
+// indexerURLs returns the base URLs of the indexers' find APIs.
+func (f *Frontend) indexerURLs() (urls []string) {
+	for _, ix := range *f.asked.Load() {
+		urls = append(urls, ix.Find)
+	}
+	return urls
 }
 
 // exposed lists the response headers that cross-origin pages may read. All responses share the slice.

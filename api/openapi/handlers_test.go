@@ -28,6 +28,8 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/follow"
+	"github.com/signpost-index/signpost/internal/metering"
 )
 
 const (
@@ -128,7 +130,9 @@ func frontend(t *testing.T, base string) string {
 		t.Fatal(err)
 	}
 	f := fanout.New(fanout.Config{Backends: []fanout.Backend{{Name: base, Finder: client}}})
-	srv := httptest.NewServer(api.Below("/routing/", routing.NewHandler(f, routing.Config{}), find.NewHandler(f, find.Config{Frontend: true, Health: f.Ready})))
+	h := follow.NewFeed(f.Providers).Handler(find.NewHandler(f, find.Config{Frontend: true, Health: f.Ready}))
+	h = metering.Handler(metering.NewPool(func() []string { return []string{base} }, hc).Report, h)
+	srv := httptest.NewServer(api.Below("/routing/", routing.NewHandler(f, routing.Config{}), h))
 	t.Cleanup(hc.CloseIdleConnections)
 	t.Cleanup(srv.Close)
 	return srv.URL

@@ -6,6 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -25,6 +26,7 @@ type Pool struct {
 	Nodes     []Node    // the page shows those that need attention first
 	Assigners []Daemon  // this assigner first
 	Frontends []Daemon
+	Following []admin.Followed
 	Tasks     []Task
 	Leaving   []Leaving
 	Steps     []Steps

@@ -17,6 +17,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
 )
 
 func newID(t testing.TB) peer.ID {
@@ -83,6 +85,9 @@ func hostilePool(t testing.TB) (*Pool, *Detail) {
 // TestNothingThatOthersWroteIsMoreThanText, in the page and in its part.
 func TestNothingThatOthersWroteIsMoreThanText(t *testing.T) {
 	p, d := hostilePool(t)
+	p.Following = []admin.Followed{
+		{URL: hostile, Error: hostile, UnreachableError: hostile, Behind: 1, InitialSync: &admin.InitialSync{Done: 0.5, SecondsLeft: 60}},
+	}
 	for _, query := range []string{"", "part=live", "publisher=" + d.ID.String(), "history=" + d.ID.String(), "publisher=%22%3E%3Cscript%3Ealert(1)%3C/script%3E"} {
 		for _, access := range []Access{ReadOnly, AskToken, Operate} {
 			page := textOf(t, get(t, access, p, d, query))

@@ -34,6 +34,7 @@ var templateFuncs = template.FuncMap{
 	"cause":       func(err string) string { return cut(text.Cause(err)) },
 	"short":       short,
 	"span":        span,
+	"seconds":     text.Seconds,
 	"soon":        soon,
 	"ago":         ago,
 	"clock":       clock,

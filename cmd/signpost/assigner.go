@@ -68,7 +68,8 @@ func assignerCommand() *cli.Command {
 			boolFlag(flagForwardGossip, "publish announces that came by HTTP to the gossip topic too"),
 			settings.ListFlag(flagForwardAnnounce, "base `URL` of another receiver, outside the pool, for every announce; repeatable"),
 			stringFlag(flagStandbyFor, "", "base `URL` of another assigner of the pool: this one stands by, and acts only while that one does not answer"),
-		}, slices.Concat(adminServerFlags(), gossipFlags(":3003"))...),
+			boolFlag(flagAllowPrivate, "with --follow: accept publishers at private and loopback addresses; indexers need it too"),
+		}, slices.Concat(followFlags(), adminServerFlags(), gossipFlags(":3003"))...),
 		Action: asService(runAssigner),
 	}
 }
@@ -102,7 +103,10 @@ func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	cfg.Announces, err = announceConfig(c, gossip != nil || gossipErr != nil)
 	draining, drainErr := drainConfig(c)
 	cfg.Draining = draining
-	return cfg, errors.Join(drainErr, checkPool(c), checkResolver(cfg.Operating.Resolver), gossipErr, err)
+	var followErr error
+	cfg.Follow, cfg.FollowInterval, followErr = followConfig(c)
+	cfg.AllowPrivate = c.Bool(flagAllowPrivate)
+	return cfg, errors.Join(followErr, drainErr, checkPool(c), checkResolver(cfg.Operating.Resolver), gossipErr, err)
 }
 
 func runAssigner(s *service) error {

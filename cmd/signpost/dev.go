@@ -65,13 +65,14 @@ func devCommand() *cli.Command {
 			stringFlag(flagListenAnnounce, "", "`ADDR` for announces (default: 127.0.0.1:3001 or any free port)"),
 			stringFlag(flagDemo, "", "`PATH` to publish into the pool, find and fetch"),
 			boolFlag(flagExit, "with --demo: end after the demo"),
+			boolFlag(flagAllowPrivate, "with --follow: accept the followed index's publishers at private and loopback addresses"),
 			cacheFlag(),
 			hitMaxAgeFlag(),
 			missMaxAgeFlag(),
 			denylistFlag(),
 			freezeFlag(),
 			logLevelFlag(),
-		}, gossipFlags("127.0.0.1:0")...),
+		}, append(followFlags(), gossipFlags("127.0.0.1:0")...)...),
 		Action: asService(runDev),
 	}
 }
@@ -87,11 +88,14 @@ type devPool struct {
 	ready    readyLine
 	frontend *frontend.Frontend
 	freezers []func(float64) // each indexer's SetFreezePercent
+
+	follow         []string
+	followInterval time.Duration
 }
 
 // devValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func devValues(c *cli.Context) (p devPool, err error) {
-	errs := [5]error{dataGiven(c)}
+	errs := [6]error{dataGiven(c)}
 	if c.Bool(flagExit) && c.String(flagDemo) == "" {
 		errs[1] = misused("--%s goes with --%s PATH", flagExit, flagDemo)
 	}
@@ -101,6 +105,7 @@ func devValues(c *cli.Context) (p devPool, err error) {
 	p.indexers = indexer.Config{AssignedOnly: true, AllowPrivate: true, StoreMemory: devStoreMemory, IngestMemory: devIngestMemory, Version: version}
 	p.indexers.FreezePercent, errs[3] = freezePercent(c)
 	p.caching, errs[4] = cachePolicy(c)
+	p.follow, p.followInterval, errs[5] = followConfig(c)
 	p.cacheFor, err = cacheFor(c)
 	return p, errors.Join(append(errs[:], err)...)
 }
@@ -192,6 +197,7 @@ func (p *devPool) openAssigner() error {
 	_, r, err := p.service.openAssigner(assigner.Config{
 		Key: key, Listener: p.listenPreferred(flagListenAnnounce, preferredAnnounce), Members: p.members,
 		Replication: 1, PollInterval: defaultPoll, Logger: p.log,
+		Follow: p.follow, FollowInterval: p.followInterval, AllowPrivate: p.c.Bool(flagAllowPrivate),
 		Announces: assigner.AnnounceConfig{Journal: filepath.Join(p.dir, "assigner", "journal")},
 		Operating: assigner.Operating{Admin: p.listenAt(preferredAdmin), IntentsFile: filepath.Join(p.dir, "assigner", "intents")},
 	})

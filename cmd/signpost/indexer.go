@@ -102,7 +102,7 @@ func indexerCommand() *cli.Command {
 			durationFlag(flagRemoveAfter, indexer.DefaultRemoveAfter, "`TIME` of failed polls after which the indexer removes the publisher's content; 0: never"),
 			stringFlag(flagListenRelay, none, "`ADDR` where a storetheindex daemon may keep its index (doc/reference/storetheindex.md), or none"),
 			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay has in its URL; required unless that is on loopback"),
-		}, slices.Concat(adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
+		}, slices.Concat(followFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
 		Action: asService(runIndexer),
 	}
 }
@@ -112,11 +112,12 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	cfg = indexer.Config{
 		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate), AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
 	}
-	errs := [5]error{dataGiven(c)}
+	errs := [6]error{dataGiven(c)}
 	cfg.Polling, errs[1] = pollConfig(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
 	cfg.MirrorTo, cfg.MirrorFrom, errs[3] = mirrorURLs(c)
 	cfg.FreezePercent, errs[4] = freezePercent(c)
+	cfg.Follow, cfg.FollowInterval, errs[5] = followConfig(c)
 	err = errors.Join(errs[:]...)
 	sizes := map[string]*int64{flagDiskQuota: &cfg.DiskQuotaBytes, flagStoreMemory: &cfg.StoreMemory, flagIngestMemory: &cfg.IngestMemory,
 		flagPublisherRate: &cfg.PublisherRate, flagPublisherByte: &cfg.PublisherAllowance.BytesAnHour}
@@ -135,6 +136,8 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	cfg.FetchTimeout = c.Duration(flagFetchTimeout)
 	switch {
 	case err != nil:
+	case cfg.AssignedOnly && len(cfg.Follow) > 0:
+		err = misused("--%s cannot be combined with --%s: in a pool, give it to the assigner", flagFollow, flagAssignedOnly)
 	case cfg.AwayFor < 0 || cfg.AwayFor > admin.MaxHold:
 		err = misused("--%s %v: give a time from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
 	case cfg.FetchTimeout < time.Second:

@@ -87,7 +87,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		"used", screen.WideOnly + "free", "limit", "full in", screen.Below + "last error",
 	}
 	return fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
-		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies +
+		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies + followingText(s, p.Following) +
 		daemonTable(s, p) + measuredTable(s, p) + worstTable(s, p.Worst)
 }
 

@@ -90,7 +90,7 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 // runProgress prints a publisher's progress at one indexer. With --watch, it prints every change.
 func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error {
 	shown, begin := "", time.Now()
-	return follow(c, func() error {
+	return showOrWatch(c, func() error {
 		p, err := client.Progress(c.Context, publisher)
 		if errors.Is(err, admin.ErrNotFound) {
 			return fmt.Errorf("this indexer has no publisher %s; signpost pool explain says which one has it", publisher)

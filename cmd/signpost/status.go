@@ -52,6 +52,7 @@ func statusCommand() *cli.Command {
 // statusReport is what status prints with --json.
 type statusReport struct {
 	Node       *admin.Status       `json:",omitempty"`
+	Following  []admin.Followed    `json:",omitempty"`
 	Assigned   []admin.Assignment  `json:",omitempty"`
 	Publishers []admin.Publisher   `json:",omitzero"` // from the indexer; nil if not requested
 	Providers  []find.ProviderInfo `json:",omitzero"` // nil if not requested
@@ -82,7 +83,7 @@ func runStatus(c *cli.Context) error {
 		return runProgress(c, from.node, from.only)
 	}
 	var shown statusReport // the last report, without time-dependent fields
-	return follow(c, func() error {
+	return showOrWatch(c, func() error {
 		report, err := from.collect(c)
 		if err != nil {
 			return err
@@ -98,8 +99,8 @@ func runStatus(c *cli.Context) error {
 	})
 }
 
-// follow calls show once or, with --watch, repeatedly.
-func follow(c *cli.Context, show func() error) error {
+// showOrWatch calls show once or, with --watch, repeatedly.
+func showOrWatch(c *cli.Context, show func() error) error {
 	watch := c.Bool(flagWatch)
 	err := every(c.Context, followEvery, func() (bool, error) { return !watch, show() })
 	if watch && c.Context.Err() != nil {
@@ -113,6 +114,16 @@ func (r statusReport) timeless() statusReport {
 		node := *r.Node
 		node.Usage = 0
 		r.Node = &node
+	}
+	r.Following = slices.Clone(r.Following)
+	for n := range r.Following {
+		f := &r.Following[n]
+		f.LastRead = time.Time{}
+		f.LagSeconds = 0
+		f.AdsPerSecond = 0
+		if f.InitialSync != nil {
+			f.InitialSync = &admin.InitialSync{Done: f.InitialSync.Done}
+		}
 	}
 	r.Publishers = slices.Clone(r.Publishers)
 	for n := range r.Publishers {
@@ -168,6 +179,9 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 		return r, asked(c, "indexer", err)
 	}
 	r.Node = &st
+	if node, err := s.node.Node(c.Context); err == nil { // storetheindex does not have this route
+		r.Following = node.Following
+	}
 	if r.Assigned, err = s.node.Assigned(c.Context); err != nil && !errors.Is(err, admin.ErrNotAssigner) {
 		return r, err
 	}
@@ -202,6 +216,7 @@ func statusText(s screen.Layout, r statusReport) (all string) {
 	if r.Publishers != nil {
 		all += publisherTable(s, r.Publishers, time.Now())
 	}
+	all += followingText(s, r.Following)
 	if r.Stats != nil {
 		all += fmt.Sprintf("about %s index entries\n", humanize.Comma(r.Stats.EntriesEstimate))
 	}

@@ -31,6 +31,8 @@ type PoolPage struct {
 	Assigners []assigners.Assigner `json:",omitempty"`
 	// Frontends lists the frontends that report to this assigner. Only operators see them.
 	Frontends []frontends.Frontend `json:",omitempty"`
+	// Following describes the indexes that the pool follows. Only operators see them.
+	Following []admin.Followed `json:",omitempty"`
 	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing: the assigner has not read the pool's current intents from the
@@ -135,6 +137,7 @@ func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
 		v := ps.frontendView(now, ps.Pool.Members(now))
 		v.addVitals(&p.Vitals)
 		p.Frontends = v.all
+		p.Following = ps.following()
 	}
 	return p
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
@@ -33,6 +34,7 @@ type Config struct {
 	Board     *health.Board
 	Replicas  *ReplicaWatch
 	Announces *announces.Table
+	Following func() []admin.Followed // may be nil
 }
 
 // Pages builds and caches the data for the pool page. It is safe for concurrent use.
@@ -62,6 +64,14 @@ func New(cfg Config) *Pages {
 		data:   memo.Last[time.Time, views]{Age: time.Second, Rest: 9},
 		next:   memo.Last[struct{}, preview]{Age: 10 * time.Second, Rest: 100},
 	}
+}
+
+// following returns the state of the indexes that the pool follows.
+func (ps *Pages) following() []admin.Followed {
+	if ps.Following == nil {
+		return nil
+	}
+	return ps.Following()
 }
 
 // Handler returns the handler for the pool page. The page shows operator commands and the plan preview only if access

@@ -70,6 +70,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 		p.Events = append(p.Events, eventOf(e))
 	}
 	p.Tasks = ps.task()
+	p.Following = ps.following()
 	p.Actions = poolActions(requests.NoRebalance)
 	p.Proposals = Proposals(requests.Proposals)
 	p.Problems = ps.problems(now, known, summary.Missing, true)

@@ -1,0 +1,85 @@
+package assigner
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/follow"
+)
+
+// openFollower creates the follower of the indexes in Config.Follow. If there are none, the assigner gets no client for
+// publishers.
+func (a *Assigner) openFollower() (err error) {
+	cfg := follow.Config{
+		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Site: followingSite{a}, Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
+	}
+	if len(cfg.URLs) > 0 {
+		streams, err := ipnisync.OpenStreams(a.cfg.AllowPrivate)
+		if err != nil {
+			return fmt.Errorf("assigner: follow: %w", err)
+		}
+		client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: clients.Roots})
+		cfg.Head = follow.HeadsFrom(client)
+		a.closeFollower = sync.OnceFunc(func() {
+			client.Close()
+			_ = streams.Close() // no request is running any more
+		})
+	}
+	a.follower, err = follow.New(cfg)
+	return err
+}
+
+// followingSite implements follow.Site for a pool.
+type followingSite struct{ a *Assigner }
+
+func (s followingSite) Active() bool { return s.a.active() }
+
+// Allows applies the pool's policy. The indexers decide for which providers a publisher may publish.
+func (s followingSite) Allows(publisher, _ peer.ID) bool {
+	return s.a.intents.Current().Policy.Allows(publisher)
+}
+
+func (s followingSite) Announce(ctx context.Context, an message.Announce) error {
+	return s.a.announces.Hear(ctx, an)
+}
+
+func (s followingSite) Progress() func(peer.ID) follow.Progress {
+	members := s.a.pool.Members(time.Now())
+	return func(publisher peer.ID) follow.Progress {
+		r := furthestOwner(members, publisher)
+		if r == nil {
+			return follow.Progress{}
+		}
+		mark, _ := cid.Decode(r.Mark) // undefined if the owner has no mark yet
+		p := follow.Progress{Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Walking: r.Gaps > 0, Error: r.LastError}
+		if r.Pending > 0 {
+			p.Lag = time.Duration(r.IndexSeconds * float64(time.Second))
+		}
+		return p
+	}
+}
+
+// furthestOwner returns the role of the owner that has applied most of a publisher's chain, or nil if there is no owner.
+// Lost indexers are ignored.
+func furthestOwner(members []pool.Seen, publisher peer.ID) (best *admin.PublisherRole) {
+	for n := range members {
+		m := &members[n]
+		if m.Facts == nil || m.State == StateLost {
+			continue
+		}
+		if r := m.Facts.Role(publisher); r != nil && r.Role == admin.RoleOwner && (best == nil || r.Height > best.Height) {
+			best = r
+		}
+	}
+	return best
+}

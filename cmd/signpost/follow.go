@@ -1,0 +1,87 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/follow"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+const (
+	flagFollow         = "follow"
+	flagFollowInterval = "follow-interval"
+
+	progressBarWidth = 20
+)
+
+func followFlags() []cli.Flag {
+	return []cli.Flag{
+		settings.ListFlag(flagFollow, "base `URL` of another IPNI index whose publishers to sync (doc/manual/follow.md); repeatable"),
+		durationFlag(flagFollowInterval, follow.DefaultInterval,
+			"`TIME` between two reads of a followed index's provider list; a Signpost reports its changes immediately"),
+	}
+}
+
+// followConfig parses and validates the flags of followFlags.
+func followConfig(c *cli.Context) (urls []string, interval time.Duration, err error) {
+	urls = settings.ListOf(c, flagFollow)
+	interval = c.Duration(flagFollowInterval)
+	if interval < time.Second {
+		return nil, 0, misused("--%s %v: give a time of a second or more, such as 1m", flagFollowInterval, interval)
+	}
+	if err := follow.Validate(urls, interval); err != nil {
+		return nil, 0, misused("--%s: %v", flagFollow, err)
+	}
+	return urls, interval, nil
+}
+
+// followingText describes the progress with each followed index.
+func followingText(s screen.Layout, all []admin.Followed) string {
+	var t screen.Text
+	for _, f := range all {
+		if f.LastRead.IsZero() && f.Error == "" {
+			t.Line("following %s: not read yet", f.URL)
+			continue
+		}
+		counts := fmt.Sprintf("%s caught up, %s behind, %s unreachable", comma(f.CaughtUp), comma(f.Behind), comma(f.Unreachable))
+		if f.Excluded > 0 {
+			counts += fmt.Sprintf(", %s excluded by the policy", comma(f.Excluded))
+		}
+		if f.Behind > 0 {
+			counts += "; lag " + text.Seconds(f.LagSeconds)
+		}
+		t.Line("following %s: %s", f.URL, counts)
+		if f.InitialSync != nil {
+			t.Line("  initial sync %s", initialSyncText(*f.InitialSync, f.AdsPerSecond))
+		}
+		if f.Error != "" {
+			t.Line("  failing: %s", s.Cause(f.Error))
+		}
+		if f.Invalid > 0 {
+			t.Line("  skipped %s in the provider list", text.Count(f.Invalid, "invalid record"))
+		}
+		if f.UnreachableError != "" {
+			t.Line("  unreachable, for example %s", f.UnreachableError)
+		}
+	}
+	return t.String()
+}
+
+// initialSyncText returns a progress bar, followed by the rate and the remaining time.
+func initialSyncText(sync admin.InitialSync, adsPerSecond float64) string {
+	done := min(max(sync.Done, 0), 1)
+	filled := int(done * progressBarWidth)
+	bar := strings.Repeat("#", filled) + strings.Repeat("-", progressBarWidth-filled)
+	line := fmt.Sprintf("[%s] %d %%, %s ads/s", bar, int(100*done), text.Rate(adsPerSecond))
+	if sync.SecondsLeft > 0 {
+		line += ", about " + text.Seconds(sync.SecondsLeft) + " left"
+	}
+	return line
+}

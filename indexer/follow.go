@@ -1,0 +1,73 @@
+package indexer
+
+import (
+	"context"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/follow"
+)
+
+// newFollower returns the follower of the indexes in Config.Follow, which may be empty.
+func (ix *Indexer) newFollower() (*follow.Follower, error) {
+	return follow.New(follow.Config{
+		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Site: followingSite{ix}, Head: follow.HeadsFrom(ix.client),
+		Logger: ix.log, Registerer: ix.registry,
+	})
+}
+
+// followingSite implements follow.Site for a standalone indexer.
+type followingSite struct{ ix *Indexer }
+
+func (followingSite) Active() bool { return true }
+
+func (s followingSite) Allows(publisher, provider peer.ID) bool {
+	return s.ix.policy.Load().mayPublish(publisher, provider)
+}
+
+func (s followingSite) Progress() func(peer.ID) follow.Progress { return s.progress }
+
+func (s followingSite) progress(publisher peer.ID) follow.Progress {
+	st := s.ix.store
+	addrs := st.PublisherAddrs(publisher)
+	mark, height, _ := bulk.InventoryOf(st).EstimatedHeight(publisher)
+	if len(addrs) == 0 && !mark.Defined() {
+		return follow.Progress{} // avoids reading rows for each of many dead publishers
+	}
+	progress := st.Progress(publisher)
+	p := follow.Progress{
+		Mark:    progress.Mark.Ad,
+		Done:    height + uint64(progress.AppliedCount),
+		Pending: progress.Pending,
+		Walking: len(progress.Scans) > 0,
+		Lag:     s.ix.lag.of(publisher),
+		Passed: func(ad cid.Cid) bool {
+			state, known, err := st.AdState(ad)
+			return err == nil && known && state.Publisher == publisher && state.Pos <= progress.Mark.Pos
+		},
+	}
+	p.Error, _ = st.PublisherError(publisher)
+	if len(addrs) > 0 {
+		p.Addr = addrs[0]
+	}
+	return p
+}
+
+// Announce implements follow.Site. The announced address has served a signed head, so it is stored for a new publisher. That
+// exempts the publisher from the limits for forged announces.
+func (s followingSite) Announce(ctx context.Context, a message.Announce) error {
+	id := a.Publisher.ID
+	if err := s.ix.allow(id); err != nil {
+		return err
+	}
+	if len(s.ix.store.PublisherAddrs(id)) == 0 {
+		if err := s.ix.store.SetPublisherAddrs(id, []string{a.Publisher.Addrs[0].String()}); err != nil {
+			return err
+		}
+	}
+	_, err := s.ix.takeAnnounce(ctx, a)
+	return err
+}
