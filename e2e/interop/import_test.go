@@ -265,41 +265,23 @@ func TestAStoretheindexMoves(t *testing.T) {
 	}
 }
 
-// typed are the two commands that doc/manual/migrate.md shows first, with other directories.
+// typed returns the commands that import and start the indexer in doc/manual/migrate.md, with other directories. The
+// indexer does not follow, because its callers test the import alone.
 func typed(t *testing.T, from, to string) (importing, serving []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../doc/manual/migrate.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, block, _ := strings.Cut(string(page), "```sh\n")
-	block, _, _ = strings.Cut(strings.NewReplacer("/var/lib/storetheindex", from, "/var/lib/signpost-indexer", to).Replace(block), "```")
-	lines := strings.Split(strings.TrimSpace(block), "\n")
-	if len(lines) != 2 || !strings.Contains(lines[0], from) || !strings.Contains(lines[1], to) {
-		t.Fatalf("doc/manual/migrate.md begins with %q", lines)
-	}
-	return strings.Fields(lines[0])[1:], strings.Fields(lines[1])[1:]
+	local := strings.NewReplacer("/var/lib/storetheindex", from, "/var/lib/signpost-indexer", to, " --follow http://OLD:3000", "")
+	return strings.Fields(migrationStep(t, 1, local)[0])[1:], strings.Fields(migrationStep(t, 2, local)[0])[1:]
 }
 
-// compareAndMoveLookups runs the commands of steps 2 and 3 of doc/manual/migrate.md, and checks that the frontend
-// then answers as the old indexer does.
+// compareAndMoveLookups runs the comparison with a manifest and step 4 of doc/manual/migrate.md, and checks that the
+// frontend then answers as the old indexer does.
 func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.Multihash) {
 	t.Helper()
-	page, err := os.ReadFile("../../doc/manual/migrate.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := workDir(t)
 	pool := filepath.Join(dir, "frontend-pool.txt")
 	manifest := filepath.Join(dir, "cids.txt")
 	local := strings.NewReplacer("http://OLD:3000", oldURL, "http://NEW:3000", newURL, ":8080", "127.0.0.1:0",
 		"frontend-pool.txt", pool, "cids.txt", manifest)
-	commands := func(heading string) []string {
-		_, block, _ := strings.Cut(string(page), heading)
-		_, block, _ = strings.Cut(block, "```sh\n")
-		block, _, _ = strings.Cut(block, "\n```")
-		return strings.Split(local.Replace(block), "\n")
-	}
 	var cids strings.Builder
 	for _, mh := range mhs {
 		fmt.Fprintln(&cids, cid.NewCidV1(cid.Raw, mh))
@@ -307,13 +289,13 @@ func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.
 	if err := os.WriteFile(manifest, []byte(cids.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%s", tell(t, strings.Fields(commands("## 2. ")[0])[1:]...))
+	t.Logf("%s", tell(t, strings.Fields(migrationStep(t, 3, local)[1])[1:]...))
 
-	step3 := commands("## 3. ")
-	if out, err := exec.Command("sh", "-ec", step3[0]).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v: %s", step3[0], err, out)
+	step4 := migrationStep(t, 4, local)
+	if out, err := exec.Command("sh", "-ec", step4[0]).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", step4[0], err, out)
 	}
-	process, frontend := startDaemon(t, strings.Fields(step3[1])[1:]...)
+	process, frontend := startDaemon(t, strings.Fields(step4[1])[1:]...)
 	defer process.stop(t)
 	tell(t, "compare", oldURL, frontend.HTTP, "--manifest", manifest, "--sample", "500")
 }
