@@ -37,7 +37,7 @@ func (s followingSite) progress(publisher peer.ID) follow.Progress {
 	if len(addrs) == 0 && !mark.Defined() {
 		return follow.Progress{} // avoids reading rows for each of many dead publishers
 	}
-	progress := st.Progress(publisher)
+	progress := st.ProgressSummary(publisher)
 	p := follow.Progress{
 		Mark:    progress.Mark.Ad,
 		Done:    height + uint64(progress.AppliedCount),
