@@ -192,10 +192,7 @@ func (a local) Freeze(context.Context) error {
 }
 
 func (a local) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions) error {
-	if o.Ad.Defined() && o.Depth > 0 {
-		return fmt.Errorf("%w: depth counts from the signed head, so it cannot be combined with adcid", admin.ErrBadRequest)
-	}
-	opts := ingest.SyncOptions{Depth: o.Depth, Resync: o.Resync}
+	opts := ingest.SyncOptions{Depth: o.Depth, DepthFrom: o.Ad, Resync: o.Resync}
 	if o.Addr != nil {
 		opts.Addrs = []multiaddr.Multiaddr{o.Addr}
 	}

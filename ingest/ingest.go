@@ -349,6 +349,10 @@ type SyncOptions struct {
 	// Depth limits the walk to this many ads from the head. Older ads are marked done. Zero or a negative value means
 	// no limit.
 	Depth int
+	// DepthFrom, if it is defined, makes Depth count from this ad instead of the head. The ads between the head and this
+	// one are applied too. The limit is lost if the indexer restarts before the walk reaches the ad. It does not apply
+	// to Resync, which then reprocesses the whole chain.
+	DepthFrom cid.Cid
 	// Resync reprocesses ads that were already applied: the newest Depth ads, or all of them. The request survives a
 	// restart.
 	Resync bool
@@ -360,6 +364,10 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 		return ErrUnknownPublisher
 	}
 	t := target{addrs: o.Addrs, depth: max(o.Depth, 0), explicit: true}
+	if o.DepthFrom.Defined() {
+		t.limit = depthLimit{from: o.DepthFrom, depth: t.depth}
+		t.depth = 0
+	}
 	if !o.Resync {
 		return i.enqueue(publisher, t)
 	}

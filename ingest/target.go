@@ -30,12 +30,19 @@ type target struct {
 	since    time.Time // time of the oldest merged request
 	asked    time.Time // time of the newest merged request
 	depth    int
+	limit    depthLimit
 	explicit bool
 	// lagging is true if the last attempt found that the signed head lags behind the announce, and no announce has
 	// arrived since.
 	lagging bool
 	// unchecked is true if the addresses still have to be checked; see session.checkFallbacks.
 	unchecked bool
+}
+
+// depthLimit ends a walk after depth ads, counting from a given ad. The zero value is no limit.
+type depthLimit struct {
+	from  cid.Cid
+	depth int
 }
 
 // merge adds a newer target to t, and returns the oldest announces if there are more than maxNotices.
@@ -58,6 +65,7 @@ func (t *target) merge(newer target) (over []notice) {
 	}
 	if newer.explicit {
 		t.explicit, t.depth = true, newer.depth
+		t.limit = newer.limit
 	}
 	return over
 }

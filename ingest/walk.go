@@ -29,6 +29,9 @@ const (
 // walkFromHead walks back from head, unless it is already known. Positions count down from positionStride above the
 // publisher's highest known position.
 func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) error {
+	if t.explicit {
+		s.w.limit = t.limit
+	}
 	if _, err := s.recall(); err != nil {
 		return err
 	}
@@ -120,6 +123,10 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	w.s.i.metrics.adsWalked.Inc()
 	w.s.i.stages.scanned(ref.Ad)
 	w.at = store.Scan{Next: ad.PreviousID, Pos: w.at.Pos - 1, Depth: w.at.Depth}
+	if ref.Ad == w.s.w.limit.from {
+		w.at.Depth = w.s.w.limit.depth
+		w.s.w.limit = depthLimit{}
+	}
 	if w.at.Depth > 0 {
 		w.at.Depth--
 		w.last = w.at.Depth == 0

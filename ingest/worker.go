@@ -54,10 +54,11 @@ type worker struct {
 	failures int    // failed attempts while the publisher is unverified
 
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
-	tries   int       // failed attempts for the current target
-	failed  time.Time // time of the last failed attempt
-	again   time.Time // time of the retry, unless an announce arrives earlier
-	revisit *revisit  // the revisit in progress; its request is stored on disk
+	tries   int        // failed attempts for the current target
+	failed  time.Time  // time of the last failed attempt
+	again   time.Time  // time of the retry, unless an announce arrives earlier
+	revisit *revisit   // the revisit in progress; its request is stored on disk
+	limit   depthLimit // of the last explicit sync, until a walk reaches its ad
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head

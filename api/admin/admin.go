@@ -97,6 +97,6 @@ type SyncOptions struct {
 	// Resync also reprocesses advertisements that have already been applied.
 	Resync bool
 	// Ad, if it is defined, is an advertisement that the sync must reach. The indexer syncs to the signed head, and retries
-	// as after an announce until Ad is in the chain. Ad cannot be combined with a positive Depth.
+	// as after an announce until Ad is in the chain. Depth then counts from Ad, and Resync covers the whole chain.
 	Ad cid.Cid
 }
