@@ -474,3 +474,19 @@ func TestProgressAndLag(t *testing.T) {
 		t.Errorf("got the detail %q, want one publisher behind", detail)
 	}
 }
+
+func TestAnEmptyListIsStillReportedAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	f, err := New(Config{URLs: []string{"http://index.invalid"}, Site: newWorld()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	notModified := update{}
+	for _, u := range []update{{hints: list{}, complete: true}, {err: errors.New("down")}, {refused: true}, notModified} {
+		f.trackers[0].apply(u, time.Now())
+		f.trackers[0].survey(time.Now())
+		if detailOf(f, health.FollowFailing) == "" {
+			t.Errorf("after %+v: got no %s, want it to stay", u, health.FollowFailing)
+		}
+	}
+}

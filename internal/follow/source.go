@@ -39,6 +39,7 @@ type update struct {
 	complete bool // hints has every publisher of the index
 	invalid  int  // number of records that were skipped
 	live     bool // the update came from a feed
+	refused  bool // the feed was refused, so the state of the index is unknown until its provider list has been read
 	err      error
 }
 
@@ -99,7 +100,7 @@ func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 		if err != nil && u.live && resp.StatusCode < http.StatusInternalServerError {
 			// A proxy may not forward the feed's path. The provider list still works.
 			s.feedAfter = time.Now().Add(feedRefusedIntervals * s.interval)
-			return update{}, max(retryAfter, feedRetry)
+			return update{refused: true}, max(retryAfter, feedRetry)
 		}
 	}
 	if err != nil {

@@ -54,6 +54,7 @@ type tracker struct {
 
 	entries map[peer.ID]*entry
 	index   admin.Followed // the fields of the status that describe the index itself
+	empty   bool           // the last list had no publishers
 	rate    adRate
 
 	queue    []*entry // checks that are due, the most urgent first
@@ -102,9 +103,11 @@ func (t *tracker) run(ctx context.Context, updates <-chan update) {
 
 // apply records the result of a request to the index.
 func (t *tracker) apply(u update, now time.Time) {
-	if u.err != nil {
+	if u.err != nil || u.refused {
 		t.metrics.requests.WithLabelValues(t.index.URL, "failed").Inc()
-		t.setError(u.err.Error())
+		if u.err != nil {
+			t.setError(u.err.Error())
+		}
 		return
 	}
 	t.metrics.requests.WithLabelValues(t.index.URL, "ok").Inc()
@@ -113,7 +116,8 @@ func (t *tracker) apply(u update, now time.Time) {
 	if u.complete {
 		t.index.Invalid = u.invalid
 	}
-	if len(u.hints) == 0 && (u.complete || t.index.Error == noPublishers) {
+	t.empty = len(u.hints) == 0 && (u.complete || t.empty)
+	if t.empty {
 		t.setError(noPublishers)
 		return
 	}
