@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/internal/follow"
 )
 
 // shelf knows one provider, which has everything; the missing may have more.
@@ -81,7 +82,8 @@ func TestAnswersFitTheirSchemas(t *testing.T) {
 		for _, front := range []bool{true, false} {
 			s := newShelf(t)
 			s.missing = missing
-			srv := httptest.NewServer(api.Below("/routing/", routing.NewHandler(s, routing.Config{}), find.NewHandler(s, find.Config{Frontend: front})))
+			h := follow.NewFeed(s.Providers).Handler(find.NewHandler(s, find.Config{Frontend: front}))
+			srv := httptest.NewServer(api.Below("/routing/", routing.NewHandler(s, routing.Config{}), h))
 			t.Cleanup(srv.Close)
 			for _, op := range operations(doc) {
 				if tag := op.Tags[0]; tag != "find" && tag != "routing" {
