@@ -19,9 +19,20 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// siteLatency is added to each request between two sites. It does not model the effect of latency on TCP throughput.
+// siteLatency is the round-trip time between two sites.
 const siteLatency = 50 * time.Millisecond
 
+// newSitesBucket returns an S3 server with an empty bucket named sites.
+func newSitesBucket(t *testing.T) http.Handler {
+	t.Helper()
+	backend := s3mem.New()
+	if err := backend.CreateBucket("sites"); err != nil {
+		t.Fatal(err)
+	}
+	return gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
+}
+
+// distant delays each request by siteLatency. Unlike addLongLink, it does not model the effect on TCP throughput.
 func distant(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(siteLatency)
@@ -39,7 +50,7 @@ func (p *netPool) startSite(name string, assignerFlags ...string) netSite {
 	file := writePoolLines(p.t, p.t.TempDir(), "find="+s.indexer.url(netFindPort)+" ingest="+s.indexer.url(netIngestPort)+
 		" admin="+s.indexer.url(netAdminPort)+" token-file="+p.token)
 	s.assigner = p.startAssigner(name+"-assigner", file, assignerFlags...)
-	s.frontend = p.startFrontend(name+"-frontend", "--assigner", s.assigner.url(netIngestPort), "--cache-for", "0")
+	s.frontend = p.startFrontend(name+"-frontend", "--assigner", s.assigner.url(netIngestPort))
 	return s
 }
 
@@ -88,11 +99,7 @@ func TestASecondSite(t *testing.T) {
 
 	// All traffic between the sites passes through link.
 	link := p.addMachine("link")
-	backend := s3mem.New()
-	if err := backend.CreateBucket("sites"); err != nil {
-		t.Fatal(err)
-	}
-	bucket := "s3://sites/first?endpoint=" + link.serve(distant(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()))
+	bucket := "s3://sites/first?endpoint=" + link.serve(distant(newSitesBucket(t)))
 	target, err := url.Parse(first.frontend.url(netFindPort))
 	if err != nil {
 		t.Fatal(err)

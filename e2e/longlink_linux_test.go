@@ -1,0 +1,86 @@
+package e2e
+
+import (
+	"bytes"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// longLinkMTU is that of jumbo frames, because forwarding smaller packets in user space would be limited by the CPU.
+	longLinkMTU = 9000
+	// longLinkQueue is the number of packets that can be in flight in each direction.
+	longLinkQueue = 8192
+)
+
+// addLongLink connects two machines with a link that delays every IP packet by half of roundTrip, so that TCP behaves as
+// it does over a distance. It needs no netem in the kernel. Afterwards the two machines reach each other only through
+// that link, at their usual addresses.
+func (m *netMachine) addLongLink(peer *netMachine, roundTrip time.Duration) {
+	m.net.t.Helper()
+	near, far := m.openTunnel(peer), peer.openTunnel(m)
+	var wg sync.WaitGroup
+	wg.Go(func() { delayPackets(near, far, roundTrip/2) })
+	wg.Go(func() { delayPackets(far, near, roundTrip/2) })
+	m.net.t.Cleanup(func() {
+		_ = near.Close()
+		_ = far.Close()
+		wg.Wait()
+	})
+}
+
+// openTunnel creates a TUN device in the machine's namespace, and routes the packets for peer through it.
+func (m *netMachine) openTunnel(peer *netMachine) *os.File {
+	t := m.net.t
+	t.Helper()
+	const device = "long0"
+	request, err := unix.NewIfreq(device)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	leave, err := m.enter()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer leave()
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err == nil {
+		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
+	}
+	leave()
+	if err != nil {
+		t.Fatalf("create a TUN device: %v", err)
+	}
+	m.run("ip", "link", "set", device, "mtu", strconv.Itoa(longLinkMTU), "txqueuelen", strconv.Itoa(longLinkQueue), "up")
+	m.run("ip", "route", "add", peer.addr, "dev", device, "src", m.addr)
+	return os.NewFile(uintptr(fd), device)
+}
+
+// delayPackets forwards packets after a delay, until from is closed.
+func delayPackets(from, to *os.File, delay time.Duration) {
+	type packet struct {
+		data []byte
+		due  time.Time
+	}
+	inFlight := make(chan packet, longLinkQueue)
+	go func() {
+		defer close(inFlight)
+		buf := make([]byte, longLinkMTU)
+		for {
+			n, err := from.Read(buf)
+			if err != nil {
+				return
+			}
+			inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(delay)}
+		}
+	}()
+	for p := range inFlight {
+		time.Sleep(time.Until(p.due))
+		_, _ = to.Write(p.data) // TCP retransmits a lost packet
+	}
+}
