@@ -111,6 +111,8 @@ func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, erro
 		keys, err = samplePublisher(c)
 	case file != "":
 		keys, err = sampleFile(c, file)
+	case len(settings.ListOf(c, flagAddr)) > 0:
+		return nil, misused("--%s requires --%s PEERID", flagAddr, flagPublisher)
 	case len(indexes) == 0:
 		return nil, misused("give the URLs of two or more indexes")
 	default:

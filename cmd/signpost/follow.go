@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -17,8 +16,6 @@ import (
 const (
 	flagFollow         = "follow"
 	flagFollowInterval = "follow-interval"
-
-	progressBarWidth = 20
 )
 
 func followFlags() []cli.Flag {
@@ -59,7 +56,7 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 		}
 		t.Line("following %s: %s", f.URL, counts)
 		if f.InitialSync != nil {
-			t.Line("  initial sync %s", initialSyncText(*f.InitialSync, f.AdsPerSecond))
+			t.Line("  initial sync %s", follow.ProgressBar(*f.InitialSync, f.AdsPerSecond))
 		}
 		if f.Error != "" {
 			t.Line("  failing: %s", s.Cause(f.Error))
@@ -72,16 +69,4 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 		}
 	}
 	return t.String()
-}
-
-// initialSyncText returns a progress bar, followed by the rate and the remaining time.
-func initialSyncText(sync admin.InitialSync, adsPerSecond float64) string {
-	done := min(max(sync.Done, 0), 1)
-	filled := int(done * progressBarWidth)
-	bar := strings.Repeat("#", filled) + strings.Repeat("-", progressBarWidth-filled)
-	line := fmt.Sprintf("[%s] %d %%, %s ads/s", bar, int(100*done), text.Rate(adsPerSecond))
-	if sync.SecondsLeft > 0 {
-		line += ", about " + text.Seconds(sync.SecondsLeft) + " left"
-	}
-	return line
 }

@@ -20,7 +20,7 @@ type entry struct {
 	mark     cid.Cid   // the site's mark at the last survey
 	done     uint64    // the site's Progress.Done at the last survey
 	addr     string    // the site's Progress.Addr at the last survey
-	moving   time.Time // when done last grew
+	moving   time.Time // when done last grew, or else when the publisher was first announced
 	surveyed bool      // mark, done and addr are set
 
 	checking  bool      // a check is running

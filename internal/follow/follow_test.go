@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -202,6 +203,7 @@ func TestABrokenIndexIsReportedAndChangesNothing(t *testing.T) {
 		body, want string
 	}{
 		"down":      {502, "bad gateway", "bad gateway"},
+		"elsewhere": {404, "", "serves lookups"},
 		"empty":     {200, "[]", "no publishers"},
 		"null":      {200, "null", "no publishers"},
 		"html":      {200, "<html>", "not a provider list"},
@@ -488,5 +490,30 @@ func TestAnEmptyListIsStillReportedAfterAnOutage(t *testing.T) {
 		if detailOf(f, health.FollowFailing) == "" {
 			t.Errorf("after %+v: got no %s, want it to stay", u, health.FollowFailing)
 		}
+	}
+}
+
+// The owner of a newly assigned publisher reports an error until the announce has reached it.
+func TestASiteErrorCountsOnlyIfItPersists(t *testing.T) {
+	t.Parallel()
+	site := &slowSite{world: newWorld(), progress: Progress{Error: "never fetched"}}
+	site.publish(1, 1)
+	var log strings.Builder
+	f, err := New(Config{URLs: []string{"http://index.invalid"}, Site: site, Head: site.head, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tracker, start := f.trackers[0], time.Now()
+	tracker.apply(update{hints: listOf(site.listed), complete: true}, start)
+	tracker.survey(start)
+	tracker.dispatch(t.Context())
+	tracker.finish(<-tracker.results, start)
+	tracker.survey(start.Add(logProgressEvery))
+	if s := f.Status()[0]; s.Behind != 1 || s.InitialSync == nil || !strings.Contains(log.String(), "[---") {
+		t.Errorf("after a minute: got %+v and the log %s, want an initial sync with a progress bar", s, &log)
+	}
+	tracker.survey(start.Add(2 * rateWindow))
+	if s := f.Status()[0]; s.Unreachable != 1 || !strings.Contains(log.String(), "never fetched") {
+		t.Errorf("after two minutes: got %+v and the log %s, want an unreachable publisher and its error", s, &log)
 	}
 }

@@ -150,6 +150,9 @@ func (s *source) read(resp *http.Response, u *update) (err error) {
 	if resp.StatusCode == http.StatusNotModified && !u.live {
 		return nil
 	}
+	if resp.StatusCode == http.StatusNotFound {
+		return fmt.Errorf("%w; give the URL at which the index serves lookups, usually on port 3000", api.ReadStatusError(resp))
+	}
 	if resp.StatusCode != http.StatusOK {
 		return api.ReadStatusError(resp)
 	}

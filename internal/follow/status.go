@@ -21,6 +21,8 @@ const (
 	maxLag = 10 * time.Minute
 	// rateWindow is the time constant of the average rate of advertisements.
 	rateWindow = time.Minute
+
+	progressBarWidth = 20
 )
 
 // summary accumulates the status during a survey.
@@ -111,6 +113,18 @@ func (r *adRate) update(finished uint64, now time.Time) float64 {
 		return 0
 	}
 	return r.ads / r.seconds
+}
+
+// ProgressBar returns a progress bar, followed by the rate and the remaining time.
+func ProgressBar(sync admin.InitialSync, adsPerSecond float64) string {
+	done := min(max(sync.Done, 0), 1)
+	filled := int(done * progressBarWidth)
+	bar := strings.Repeat("#", filled) + strings.Repeat("-", progressBarWidth-filled)
+	line := fmt.Sprintf("[%s] %d %%, %s ads/s", bar, int(100*done), text.Rate(adsPerSecond))
+	if sync.SecondsLeft > 0 {
+		line += ", about " + text.Seconds(sync.SecondsLeft) + " left"
+	}
+	return line
 }
 
 // Checks returns the follower's health checks.

@@ -40,7 +40,8 @@ const (
 	// announceAgain is the time after which an announce is repeated if the site has not acted on it.
 	announceAgain = 2 * time.Minute
 
-	maxErrorLength = 300
+	maxErrorLength   = 300
+	logProgressEvery = time.Minute
 )
 
 // tracker compares the hints of one index with the site's progress, and runs the checks that are needed. Only the
@@ -56,6 +57,7 @@ type tracker struct {
 	index   admin.Followed // the fields of the status that describe the index itself
 	empty   bool           // the last list had no publishers
 	rate    adRate
+	logged  time.Time // when the progress of the initial sync was last logged
 
 	queue    []*entry // checks that are due, the most urgent first
 	results  chan *check
@@ -194,7 +196,7 @@ func (t *tracker) survey(now time.Time) {
 		}
 	}
 	t.schedule(due)
-	t.publish(sum.status(t.rate.update(sum.finished, now)))
+	t.publish(sum.status(t.rate.update(sum.finished, now)), now)
 }
 
 // schedule fills the queue. Among equally urgent publishers, those with the most recent advertisements come first.
@@ -283,19 +285,30 @@ func (t *tracker) finish(c *check, now time.Time) {
 		t.log.Debug("announce of a listed publisher was not accepted", "publisher", c.publisher, "err", c.refused)
 		return
 	}
+	if e.moving.IsZero() && c.head.Defined() {
+		e.moving = now // a pool reports an error for a new publisher until its owner has received the announce
+	}
 	e.checked = true
 	e.announced = c.head
 	e.retryAt = now.Add(delay)
 }
 
-// publish makes a status visible to other goroutines.
-func (t *tracker) publish(s admin.Followed) {
+// publish makes a status visible to other goroutines, and logs the progress of the initial sync.
+func (t *tracker) publish(s admin.Followed, now time.Time) {
 	before := t.status.Swap(&s)
 	t.metrics.show(s)
 	switch {
 	case before.InitialSync == nil && s.InitialSync != nil:
-		t.log.Info("initial sync started", "publishers", s.Behind)
-	case before.InitialSync != nil && s.InitialSync == nil:
+		t.logged = now
+		t.log.Info("initial sync started; signpost status --admin URL or signpost pool list shows its progress", "publishers", s.Behind)
+	case s.InitialSync != nil && now.Sub(t.logged) >= logProgressEvery:
+		t.logged = now
+		t.log.Info("initial sync", "progress", ProgressBar(*s.InitialSync, s.AdsPerSecond),
+			"caughtUp", s.CaughtUp, "behind", s.Behind, "unreachable", s.Unreachable)
+	case before.InitialSync == nil || s.InitialSync != nil:
+	case s.CaughtUp == 0 && s.Unreachable > 0:
+		t.log.Warn("no publisher of the followed index is reachable", "publishers", s.Unreachable, "example", s.UnreachableError)
+	default:
 		t.log.Info("initial sync finished", "publishers", s.CaughtUp, "unreachable", s.Unreachable)
 	}
 }
