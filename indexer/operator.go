@@ -119,6 +119,8 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 
 // mayBeWhole returns ErrBusy if lost content may not have been restored yet.
 func (ix *Indexer) mayBeWhole() error {
+	// After a restore, the operator ends the wait for publishers that are gone, whose syncs would never finish.
+	onlyRestored := ix.restored.miss() != nil && ix.store.Condition().LostShare == 0
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {
 	case err != nil:
@@ -126,7 +128,7 @@ func (ix *Indexer) mayBeWhole() error {
 	case passedOver > 0:
 		return fmt.Errorf("%w: what was lost of %s does not come back, as this indexer only holds them or they do not serve it any more; use force to give it up",
 			admin.ErrBusy, text.Count(passedOver, "publisher"))
-	case n > 0:
+	case n > 0 && !onlyRestored:
 		return fmt.Errorf("%w: %d publishers are still being synced", admin.ErrBusy, n)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
@@ -187,6 +188,12 @@ func TestARestoredIndexerWaitsForNoPublisherInVain(t *testing.T) {
 	g := newGrowing(t)
 	for name, settle := range map[string]func(n *node) error{
 		"marked as whole": func(n *node) error { return n.roleClient().MarkWhole(t.Context(), false) },
+		"marked as whole during a sync": func(n *node) error { // an assigner requests one when it starts
+			if err := n.ix.Admin().Sync(t.Context(), g.info.ID, admin.SyncOptions{}); err != nil {
+				return err
+			}
+			return n.roleClient().MarkWhole(t.Context(), false)
+		},
 		"inactive": func(n *node) error {
 			n.ix.book.mu.Lock()
 			defer n.ix.book.mu.Unlock()
