@@ -14,7 +14,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce"
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -95,7 +94,7 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 			Publisher:         &peer.AddrInfo{ID: c.id, Addrs: []multiaddr.Multiaddr{addrOf(t, server.URL+prefix)}},
 		})
 	}
-	mux.HandleFunc("/providers", func(w http.ResponseWriter, _ *http.Request) { api.JSON(w, http.StatusOK, listed) })
+	mux.HandleFunc("/providers", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(listed) })
 	return host.URL, live
 }
 

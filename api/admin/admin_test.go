@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	"go.uber.org/goleak"
@@ -181,11 +182,12 @@ func TestValuesCrossTheWire(t *testing.T) {
 		{},
 		{Depth: -1},
 		{Depth: 7, Resync: true, Addr: multiaddr.StringCast("/ip4/127.0.0.1/tcp/3104/http")},
+		{Depth: 1, Ad: cid.MustParse("bafkqaaa")},
 	} {
 		if err := client.Sync(t.Context(), publisher, o); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(o, f.sync, cmp.Comparer(multiaddr.Multiaddr.Equal)); diff != "" {
+		if diff := cmp.Diff(o, f.sync, cmp.Comparer(multiaddr.Multiaddr.Equal), cmp.Comparer(cid.Cid.Equals)); diff != "" {
 			t.Error(diff)
 		}
 	}
