@@ -20,7 +20,7 @@ func TestFollowingText(t *testing.T) {
 		{admin.Followed{LastRead: read, CaughtUp: 1200, Excluded: 3}, "1,200 caught up, 0 behind, 0 unreachable, 3 excluded by the policy\n"},
 		{
 			admin.Followed{LastRead: read, Behind: 2, LagSeconds: 5, InitialSync: &admin.InitialSync{}},
-			"0 caught up, 2 behind, 0 unreachable; lag 5 s\n  initial sync [--------------------] 0 %, 0 ads/s\n",
+			"0 caught up, 2 behind, 0 unreachable; lag 5.0 s\n  initial sync [--------------------] 0 %, 0 ads/s\n",
 		},
 		{
 			admin.Followed{
