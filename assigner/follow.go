@@ -61,7 +61,9 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 			return follow.Progress{}
 		}
 		mark, _ := cid.Decode(r.Mark) // undefined if the owner has no mark yet
-		p := follow.Progress{Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Walking: r.Gaps > 0, Error: r.LastError}
+		p := follow.Progress{
+			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Walking: r.Gaps > 0, Error: r.LastError,
+		}
 		if r.Pending > 0 {
 			p.Lag = time.Duration(r.IndexSeconds * float64(time.Second))
 		}

@@ -78,7 +78,8 @@ func (l list) add(publisher peer.ID, provider listedProvider, addrs []string, up
 	}
 	h.providers = append(h.providers, provider)
 	h.failing = h.failing || failing
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %t", string(publisher), string(provider.id), provider.ad.KeyString(), addrs, failing))
+	fields := fmt.Appendf(nil, "%q %q %q %q %t", string(publisher), string(provider.id), provider.ad.KeyString(), addrs, failing)
+	sum := sha256.Sum256(fields)
 	h.digest += binary.BigEndian.Uint64(sum[:])
 }
 
