@@ -81,7 +81,6 @@ func TestBenchSecondSite(t *testing.T) {
 	}
 	operate("store", "compact")
 
-	bucket := "s3://sites/first?endpoint=" + remote.serve(newSitesBucket(t))
 	parse := func(out string) (s snapshotTaken) {
 		t.Helper()
 		if err := json.Unmarshal([]byte(out), &s); err != nil {
@@ -89,9 +88,15 @@ func TestBenchSecondSite(t *testing.T) {
 		}
 		return s
 	}
-	up := parse(operate("snapshot", bucket, "--json"))
+	copyThrough := func(server *netMachine, data string) (up, down snapshotTaken) {
+		t.Helper()
+		bucket := "s3://sites/first?endpoint=" + server.serve(newSitesBucket(t))
+		up = parse(operate("snapshot", bucket, "--json"))
+		return up, parse(first.run(signpost, "restore", bucket, "--data", data, "--index-secret", p.secret, "--json"))
+	}
+	nearUp, nearDown := copyThrough(first.netMachine, filepath.Join(p.dir, "near"))
 	data := filepath.Join(p.dir, "second")
-	down := parse(first.run(signpost, "restore", bucket, "--data", data, "--index-secret", p.secret, "--json"))
+	up, down := copyThrough(remote, data)
 	start := time.Now()
 	second := remote.startDaemon((&indexer{dir: data}).flags(remote.hostPort(netFindPort), remote.hostPort(netIngestPort), anyPort),
 		"--index-secret", p.secret, "--follow", first.url(netFindPort))
@@ -119,6 +124,8 @@ func TestBenchSecondSite(t *testing.T) {
 	}
 	report("snapshot", up)
 	report("restore", down)
+	report("snapshot without the distance", nearUp)
+	report("restore without the distance", nearDown)
 	t.Logf("the second site answers %v after its start", opening.Round(time.Millisecond))
 	t.Logf("it finds new content %v after the first site (median of %d), and at most %v", delays[changes/2], changes, delays[changes-1])
 }
