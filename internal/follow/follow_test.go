@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
@@ -63,6 +64,11 @@ type world struct {
 	blocked   map[peer.ID]bool
 	fetches   map[peer.ID]int
 	announces int
+
+	// If timeOut is not nil, requests to dead publishers fail when it is closed, instead of at their deadline. hanging
+	// counts those requests.
+	timeOut <-chan struct{}
+	hanging atomic.Int64
 }
 
 func newWorld() *world {
@@ -109,7 +115,8 @@ func (w *world) head(ctx context.Context, info peer.AddrInfo) (head cid.Cid, _ e
 		w.fetches[info.ID]++
 	})
 	if !head.Defined() {
-		<-ctx.Done()
+		w.hanging.Add(1)
+		<-cmp.Or(w.timeOut, ctx.Done())
 		return cid.Undef, errors.New("no response")
 	}
 	return head, nil
@@ -342,12 +349,12 @@ func TestAHundredThousandProviders(t *testing.T) {
 
 // The dead publishers never respond, and the index does not mark them as failing.
 func TestDeadPublishersDoNotReachTheSiteOrDelayNewContent(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for several rounds of timeouts")
-	}
 	t.Parallel()
 	const publishers = 3000
 	w := newWorld()
+	hang, timeOut := context.WithCancel(t.Context())
+	defer timeOut()
+	w.timeOut = hang.Done()
 	for n := range publishers {
 		w.listed = append(w.listed, infoOf(n, 1))
 		if n%3 > 0 {
@@ -355,12 +362,10 @@ func TestDeadPublishersDoNotReachTheSiteOrDelayNewContent(t *testing.T) {
 		}
 	}
 	f := w.follow(t, NewFeed(w.providers).Handler(w), time.Hour)
-	await(t, f, "the initial sync runs", func(s admin.Followed) bool { return s.InitialSync != nil && s.CaughtUp > 0 })
+	await(t, f, "dead publishers occupy all slots for the backlog", func(admin.Followed) bool { return w.hanging.Load() >= maxBacklogChecks })
 	w.publish(publishers, 1)
 	await(t, f, "the new publisher is applied", func(admin.Followed) bool { return w.has(publishers, 1) })
-	if s := f.Status()[0]; s.InitialSync == nil {
-		t.Errorf("new content was applied only after the initial sync: %+v", s)
-	}
+	timeOut()
 	await(t, f, "all are sorted out", func(s admin.Followed) bool {
 		return s.CaughtUp == publishers*2/3+1 && s.Unreachable == publishers/3 && s.InitialSync == nil
 	})
