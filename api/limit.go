@@ -62,7 +62,8 @@ type Limit struct {
 func NewLimit(cfg LimitConfig) *Limit {
 	l := &Limit{refused: promauto.With(cfg.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "signpost_client_refused_total",
-		Help: "Requests answered 429 because the client exceeded --client-rate. Steady growth means a client that does not wait, or a proxy missing in --trusted-proxies.",
+		Help: "Requests answered with 429 because the client exceeded --client-rate. " +
+			"Steady growth means that a client does not back off, or that a proxy is missing from --trusted-proxies.",
 	})}
 	l.Set(cfg)
 	return l
@@ -161,7 +162,8 @@ func (a *account) take(w http.ResponseWriter, n, again int) bool {
 	header.Set("Access-Control-Expose-Headers", "Retry-After")
 	header.Set("Cache-Control", "no-store")
 	header.Set("Retry-After", strconv.Itoa(wait))
-	Error(w, http.StatusTooManyRequests, fmt.Sprintf("too many lookups from %s: at most %v a second, and %d at once, are answered; try again in %d s",
+	Error(w, http.StatusTooManyRequests, fmt.Sprintf(
+		"too many lookups from %s: the limit is %v per second, with bursts of %d; try again in %d s",
 		a.client, a.limit.cfg.Rate, a.limit.burst, wait))
 	return false
 }

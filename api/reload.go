@@ -65,10 +65,10 @@ func (r *Reloaded[T]) read(stamp filestamp.Stamp) error {
 	r.stamp = stamp
 	now, err := r.load()
 	if err != nil {
-		r.log.Error("read again; what was read before stays in force", "what", r.what, "err", err)
+		r.log.Error("reload failed; the previous version remains in effect", "what", r.what, "err", err)
 		return err
 	}
 	r.now.Store(&now)
-	r.log.Info("read again", "what", r.what)
+	r.log.Info("reloaded", "what", r.what)
 	return nil
 }

@@ -39,9 +39,9 @@ func TestFilesAreReadAgainWhenTheyChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, step := range []struct{ written, want, logged string }{
-			{"second!", "second!", "read again"},
+			{"second!", "second!", "reloaded"},
 			{"wrong", "second!", "it is wrong"},
-			{"the third", "the third", "read again"},
+			{"the third", "the third", "reloaded"},
 		} {
 			write(step.written)
 			log.Reset()

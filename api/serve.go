@@ -76,7 +76,7 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 		grace, cancel := context.WithTimeout(requests, shutdownTimeout)
 		defer cancel()
 		if err := srv.Shutdown(grace); !quick.shutdown(grace) || err != nil {
-			log.Info("requests cut off at shutdown", "elapsed", shutdownTimeout)
+			log.Info("requests aborted at shutdown", "elapsed", shutdownTimeout)
 		}
 		<-failed
 	}
@@ -242,7 +242,8 @@ func lettingGo(h http.Handler, draining <-chan struct{}) http.Handler {
 func GuardLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !localHost(r.Host) {
-			Error(w, http.StatusForbidden, "this address answers only to localhost: ask http://127.0.0.1 on its machine, or start the daemon with a token file")
+			Error(w, http.StatusForbidden,
+				"this address answers only to localhost: use http://127.0.0.1 on that machine, or start the daemon with a token file")
 			return
 		}
 		for _, origin := range r.Header.Values("Origin") {

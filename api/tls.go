@@ -50,9 +50,9 @@ func OpenTLS(cfg TLSConfig) (*TLS, error) {
 	case cfg == TLSConfig{Logger: cfg.Logger}:
 		return nil, nil
 	case (cfg.Cert == "") != (cfg.Key == ""):
-		return nil, errors.New("a certificate needs its key, and a key its certificate: name both files")
+		return nil, errors.New("a TLS certificate and its key must be given together")
 	case cfg.Clients != "" && cfg.Cert == "":
-		return nil, errors.New("clients can show certificates on TLS only: name this server's certificate and key too")
+		return nil, errors.New("client certificates require TLS: also give this server's certificate and key")
 	}
 	if cfg.Cert != "" {
 		t.cert, err = Reload("TLS certificate", cfg.Logger, func() (*tls.Certificate, error) {
@@ -72,13 +72,13 @@ func OpenTLS(cfg TLSConfig) (*TLS, error) {
 		}, cfg.Cert, cfg.Key)
 	}
 	if err == nil && cfg.Roots != "" {
-		t.roots, err = reloadPool("trusted authorities", cfg.Logger, cfg.Roots, func() *x509.CertPool {
+		t.roots, err = reloadPool("trusted certificate authorities", cfg.Logger, cfg.Roots, func() *x509.CertPool {
 			system, _ := x509.SystemCertPool()
 			return cmp.Or(system, x509.NewCertPool())
 		})
 	}
 	if err == nil && cfg.Clients != "" {
-		t.clients, err = reloadPool("authorities of clients", cfg.Logger, cfg.Clients, x509.NewCertPool)
+		t.clients, err = reloadPool("client certificate authorities", cfg.Logger, cfg.Clients, x509.NewCertPool)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
@@ -171,7 +171,7 @@ func reloadPool(what string, log *slog.Logger, file string, begin func() *x509.C
 		pool := begin()
 		b, err := userinput.ReadFile(file, maxPEM)
 		if err == nil && !pool.AppendCertsFromPEM(b) {
-			err = fmt.Errorf("%s: no certificate in PEM", file)
+			err = fmt.Errorf("%s: no PEM certificate found", file)
 		}
 		return pool, err
 	}, file)

@@ -12,12 +12,12 @@ func TestTLSFilesThatMakeNoSenseAreRefused(t *testing.T) {
 		cfg  TLSConfig
 		says string
 	}{
-		"cert without key":   {TLSConfig{Cert: "a"}, "needs its key"},
-		"key without cert":   {TLSConfig{Key: "a"}, "needs its key"},
-		"clients without":    {TLSConfig{Clients: "a"}, "name this server's certificate"},
+		"cert without key":   {TLSConfig{Cert: "a"}, "must be given together"},
+		"key without cert":   {TLSConfig{Key: "a"}, "must be given together"},
+		"clients without":    {TLSConfig{Clients: "a"}, "give this server's certificate"},
 		"files not there":    {TLSConfig{Cert: "/nowhere/a", Key: "/nowhere/b"}, "/nowhere/a"},
 		"roots not there":    {TLSConfig{Roots: "/nowhere/c"}, "/nowhere/c"},
-		"roots that are not": {TLSConfig{Roots: "tls_test.go"}, "no certificate in PEM"},
+		"roots that are not": {TLSConfig{Roots: "tls_test.go"}, "no PEM certificate"},
 	} {
 		if _, err := OpenTLS(tc.cfg); err == nil || !strings.Contains(err.Error(), tc.says) {
 			t.Errorf("%s: %v, want a text with %q", name, err, tc.says)

@@ -56,13 +56,13 @@ func TestOperatorsSetCacheLifetimes(t *testing.T) {
 
 	file.set("frontend:", "  hit-max-age: 0", "  miss-max-age: 30s")
 	frontend.signal(syscall.SIGHUP)
-	logs(t, frontend, "settings read again", "changed=2")
+	logs(t, frontend, "settings reloaded", "changed=2")
 	check("no-store", "no-store", "public, max-age=30")
 
 	file.set("frontend:", "  hit-max-age: 2s")
 	frontend.signal(syscall.SIGHUP)
 	eventually(t, "the second reload", func() error {
-		if strings.Count(frontend.log(), "settings read again") < 2 {
+		if strings.Count(frontend.log(), "settings reloaded") < 2 {
 			return errors.New("the log reports only one reload")
 		}
 		return nil

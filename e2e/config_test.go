@@ -70,16 +70,16 @@ func TestSettingsChangeWithTheFileWhileItRuns(t *testing.T) {
 	p.signal(syscall.SIGHUP)
 	logs(t, p, "setting changed", "setting=client-rate", "old=0", "new=0.01", "from="+file.path+":9")
 	logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
-	logs(t, p, "given before that", "setting=freeze-at", "running=-1", `from="env SIGNPOST_FREEZE_AT"`)
-	logs(t, p, "needs a restart", "setting=publisher-ads", "running=0", "new=7")
-	logs(t, p, "settings read again", "changed=2")
+	logs(t, p, "overrides it", "setting=freeze-at", "running=-1", `from="env SIGNPOST_FREEZE_AT"`)
+	logs(t, p, "requires a restart", "setting=publisher-ads", "running=0", "new=7")
+	logs(t, p, "settings reloaded", "changed=2")
 	if got := lookups(t, at.Find, 100); got[http.StatusTooManyRequests] != 90 {
 		t.Errorf("with a limit: %v, want 90 refused", got)
 	}
 
 	file.set(append(common, "  client-rate: 0", "  log-levle: info")...)
 	p.signal(syscall.SIGHUP)
-	logs(t, p, "level=ERROR", "the running ones stay", file.path+":10", "did you mean", "log-level")
+	logs(t, p, "level=ERROR", "the current ones remain in effect", file.path+":10", "did you mean", "log-level")
 	if got := lookups(t, at.Find, 10); got[http.StatusTooManyRequests] != 10 {
 		t.Errorf("after a broken file: %v, want all refused", got)
 	}
@@ -111,7 +111,7 @@ func TestAFrontendAndAnAssignerReadTheirSettingsAgain(t *testing.T) {
 		file.set(text("debug")...)
 		p.signal(syscall.SIGHUP)
 		logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
-		logs(t, p, "settings read again", "changed=1")
+		logs(t, p, "settings reloaded", "changed=1")
 		logs(t, p, "msg=reloaded") // the pool file, as without --config
 		file.set(text("info")...)
 	}
@@ -137,7 +137,7 @@ func TestWhatIsRunByHandReadsItsFileAgain(t *testing.T) {
 	for _, p := range []*process{dev, publish} {
 		p.signal(syscall.SIGHUP)
 		logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
-		logs(t, p, "settings read again", "changed=1")
+		logs(t, p, "settings reloaded", "changed=1")
 	}
 }
 
@@ -145,7 +145,7 @@ func TestWhatIsRunByHandReadsItsFileAgain(t *testing.T) {
 func TestAnIndexerWithoutAFileOutlivesSIGHUP(t *testing.T) {
 	ix := startIndexer(t, workDir(t), "indexer")
 	ix.signal(syscall.SIGHUP)
-	logs(t, ix.process, "no settings read again")
+	logs(t, ix.process, "no settings to reload")
 	if a := mustGet(t, ix.Find+"/health", ""); a.status != http.StatusOK {
 		t.Errorf("health: %d", a.status)
 	}

@@ -277,10 +277,10 @@ func testDroppedCopy(t *testing.T) {
 	dropped := time.Now()
 	recovers(t, "the copy has resumed", dropped, 8*time.Second, func() bool { return copies() > before })
 	recovers(t, "the source has aborted the dropped copy", dropped, 10*time.Second, func() bool {
-		return strings.Contains(source.proc.log(), "copy for another indexer broken off")
+		return strings.Contains(source.proc.log(), "copy to another indexer interrupted")
 	})
 	target.heal()
-	recovers(t, "the copy is complete", dropped, patience, func() bool { return strings.Contains(target.proc.log(), `"content is copied"`) })
+	recovers(t, "the copy is complete", dropped, patience, func() bool { return strings.Contains(target.proc.log(), `"finished copying content"`) })
 	if err := p.lookUp(target, key, http.StatusOK); err != nil {
 		t.Errorf("lookup of copied content: %v", err)
 	}

@@ -116,7 +116,7 @@ func TestDenylistIsLive(t *testing.T) {
 		if err != nil || !bytes.Contains(m.body, []byte("signpost_denylist_stale 1")) {
 			return fmt.Errorf("metrics do not tell: %v", err)
 		}
-		if log := a.log(); !strings.Contains(log, atA.path+":1: ") || !strings.Contains(log, "the one read before stays in force") {
+		if log := a.log(); !strings.Contains(log, atA.path+":1: ") || !strings.Contains(log, "the previous version remains in effect") {
 			return fmt.Errorf("log: %s", log)
 		}
 		return nil

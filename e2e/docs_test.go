@@ -266,7 +266,7 @@ func (s *sandbox) start(page string, b block) {
 			s.learn(r)
 			return nil
 		}
-		if bytes.Contains(out, []byte("serving until told to stop")) {
+		if bytes.Contains(out, []byte("serving until interrupted")) {
 			s.read(string(out))
 			return nil
 		}

@@ -189,7 +189,7 @@ func TestUnfreezeOfAFullNodeSaysWhatToDo(t *testing.T) {
 		return nil
 	})
 	r := command(t, "unfreeze", "--admin", ix.Admin)
-	for _, part := range []string{"the limit is 90 %", "make room"} {
+	for _, part := range []string{"the limit is 90 %", "free disk space"} {
 		if r.code != 1 || !strings.Contains(r.stderr, part) {
 			t.Errorf("unfreeze: status %d, want 1 and %q in:\n%s", r.code, part, r.stderr)
 		}

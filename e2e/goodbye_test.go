@@ -221,7 +221,7 @@ func TestTheOnlyCopyIsMissed(t *testing.T) {
 	if err := miss(p.frontend, unknown, http.StatusServiceUnavailable, owner.Find); err != nil {
 		t.Error(err)
 	}
-	if log := owner.log(); !strings.Contains(log, "if no other one has all it has") || !strings.Contains(log, b.id.String()) {
+	if log := owner.log(); !strings.Contains(log, "unless other indexers have all of its content") || !strings.Contains(log, b.id.String()) {
 		t.Errorf("its log does not say what only it has: %s", owner.logTail())
 	}
 	owner.restart()

@@ -193,7 +193,7 @@ func droppedCopy() matrixRow {
 		target.dropConnections(source.netMachine)
 		return func() {
 			eventually(p.t, "the copy completes", func() error {
-				if !strings.Contains(target.proc.log(), `"content is copied"`) {
+				if !strings.Contains(target.proc.log(), `"finished copying content"`) {
 					return fmt.Errorf("%s is still copying", target.name)
 				}
 				return nil

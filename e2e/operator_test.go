@@ -83,7 +83,7 @@ func TestOperatorSeesAndDecidesWhatWaits(t *testing.T) {
 		return nil
 	})
 	story := commandOK(t, "status", "--publisher", c.id.String(), "--admin", ix.Admin).stdout
-	for _, want := range []string{"1 ads wait", "breaks off at " + missing.String(), late.String(), "404"} {
+	for _, want := range []string{"1 ads are waiting", "breaks off at " + missing.String(), late.String(), "404"} {
 		if !strings.Contains(story, want) {
 			t.Errorf("the story does not say %q:\n%s", want, story)
 		}

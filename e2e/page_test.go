@@ -413,7 +413,7 @@ func (s *pageStory) indexerDown(t *testing.T) {
 	tb.do("be a phone", chromedp.EmulateViewport(phoneWidth, phoneHeight, chromedp.EmulateMobile, chromedp.EmulatePortrait))
 	s.visit(tb)
 	s.search(tb, s.other.String(), http.StatusServiceUnavailable)
-	sees(tb, `(?s)Not decided.*an indexer that may know more did not answer.*Try again`)
+	sees(tb, `(?s)Inconclusive.*an indexer that may know more did not answer.*Try again`)
 	tb.screenshot(s.artefacts, "undecided-phone")
 	s.search(tb, s.held.String(), http.StatusOK)
 	sees(tb, `(?s)2 providers.*There may be more providers: an indexer that may know more did not answer`)

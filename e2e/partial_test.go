@@ -149,7 +149,7 @@ func absentIsUndecided(t *testing.T, base string, mhs []multihash.Multihash, mis
 		return nil
 	})
 	r := command(t, "find", raw(mhs[0]).String(), "--find", base)
-	if r.code != 1 || !strings.Contains(r.stderr, "not decided") {
+	if r.code != 1 || !strings.Contains(r.stderr, "inconclusive") {
 		t.Errorf("signpost find: status %d, want 1 and that it is not decided: %s", r.code, r.stderr)
 	}
 }

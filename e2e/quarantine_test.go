@@ -51,7 +51,7 @@ func TestDamagedNodeComesBackFromQuarantine(t *testing.T) {
 				t.Errorf("check says %q, which does not name %s", out, name)
 			}
 			out := mustExit(t, 1, "check", ix.dir, "--quarantine")
-			if told := strings.Contains(out, c.id.String()) || strings.Contains(out, "nothing is lost"); !told || !strings.Contains(out, "set aside") {
+			if told := strings.Contains(out, c.id.String()) || strings.Contains(out, "nothing is lost"); !told || !strings.Contains(out, "quarantined") {
 				t.Errorf("quarantine says %q, which neither names the publisher nor says that nothing is lost", out)
 			}
 			ix.restart()

@@ -34,7 +34,7 @@ func TestDaemonsProtectWorldReadableSecrets(t *testing.T) {
 		}
 		got := 0
 		for line := range strings.Lines(p.log()) {
-			if strings.Contains(line, "other users could read") && strings.Contains(line, file) {
+			if strings.Contains(line, "was readable by other users") && strings.Contains(line, file) {
 				got++
 			}
 		}

@@ -106,14 +106,14 @@ func newCopier(ix *Indexer) *copier {
 	}
 	c.setMap(ix.readPoolMap())
 	ix.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
-		Help: "Part that is done of the copy of content from another indexer, 0 to 1; 0 if there is none under way."}, func() float64 {
+		Help: "Progress of the current copy of content from another indexer, from 0 to 1; 0 if no copy is in progress."}, func() float64 {
 		if p := c.now.Load(); p != nil {
 			return p.Now().Done
 		}
 		return 0
 	}))
 	if err := os.RemoveAll(filepath.Join(ix.cfg.DataDir, "lists")); err != nil { // left by earlier releases
-		ix.log.Warn("old lists of chains not removed", "err", err)
+		ix.log.Warn("cannot remove obsolete chain lists", "err", err)
 	}
 	return c
 }
@@ -185,7 +185,7 @@ func (c *copier) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		cp := new(copies.Copy)
 		if err := durable.ReadJSON(c.path, cp); err != nil {
-			c.ix.log.Warn("a copy under way begins anew", "err", err)
+			c.ix.log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
 		}
 		if len(cp.Parts) == 0 && wait.Or(ctx, lookAgain, c.wake) && wait.For(ctx, gatherFor) {
 			cp = c.choose(ctx)
@@ -252,7 +252,7 @@ func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.
 			if _, known := c.unresponsive.Swap(id, true); known {
 				level = slog.LevelDebug
 			}
-			c.ix.log.Log(ctx, level, "an indexer does not say what can be copied from it", "from", id, "err", errs[n])
+			c.ix.log.Log(ctx, level, "cannot ask an indexer what can be copied from it", "from", id, "err", errs[n])
 			silent = true
 			continue
 		}
@@ -306,7 +306,8 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 		}
 		if err != nil {
 			failed = true
-			c.ix.log.Log(ctx, c.planFailures.Fail(slog.LevelError), "older content is looked for later", "publisher", w.Publisher, "err", err)
+			c.ix.log.Log(ctx, c.planFailures.Fail(slog.LevelError),
+				"cannot plan the backfill of older content; will retry", "publisher", w.Publisher, "err", err)
 		}
 	}
 	if !failed {
@@ -330,7 +331,7 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	p := copies.NewProgress(cp.From, c.ix.id, len(cp.Parts))
 	c.now.Store(p)
 	defer c.now.Store(nil)
-	log.Info("content is copied from another indexer", "publishers", len(cp.Parts))
+	log.Info("copying content from another indexer", "publishers", len(cp.Parts))
 	had, moved := uint64(0), time.Now()
 	var failures wait.Streak
 	for tries := 1; ; tries++ {
@@ -351,18 +352,18 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 		if err == nil || errors.Is(err, copies.ErrNothing) {
 			break
 		}
-		log.Log(ctx, failures.Fail(slog.LevelWarn), "copy broken off; will be tried again", "err", err)
+		log.Log(ctx, failures.Fail(slog.LevelWarn), "copy interrupted; will retry", "err", err)
 		if now := p.Now().Multihashes; now > had {
 			had, moved, tries = now, time.Now(), 1
 		}
 		if tries >= copyTries && (time.Since(moved) > min(copyPatience, moved.Sub(cp.Since)) || c.others(ctx, cp)) {
-			log.Warn("copy given up, another source is looked for")
+			log.Warn("copy abandoned; looking for another source")
 			break
 		}
 		wait.For(ctx, min(time.Duration(tries)*time.Second, lookAgain))
 	}
 	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		log.Error("end of a copy not noted", "err", err)
+		log.Error("cannot record the end of a copy", "err", err)
 	}
 	wait.Wake(c.wake) // look for older parts, or for another source
 }
@@ -398,10 +399,10 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 			c.ix.book.sync(peer.AddrInfo{ID: p.Publisher})
 		}
 	}
-	c.ix.log.Info("content is copied", "from", cp.From, "publishers", len(cp.Parts))
+	c.ix.log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))
 	if len(taken) > 0 {
 		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil { // on failure, the assigner requests the copy again
-			c.ix.log.Warn("the indexer does not know that its content was copied", "from", cp.From, "err", err)
+			c.ix.log.Warn("cannot notify the source indexer that its content was copied", "from", cp.From, "err", err)
 		}
 	}
 	return nil

@@ -140,7 +140,7 @@ func (d *diskWatch) check() {
 	err := d.unmeasured()
 	if why := d.full(); why != "" {
 		if ferr := d.freeze(why); ferr != nil {
-			err = errors.Join(err, fmt.Errorf("freeze; will be tried again: %w", ferr))
+			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
 		}
 	}
 	d.report(err)

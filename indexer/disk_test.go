@@ -314,7 +314,7 @@ func TestUnfreezeIsRefusedWhileTheDiskIsFull(t *testing.T) {
 	if !errors.Is(err, admin.ErrDiskFull) || !l.Frozen() {
 		t.Fatalf("unfreeze at 96 %%: %v, frozen %v", err, l.Frozen())
 	}
-	for _, part := range []string{"96.0 %", "the limit is 95 %", "freeze again", "make room"} {
+	for _, part := range []string{"96.0 %", "the limit is 95 %", "freeze again", "free disk space"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%q does not say %q", err, part)
 		}

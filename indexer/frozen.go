@@ -59,7 +59,7 @@ func (d *diskWatch) freeze(why string) error {
 	if err := d.latch.FreezeFor(time.Now(), why); err != nil {
 		return err
 	}
-	d.log.Warn("frozen: no new content is stored, removals and lookups go on", "why", why)
+	d.log.Warn("frozen: no new content is stored; removals and lookups continue", "why", why)
 	return nil
 }
 
@@ -79,20 +79,21 @@ func (d *diskWatch) unfreeze() error {
 		return nil
 	}
 	if left := d.hold.left(time.Now()); left > 0 {
-		return fmt.Errorf("%w for another %v, as frontends were told (%s): try again then", admin.ErrHeld, left.Round(time.Second), d.hold.Reason)
+		return fmt.Errorf(
+			"%w for another %v, as promised to frontends (%s): try again then", admin.ErrHeld, left.Round(time.Second), d.hold.Reason)
 	}
 	if err := d.unmeasured(); err != nil {
-		return fmt.Errorf("%w: the node stays frozen, as nobody knows whether there is room: %w", admin.ErrUnavailable, err)
+		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
 	if why := d.full(); why != "" {
 		_, text, _ := strings.Cut(why, ": ")
-		return fmt.Errorf("%w: %s: the node would freeze again at once; make room (signpost store compact, store remove-provider, "+
-			"a larger disk), or give it another limit", admin.ErrDiskFull, text)
+		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; free disk space (signpost store compact, "+
+			"store remove-provider, a larger disk), or raise its limit", admin.ErrDiskFull, text)
 	}
 	if err := d.latch.Unfreeze(); err != nil {
 		return err
 	}
-	d.log.Warn("unfrozen on request: content is taken again")
+	d.log.Warn("unfrozen on request: ingesting new content again")
 	return nil
 }
 
@@ -114,7 +115,8 @@ type hold struct {
 func readHold(path string, log *slog.Logger) (hold, error) {
 	h := hold{path: path}
 	if err := durable.ReadJSON(path, &h); err != nil {
-		return h, fmt.Errorf("read until when the node is held: %w; if it was not held within the last hour, delete the file", err)
+		return h, fmt.Errorf(
+			"read the end time of the indexer's maintenance hold: %w; if there was no hold within the last hour, delete the file", err)
 	}
 	if h.Length <= 0 || h.Length > admin.MaxHold {
 		h.Length = admin.MaxHold
@@ -156,9 +158,9 @@ func (d *diskWatch) holdFor(length time.Duration, reason string) error {
 		return nil
 	}
 	if err := durable.ReplaceJSON(h.path, h); err != nil {
-		return fmt.Errorf("%w: the node is frozen, and not held: %w", admin.ErrUnavailable, err)
+		return fmt.Errorf("%w: the indexer is frozen, but its maintenance hold could not be saved: %w", admin.ErrUnavailable, err)
 	}
 	d.hold = h
-	d.log.Info("held: it stays frozen", "for", length, "reason", reason)
+	d.log.Info("maintenance hold started: the indexer stays frozen until it ends", "for", length, "reason", reason)
 	return nil
 }

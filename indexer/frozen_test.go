@@ -35,7 +35,7 @@ func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, w := range []*diskWatch{w, again} {
-			if err := w.unfreeze(); !errors.Is(err, admin.ErrHeld) || !strings.Contains(err.Error(), "another 1s, as frontends were told (to be restarted)") {
+			if err := w.unfreeze(); !errors.Is(err, admin.ErrHeld) || !strings.Contains(err.Error(), "another 1s, as promised to frontends (to be restarted)") {
 				t.Errorf("unfreeze of a node that is held: %v", err)
 			}
 		}

@@ -109,7 +109,7 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 	info.ID = o.Publisher
 	switch {
 	case o.Error != "":
-		return t, info, fmt.Errorf("%w: the offer is an error: %s", admin.ErrBadRequest, o.Error)
+		return t, info, fmt.Errorf("%w: the offer reports an error: %s", admin.ErrBadRequest, o.Error)
 	case o.Publisher.Validate() != nil:
 		return t, info, fmt.Errorf("%w: offer without publisher", admin.ErrBadRequest)
 	case !r.ix.policy.Load().allowed(o.Publisher):
@@ -146,7 +146,8 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 func (ix *Indexer) offered(publisher peer.ID, infos []find.ProviderInfo) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
 	for _, info := range infos {
 		if info.Publisher == nil || info.Publisher.ID != publisher {
-			return nil, mark, nil, fmt.Errorf("%w: provider %s is not of publisher %s", admin.ErrBadRequest, info.AddrInfo.ID, publisher)
+			return nil, mark, nil, fmt.Errorf(
+				"%w: provider %s does not belong to publisher %s", admin.ErrBadRequest, info.AddrInfo.ID, publisher)
 		}
 		if !ix.policy.Load().mayPublish(publisher, info.AddrInfo.ID) {
 			return nil, mark, nil, fmt.Errorf("%w: publisher %s may not publish for provider %s", admin.ErrNotAllowed, publisher, info.AddrInfo.ID)
@@ -164,7 +165,7 @@ func (ix *Indexer) offered(publisher peer.ID, infos []find.ProviderInfo) (provid
 				// Indexers that send context IDs only as JSON strings replace each invalid byte with the three bytes of
 				// U+FFFD. No content has such an ID, and refusing it would block the handoff for ever.
 				if len(c.ContextID) > store.MaxContextIDBytes {
-					ix.log.Warn("extended providers of a context are left out: the other indexer did not send its binary ID intact",
+					ix.log.Warn("omitting the extended providers of a context: the other indexer did not send its binary ID intact",
 						"provider", p.ID)
 					continue
 				}

@@ -45,8 +45,8 @@ func (s shortBodies) RoundTrip(r *http.Request) (*http.Response, error) {
 func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 	ix := r.ix
 	if ix.cfg.AssignedOnly {
-		return fmt.Errorf("%w: with --assigned-only this indexer takes publishers from its assigner; add it to the assigner's pool, "+
-			"or start it without --assigned-only", admin.ErrUnavailable)
+		return fmt.Errorf("%w: with --assigned-only this indexer accepts publishers only from its assigner; "+
+			"add it to the assigner's pool, or start it without --assigned-only", admin.ErrUnavailable)
 	}
 	if ix.store.Frozen() {
 		return admin.ErrFrozen
@@ -62,9 +62,9 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 	infos, err := client.Providers(ctx)
 	if err != nil {
 		if errors.Is(err, ipnisync.ErrPrivateAddress) {
-			err = fmt.Errorf("%w; to ask it, start this indexer with --allow-private", err)
+			err = fmt.Errorf("%w; to query it, start this indexer with --allow-private", err)
 		}
-		ix.log.Warn("providers are not imported", "indexer", client, "err", err)
+		ix.log.Warn("cannot import providers", "indexer", client, "err", err)
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
 	registered, waiting := 0, 0

@@ -56,7 +56,7 @@ func TestLagIsNamedOfTwentyPublishersHoweverManyThereAre(t *testing.T) {
 		t.Errorf("longest %+v, %d pending, %d publishers", v.behind[0], v.pending, v.publishers)
 	}
 	want := `
-# HELP signpost_indexer_publishers_lag_seconds Lags of all publishers as they are now, in seconds; 0 if nothing waits.
+# HELP signpost_indexer_publishers_lag_seconds Current lag of all publishers in seconds; 0 if no advertisements are waiting.
 # TYPE signpost_indexer_publishers_lag_seconds histogram
 signpost_indexer_publishers_lag_seconds_bucket{le="1"} 2
 signpost_indexer_publishers_lag_seconds_bucket{le="10"} 11

@@ -114,7 +114,7 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 			return pollWait, nil, endless
 		case e.reindexed:
 			e.st.Phase, e.st.Addrs, e.reindexed, b.changed[id] = store.PhaseActive, nil, false, true
-			b.log.Info("returned publisher is indexed again", "publisher", id)
+			b.log.Info("re-indexing a publisher that has returned", "publisher", id)
 			return pollWait, nil, endless
 		}
 	case pollBury:
@@ -131,7 +131,7 @@ func (b *publisherBook) ask(id peer.ID, addrs []string, now time.Time) {
 		b.metrics.polls.Inc()
 		return
 	}
-	b.log.Debug("publisher not polled", "publisher", id, "err", err)
+	b.log.Debug("cannot poll publisher", "publisher", id, "err", err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.entries[id]
@@ -152,7 +152,8 @@ func (b *publisherBook) reindex(id peer.ID, now time.Time) {
 	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // its address is about to be stored
 		e.notBefore = now.Add(reindexRetry)
 		level := b.reindexFailures.Fail(slog.LevelWarn)
-		b.log.Log(context.Background(), level, "reindex of a returned publisher not begun; will be tried again", "publisher", id, "err", err)
+		b.log.Log(context.Background(), level,
+			"cannot start re-indexing a publisher that has returned; will retry", "publisher", id, "err", err)
 	}
 }
 
@@ -163,7 +164,7 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 	}
 	byPublisher, err := b.store.ProvidersByPublisher()
 	if err != nil {
-		b.log.Log(ctx, b.removeFailures.Fail(slog.LevelError), "silent publishers are not removed; will be tried again", "err", err)
+		b.log.Log(ctx, b.removeFailures.Fail(slog.LevelError), "cannot remove unresponsive publishers; will retry", "err", err)
 		return
 	}
 	for _, id := range ids {
@@ -177,7 +178,7 @@ func (b *publisherBook) remove(ctx context.Context, ids []peer.ID, now time.Time
 		if err := b.removeOne(ctx, id, candidates, gone, now); err != nil {
 			if ctx.Err() == nil {
 				level := b.removeFailures.Fail(slog.LevelError)
-				b.log.Log(ctx, level, "silent publisher is not removed; will be tried again", "publisher", id, "err", err)
+				b.log.Log(ctx, level, "cannot remove an unresponsive publisher; will retry", "publisher", id, "err", err)
 			}
 			return
 		}
@@ -220,7 +221,9 @@ func (b *publisherBook) removeOne(ctx context.Context, id peer.ID, candidates []
 		return err
 	}
 	b.metrics.removed.Inc()
-	b.log.Warn("silent publisher removed, with the providers only it published for", "publisher", id, "providers", len(providers), "lastContact", st.Contact)
+	b.log.Warn(
+		"unresponsive publisher removed, with the providers that only it published for",
+		"publisher", id, "providers", len(providers), "lastContact", st.Contact)
 	b.mu.Lock()
 	e := b.entry(id, now)
 	returned := e.st.Silent == 0

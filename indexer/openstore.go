@@ -38,7 +38,8 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 		st, err = store.Open(cfg)
 	}
 	if errors.Is(err, store.ErrOtherSecret) {
-		return nil, fmt.Errorf("%w; give the --index-secret file that it was made with, or remove the store if it is new and empty", err)
+		return nil, fmt.Errorf(
+			"%w; give the --index-secret file that it was created with, or remove the store if it is new and empty", err)
 	}
 	if err != nil {
 		return nil, err

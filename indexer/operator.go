@@ -53,13 +53,13 @@ func (o local) RemoveProvider(_ context.Context, provider peer.ID) error {
 // Reindex starts a resync of every publisher whose content the indexer can ingest.
 func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	if o.ix.store.Frozen() {
-		return done, fmt.Errorf("%w: nothing that was lost would come back", admin.ErrFrozen)
+		return done, fmt.Errorf("%w: a frozen indexer cannot restore lost postings", admin.ErrFrozen)
 	}
 	for _, p := range o.ix.store.Publishers() {
 		if why := o.ix.cannotReindex(p); why != nil {
 			// If nothing of the chain was ingested, or all of it was released, then nothing can be lost.
 			if at := o.ix.store.ProgressSummary(p); at.Mark.Ad.Defined() || at.AppliedCount > 0 || at.Pending > 0 {
-				o.ix.log.Warn("publisher is not indexed again", "publisher", p, "err", why)
+				o.ix.log.Warn("cannot re-index publisher", "publisher", p, "err", why)
 				done.PassedOver++
 			}
 			continue
@@ -73,7 +73,7 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	if err := o.ix.store.Sync(); err != nil {
 		return done, err
 	}
-	o.ix.log.Info("all ads are applied again on request", "publishers", done.Publishers, "passedOver", done.PassedOver)
+	o.ix.log.Info("reprocessing all ads on request", "publishers", done.Publishers, "passedOver", done.PassedOver)
 	return done, nil
 }
 
@@ -101,7 +101,7 @@ func (ix *Indexer) cannotReindex(p peer.ID) error {
 	return ix.allow(p)
 }
 
-var errClosedHere = errors.New("it is closed here, and its content is not taken")
+var errClosedHere = errors.New("this indexer only holds the publisher, and ingests none of its content")
 
 func (o local) MarkWhole(_ context.Context, force bool) error {
 	if !force {
@@ -112,8 +112,8 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 	if err := o.ix.store.MarkWhole(); err != nil {
 		return err
 	}
-	o.ix.restored.end("marked as whole")
-	o.ix.log.Warn("store marked as whole on request: what is not found is a miss again")
+	o.ix.restored.end("marked as complete")
+	o.ix.log.Warn("store marked as complete on request: lookups without results report a normal miss again")
 	return nil
 }
 
@@ -126,7 +126,8 @@ func (ix *Indexer) mayBeWhole() error {
 	case err != nil:
 		return err
 	case passedOver > 0:
-		return fmt.Errorf("%w: what was lost of %s does not come back, as this indexer only holds them or they do not serve it any more; use force to give it up",
+		return fmt.Errorf("%w: the lost postings of %s cannot be restored, because this indexer only holds them or they no longer serve "+
+			"the content; use force to accept the loss",
 			admin.ErrBusy, text.Count(passedOver, "publisher"))
 	case n > 0 && !onlyRestored:
 		return fmt.Errorf("%w: %d publishers are still being synced", admin.ErrBusy, n)
@@ -177,10 +178,10 @@ func (j *storeJobs) start(kind admin.JobKind) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.job.Running() {
-		return fmt.Errorf("%w: %s runs since %s", admin.ErrBusy, j.job.Kind, j.job.Started.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: %s has been running since %s", admin.ErrBusy, j.job.Kind, j.job.Started.UTC().Format(time.RFC3339))
 	}
 	if err := j.ctx.Err(); err != nil {
-		return fmt.Errorf("%w: node is stopping", admin.ErrUnavailable)
+		return fmt.Errorf("%w: the indexer is stopping", admin.ErrUnavailable)
 	}
 	begun := admin.StoreJob{Kind: kind, Started: time.Now()}
 	j.job = &begun
@@ -189,7 +190,7 @@ func (j *storeJobs) start(kind admin.JobKind) error {
 }
 
 func (j *storeJobs) run(job admin.StoreJob, work func(*admin.StoreJob) error) {
-	j.log.Info("store job begins", "job", job.Kind)
+	j.log.Info("store job started", "job", job.Kind)
 	err := work(&job)
 	job.Ended = time.Now()
 	if err != nil {

@@ -21,7 +21,7 @@ func (ix *Indexer) poolMapPath() string { return filepath.Join(ix.cfg.DataDir, p
 func (ix *Indexer) readPoolMap() admin.PoolMap {
 	var m admin.PoolMap
 	if err := durable.ReadJSON(ix.poolMapPath(), &m); err != nil {
-		ix.log.Warn("pool map cannot be read: there is none until an assigner leaves one", "err", err)
+		ix.log.Warn("cannot read the pool map; continuing without one until an assigner sends it", "err", err)
 		return admin.PoolMap{}
 	}
 	return m

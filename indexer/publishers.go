@@ -174,10 +174,10 @@ func (b *publisherBook) heard(id peer.ID, e *publisherEntry, now time.Time) {
 	switch e.st.Phase {
 	case store.PhaseInactive:
 		e.st.Phase = store.PhaseActive
-		b.log.Info("inactive publisher is heard from again", "publisher", id)
+		b.log.Info("inactive publisher is responding again", "publisher", id)
 	case store.PhaseRemoved:
 		e.st.Phase = store.PhaseReturning
-		b.log.Info("removed publisher has returned, its chain is indexed again", "publisher", id)
+		b.log.Info("removed publisher has returned; re-indexing its chain", "publisher", id)
 	}
 	b.publish(id, e)
 }
@@ -202,7 +202,8 @@ func (b *publisherBook) lately(now time.Time) (tried, reached int) {
 func (b *publisherBook) judge(now time.Time) {
 	switch ok := silenceCounts(b.lately(now)); {
 	case !ok && !b.well.IsZero():
-		b.log.Warn("less than half of the publishers tried were reached: silence does not count until they are")
+		b.log.Warn(
+			"fewer than half of the contacted publishers were reachable; publishers are not deactivated or removed until that changes")
 		b.well = time.Time{}
 	case ok && b.well.IsZero():
 		b.well = now
@@ -399,7 +400,7 @@ func (b *publisherBook) run(ctx context.Context) error {
 			err := b.load() // the recovery discarded changes that were not durable
 			level := b.loadFailures.Level(err, slog.LevelError)
 			if err != nil {
-				b.log.Log(ctx, level, "publishers are not read after a recovery; will be tried again", "err", err)
+				b.log.Log(ctx, level, "cannot read the publishers after a store recovery; will retry", "err", err)
 				continue
 			}
 			recovered = again
@@ -449,7 +450,7 @@ func (b *publisherBook) save() {
 			continue
 		}
 		if !errors.Is(err, store.ErrClosed) {
-			b.log.Log(context.Background(), level, "publisher states are not saved; will be tried again", "err", err)
+			b.log.Log(context.Background(), level, "cannot save publisher states; will retry", "err", err)
 		}
 		b.mu.Lock()
 		defer b.mu.Unlock()

@@ -61,7 +61,7 @@ func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result
 		return "", errors.Join(message.ErrUnavailable, err)
 	}
 	if err == nil {
-		ix.log.Debug("announce taken", "publisher", a.Publisher.ID, "head", a.Head, "direct", a.Direct)
+		ix.log.Debug("announce accepted", "publisher", a.Publisher.ID, "head", a.Head, "direct", a.Direct)
 	}
 	return "taken", err
 }

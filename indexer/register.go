@@ -68,7 +68,7 @@ func readRegister(body []byte) (*peer.PeerRecord, error) {
 	}
 	pr, ok := rec.(*peer.PeerRecord)
 	if !ok {
-		return nil, fmt.Errorf("%T is no peer record", rec)
+		return nil, fmt.Errorf("%T is not a peer record", rec)
 	}
 	if !pr.PeerID.MatchesPublicKey(envelope.PublicKey) {
 		return nil, errors.New("request not signed by provider")

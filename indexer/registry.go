@@ -60,7 +60,7 @@ func (ix *Indexer) changePolicy(change func(admin.Policy) admin.Policy) error {
 	before := ix.policy.Load()
 	rules := change(before.rules)
 	if ix.cfg.AnyPublisher && !rules.Publish {
-		return fmt.Errorf("%w: this node runs with --any-publisher, so Publish is true", admin.ErrBadRequest)
+		return fmt.Errorf("%w: this indexer runs with --any-publisher, so Publish must be true", admin.ErrBadRequest)
 	}
 	p, err := newPolicy(rules)
 	if err != nil {
@@ -160,7 +160,9 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error {
 	for _, d := range []admin.Duration{p.Interval, p.Retry} {
 		if d > 0 && d < minPolling || d > maxPolling {
-			return fmt.Errorf("%w: poll every %s: give 1s or more, 0 for the node's setting or a negative time for never", admin.ErrBadRequest, d)
+			return fmt.Errorf(
+				"%w: poll every %s: give 1s or more, 0 for the indexer's default, or a negative duration for never",
+				admin.ErrBadRequest, d)
 		}
 	}
 	known, err := r.ix.book.setPolling(id, time.Duration(p.Interval), time.Duration(p.Retry))

@@ -35,7 +35,7 @@ func (r relayStore) Put(ctx context.Context, v relay.Value, mhs []multihash.Mult
 	seq, err := r.ix.store.Relay(v.Provider, v.ContextID, v.Metadata, mhs)
 	switch {
 	case errors.Is(err, store.ErrFrozen):
-		return fmt.Errorf("%w: the indexer is frozen; make room, then run signpost unfreeze", relay.ErrNoContent)
+		return fmt.Errorf("%w: the indexer is frozen; free disk space, then run signpost unfreeze", relay.ErrNoContent)
 	case errors.Is(err, store.ErrNoSpace):
 		return fmt.Errorf("%w: %w", relay.ErrNoContent, err)
 	}

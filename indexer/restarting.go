@@ -44,9 +44,10 @@ func (ix *Indexer) leave(ctx context.Context) {
 		return
 	}
 	err, told := ix.disk.holdFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(toldWithin)
-	const lacking = "lookups that find nothing are 503 until this indexer is back"
+	const lacking = "lookups that find nothing return 503 until this indexer is back"
 	if only := ix.onlyHere(ctx, ix.readPoolMap()); len(only) > 0 { // only a warning, because the map may be stale
-		ix.log.Warn(lacking+", if no other one has all it has", "publishers", len(only), "such as", only[:min(len(only), 3)])
+		ix.log.Warn(lacking+", unless other indexers have all of its content",
+			"publishers", len(only), "such as", only[:min(len(only), 3)])
 	}
 	if err != nil {
 		ix.log.Error(lacking, "err", err)
@@ -101,7 +102,7 @@ func (ix *Indexer) thaw() {
 func (ix *Indexer) ready() (ready bool, text string) {
 	s := ix.disk.frozen()
 	if s.By == admin.FrozenByMaintenance {
-		return false, fmt.Sprintf("it takes content again in %v: %s", s.Held.Round(time.Second), s.Why)
+		return false, fmt.Sprintf("it resumes ingesting in %v: %s", s.Held.Round(time.Second), s.Why)
 	}
 	if time.Since(ix.disk.heldUntil()) > catchUpWithin {
 		return true, ""
@@ -109,7 +110,7 @@ func (ix *Indexer) ready() (ready bool, text string) {
 	c, err := local{ix}.Coverage(context.Background())
 	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && p.More }
 	if err == nil && slices.ContainsFunc(c.Publishers, behind) {
-		return false, "it catches up with what was published while it was held"
+		return false, "it is catching up with content that was published during its restart"
 	}
 	return true, ""
 }

@@ -127,9 +127,9 @@ func (r *restored) end(why string) {
 	if r.waiting.Swap(nil) == nil {
 		return
 	}
-	r.ix.log.Info("restored from a snapshot: what is not found is a miss again", "why", why)
+	r.ix.log.Info("recovery from a snapshot has ended: lookups without results report a normal miss again", "why", why)
 	if err := os.Remove(r.path); err != nil {
-		r.ix.log.Warn("the next start waits for all publishers again", "err", err)
+		r.ix.log.Warn("cannot record the end of the recovery; the next start waits for all publishers again", "err", err)
 	}
 }
 

@@ -63,7 +63,7 @@ func (r local) addUnfetched(role *admin.PublisherRole) {
 	}
 	switch status, known := r.ix.ingester.Status(role.Publisher); {
 	case !known:
-		role.LastError = cmp.Or(role.LastError, "no address of it is known: it has to announce itself")
+		role.LastError = cmp.Or(role.LastError, "no address is known for the publisher: it must send an announce")
 	case len(status.ScanHistory) > 0 && status.ScanHistory[0].Error != "":
 		role.NeverFetched, role.LastError = true, cmp.Or(role.LastError, status.ScanHistory[0].Error)
 	}
@@ -143,7 +143,7 @@ func (r local) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcom
 	errs := make(map[peer.ID]error, len(publishers))
 	for _, id := range publishers {
 		if errs[id] = r.ix.copier.fill(id); errs[id] == nil {
-			r.ix.log.Info("older ads are fetched on request", "publisher", id)
+			r.ix.log.Info("fetching older ads on request", "publisher", id)
 		}
 	}
 	return r.outcomes(publishers, errs), nil
@@ -172,7 +172,7 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 	}
 	r.ix.inventory.sweepSoon()
 	if err := r.ix.book.revisitLeaning(); err != nil {
-		r.ix.log.Warn("publishers that leant on released ones are looked at later", "err", err)
+		r.ix.log.Warn("cannot start reprocessing the publishers that depended on released ones; will retry", "err", err)
 	}
 	return errs, nil
 }
@@ -194,7 +194,8 @@ func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) er
 		}
 		if !known {
 			if released {
-				r.ix.log.Info("publisher released, with the providers only it published for", "publisher", id, "providers", len(providers))
+				r.ix.log.Info(
+					"publisher released, with the providers that only it published for", "publisher", id, "providers", len(providers))
 			}
 			return nil
 		}
@@ -224,5 +225,5 @@ func (r local) inWords(id peer.ID, err error) string {
 		return err.Error()
 	}
 	r.ix.log.Error("role not changed", "publisher", id, "err", err)
-	return "this node failed, see its log"
+	return "internal error in this indexer; see its log"
 }

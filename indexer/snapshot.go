@@ -51,7 +51,8 @@ func (c *checkpoints) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 		defer c.mu.Unlock()
 	}
 	if !free || c.lent != "" {
-		return admin.Checkpoint{}, fmt.Errorf("%w: a snapshot is being taken; one that was given up is forgotten after %s", admin.ErrBusy, c.lease)
+		return admin.Checkpoint{}, fmt.Errorf(
+			"%w: another snapshot is in progress; an abandoned one expires after %s", admin.ErrBusy, c.lease)
 	}
 	start, id := time.Now(), rand.Text()
 	point, err := c.make(id)
@@ -61,10 +62,12 @@ func (c *checkpoints) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 	c.lent = id
 	c.timer = time.AfterFunc(c.lease, func() {
 		if err := c.EndSnapshot(context.Background(), id); !errors.Is(err, admin.ErrNotFound) {
-			c.ix.log.Warn("checkpoint removed: it was not renewed", "checkpoint", id, "lease", c.lease, "err", err)
+			c.ix.log.Warn("checkpoint removed: its lease was not renewed", "checkpoint", id, "lease", c.lease, "err", err)
 		}
 	})
-	c.ix.log.Info("checkpoint made for a snapshot", "checkpoint", id, "records", point.Records, "mhs", point.Postings, "elapsed", time.Since(start))
+	c.ix.log.Info(
+		"checkpoint created for a snapshot",
+		"checkpoint", id, "records", point.Records, "mhs", point.Postings, "elapsed", time.Since(start))
 	return point, nil
 }
 

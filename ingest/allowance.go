@@ -67,7 +67,8 @@ func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
 		r := u.limiter.ReserveN(now, int(min(u.n, int64(u.limiter.Burst()))))
 		if d := r.DelayFrom(now); d > 0 {
 			until := now.Add(max(d, leastHold))
-			return &overAllowance{fmt.Errorf("%w of %d %s an hour, it goes on at %s", errOverBudget, u.limit, u.what, until.UTC().Format(time.RFC3339)), until}
+			return &overAllowance{fmt.Errorf(
+				"%w of %d %s per hour; ingest resumes at %s", errOverBudget, u.limit, u.what, until.UTC().Format(time.RFC3339)), until}
 		}
 	}
 	return nil

@@ -56,7 +56,7 @@ func TestPublisherOverItsAllowanceIsPausedWithAReason(t *testing.T) {
 	n.notify(c, c.head)
 	n.until("the pause has a reason", func() bool {
 		text, _ := n.store.PublisherError(c.id())
-		return strings.Contains(text, "over its budget of 600 ads an hour")
+		return strings.Contains(text, "exceeded its quota of 600 ads per hour")
 	})
 	for range 5 {
 		n.notify(c, c.head)

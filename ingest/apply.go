@@ -72,7 +72,7 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 		return now
 	}
 	level := l.w.contentFailures.Fail(slog.LevelWarn)
-	l.i.log.Log(l.w.ctx, level, "ad will be tried again", "publisher", l.publisher, "ad", j.Ad,
+	l.i.log.Log(l.w.ctx, level, "ad will be retried", "publisher", l.publisher, "ad", j.Ad,
 		"in", time.Until(t.Next), "attempts", t.Attempts, "err", err)
 	return l.delayed(t.Next, err)
 }
@@ -148,7 +148,7 @@ func (l *lane) giveUp(j job, no *rejection) error {
 			return err
 		}
 		if kept {
-			l.i.log.Warn("ad not applied again", "publisher", l.publisher, "ad", j.Ad, "err", no)
+			l.i.log.Warn("cannot reapply ad", "publisher", l.publisher, "ad", j.Ad, "err", no)
 			return nil
 		}
 	}
@@ -303,7 +303,7 @@ func (s *session) commit(j job, provider peer.ID, e store.Effect) error {
 func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan store.Plan) (int, error) {
 	from := decodeEntriesCursor(plan.Cursor, j.ad.Entries)
 	if from.chunks > 0 {
-		l.i.log.Info("ad is resumed", "publisher", l.publisher, "ad", j.Ad, "chunks", from.chunks)
+		l.i.log.Info("resuming ad", "publisher", l.publisher, "ad", j.Ad, "chunks", from.chunks)
 	}
 	if err := w.Put(nil); err != nil { // fail before fetching anything if the store is frozen or full
 		return 0, err

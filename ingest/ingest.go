@@ -195,7 +195,8 @@ func Open(cfg Config) (*Ingester, error) {
 	}
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, DefaultMemoryBytes)
 	if cfg.MemoryBytes < minMemoryBytes {
-		return nil, fmt.Errorf("open ingester: ingest memory of %d bytes is below the %d one block can take", cfg.MemoryBytes, minMemoryBytes)
+		return nil, fmt.Errorf(
+			"open ingester: ingest memory of %d bytes is below the %d that one block may need", cfg.MemoryBytes, minMemoryBytes)
 	}
 	cfg.Processors = cmp.Or(cfg.Processors, runtime.GOMAXPROCS(0))
 	cfg.RetryMin = cmp.Or(cfg.RetryMin, 500*time.Millisecond)
@@ -252,7 +253,7 @@ func (i *Ingester) Run(ctx context.Context) error {
 		i.resume()
 		select {
 		case <-recovered:
-			i.log.Info("store has recovered, all publishers are synced again")
+			i.log.Info("store has recovered; resyncing all publishers")
 		case <-ctx.Done():
 			return i.Close()
 		}
@@ -262,19 +263,19 @@ func (i *Ingester) Run(ctx context.Context) error {
 func (i *Ingester) resume() {
 	announced, err := i.cfg.Store.Announced()
 	if err != nil {
-		i.log.Error("announces not resumed", "err", err)
+		i.log.Error("cannot resume stored announces", "err", err)
 	}
 	for _, a := range announced {
 		at := wait.Past(a.Time, time.Now())
 		if err := i.notify(peer.AddrInfo{ID: a.Publisher, Addrs: httpath.Parse(a.Addrs)}, a.Head, at); err != nil {
-			i.log.Debug("announce not resumed", "publisher", a.Publisher, "err", err)
+			i.log.Debug("cannot resume a stored announce", "publisher", a.Publisher, "err", err)
 			i.forgetAnnounce(a.Publisher, a.Head)
 		}
 	}
 	for _, publisher := range i.cfg.Store.Publishers() {
 		err := i.enqueue(publisher, target{})
 		if err != nil && !errors.Is(err, ErrUnknownPublisher) && !errors.Is(err, ErrBusy) {
-			i.log.Debug("publisher not resumed", "publisher", publisher, "err", err)
+			i.log.Debug("cannot resume publisher", "publisher", publisher, "err", err)
 		}
 	}
 }
@@ -395,7 +396,7 @@ func (i *Ingester) explicit(publisher peer.ID) bool {
 func (i *Ingester) Syncing() []peer.ID {
 	ids, err := i.cfg.Store.Revisits()
 	if err != nil {
-		i.log.Error("what is to be looked at again is not known", "err", err)
+		i.log.Error("cannot read the pending reprocessing requests", "err", err)
 	}
 	i.mu.Lock()
 	for id, w := range i.workers {

@@ -120,7 +120,7 @@ func (m *mirrored) close() {
 func (m *mirrored) unwritten(err error) {
 	m.l.i.metrics.mirrorFailed.Inc()
 	level := m.l.i.mirrorWrites.Fail(slog.LevelWarn)
-	m.l.i.log.Log(m.l.i.ctx, level, "ad not mirrored", "publisher", m.l.publisher, "ad", m.ad, "err", err)
+	m.l.i.log.Log(m.l.i.ctx, level, "cannot write ad to the mirror", "publisher", m.l.publisher, "ad", m.ad, "err", err)
 }
 
 // unread records a failed read from the mirror. A missing file is not a failure.
@@ -133,7 +133,7 @@ func (i *Ingester) unread(c cid.Cid, err error) {
 		return
 	}
 	i.metrics.mirrorUnread.Inc()
-	i.log.Log(i.ctx, i.mirrorReads.Fail(slog.LevelWarn), "mirror not read, the publisher is asked", "cid", c, "err", err)
+	i.log.Log(i.ctx, i.mirrorReads.Fail(slog.LevelWarn), "cannot read the mirror; fetching from the publisher", "cid", c, "err", err)
 }
 
 // mirrorAd returns an ad's block from the mirror, and reports whether it was found.
@@ -163,7 +163,8 @@ func (s *session) mirrorHead(ctx context.Context) {
 	if err := s.i.cfg.Mirror.SetHead(ctx, s.publisher, mark); err != nil {
 		if ctx.Err() == nil {
 			s.i.metrics.mirrorFailed.Inc()
-			s.i.log.Log(ctx, s.i.mirrorWrites.Fail(slog.LevelWarn), "head not mirrored", "publisher", s.publisher, "head", mark, "err", err)
+			s.i.log.Log(ctx, s.i.mirrorWrites.Fail(slog.LevelWarn),
+				"cannot write head to the mirror", "publisher", s.publisher, "head", mark, "err", err)
 		}
 		return
 	}

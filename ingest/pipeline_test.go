@@ -395,7 +395,7 @@ func TestChainOverItsBudgetBacksOffWithAReason(t *testing.T) {
 	n.notify(c, c.head)
 	n.until("the budget is named", func() bool {
 		text, _ := n.store.PublisherError(c.id())
-		return strings.Contains(text, "budget")
+		return strings.Contains(text, "quota")
 	})
 	n.untilApplied(c, c.head)
 	n.wantFound(testMultihashes(t, "first", 10), "first")

@@ -21,10 +21,10 @@ const maxRevisitAds = 10_000_000
 const maxRevisitRemoved = 500_000
 
 // errTooLong ends a revisit that exceeds a limit. A retry would exceed it too.
-var errTooLong = errors.New("too much to look at again, give a depth")
+var errTooLong = errors.New("too many advertisements to reprocess; give a depth")
 
 // errOlder ends a revisit that cannot reach all ads whose multihashes the index may have lost.
-var errOlder = errors.New("what was fetched before another indexer had the publisher cannot be applied again")
+var errOlder = errors.New("advertisements from before another indexer owned the publisher cannot be reprocessed")
 
 // contextOf returns a hash of the ad's provider and context ID.
 func contextOf(ad *schema.Advertisement) (key [16]byte) {
@@ -142,7 +142,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		return true, err
 	}
 	if at.pos = rv.position(at, s.publisher); at.pos == 0 {
-		return false, fmt.Errorf("%w: no positions are left below", errTooLong)
+		return false, fmt.Errorf("%w: no lower positions are available", errTooLong)
 	}
 	ad, _, err := s.ahead.ad(ctx, rv.next, nil)
 	if err != nil {
@@ -269,11 +269,11 @@ func (rv *revisit) end(s *session, err error) error {
 	}
 	s.w.revisit = nil
 	if err == nil {
-		s.i.log.Info("ads looked at again", "publisher", s.publisher, "ads", rv.n)
+		s.i.log.Info("ads reprocessed", "publisher", s.publisher, "ads", rv.n)
 		return nil
 	}
 	s.gaveUp = true
-	s.i.log.Warn("not all ads could be looked at again", "publisher", s.publisher, "ads", rv.n, "err", err)
+	s.i.log.Warn("not all ads could be reprocessed", "publisher", s.publisher, "ads", rv.n, "err", err)
 	return s.i.cfg.Store.SetError(s.publisher, err.Error(), time.Now())
 }
 
@@ -295,7 +295,7 @@ func (rv *revisit) stuck(ctx context.Context, s *session, err error) error {
 		return rv.end(s, fmt.Errorf("given up at %s: %w", rv.next, err))
 	}
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
-	return s.i.cfg.Store.SetError(s.publisher, "looking at ads again: "+err.Error(), now)
+	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
 }
 
 // hasOtherBranch reports whether the publisher has a newer ad than when rv started, and if so restarts the revisit:

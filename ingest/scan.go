@@ -207,7 +207,9 @@ func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 		case known || n.head == head:
 			done = append(done, n)
 		case time.Since(n.at) >= lags:
-			s.i.log.Warn("announced ad is not in what is known of the chain, given up", "publisher", s.publisher, "announced", n.head, "head", head)
+			s.i.log.Warn(
+				"announced ad is not in the known part of the chain; giving up",
+				"publisher", s.publisher, "announced", n.head, "head", head)
 			s.i.failed(s.publisher, []notice{n})
 			done = append(done, n)
 		default:

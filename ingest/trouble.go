@@ -27,7 +27,7 @@ const (
 )
 
 // errOverBudget means that a publisher has exceeded its quota or the limit on the length of a walk.
-var errOverBudget = errors.New("publisher is over its budget")
+var errOverBudget = errors.New("publisher exceeded its quota")
 
 // kindOf classifies a fetch error.
 func kindOf(err error) kind {

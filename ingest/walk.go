@@ -98,7 +98,7 @@ func (w *walk) run(ctx context.Context) error {
 			}
 			return w.flush(ctx, true)
 		case n == s.i.maxWalk:
-			return w.stuck(ctx, fmt.Errorf("%w: more than %d ads in one walk, it goes on later", errOverBudget, n))
+			return w.stuck(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
 		case n >= leastWalk && (s.feed.over() || s.w.wantsTarget()):
 			return w.flush(ctx, false)
 		}

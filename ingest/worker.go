@@ -166,7 +166,7 @@ func (w *worker) targetFailed(t target, err error) {
 	w.tries++
 	w.i.failed(w.publisher, t.notices)
 	if w.giveUp(t, err, unverified) {
-		w.i.log.Warn("sync given up", "publisher", w.publisher, "heads", text.All(t.notices), "tries", w.tries, "err", err)
+		w.i.log.Warn("sync abandoned", "publisher", w.publisher, "heads", text.All(t.notices), "tries", w.tries, "err", err)
 		w.targetDone(t)
 		return
 	}
@@ -188,7 +188,7 @@ func (w *worker) targetFailed(t target, err error) {
 		streak = &w.laggingHeads
 	}
 	level := streak.Fail(slog.LevelWarn)
-	w.i.log.Log(w.ctx, level, "sync will be tried again", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
+	w.i.log.Log(w.ctx, level, "sync will be retried", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
 	t.lagging = lagging
 	w.failed = time.Now()
 	w.requeue(t, w.failed.Add(delay))
@@ -326,7 +326,7 @@ func (w *worker) clearError() {
 		return
 	}
 	if err := w.i.cfg.Store.SetError(w.publisher, "", time.Time{}); err != nil && !isOurs(err) {
-		w.i.log.Warn("error of publisher not cleared", "publisher", w.publisher, "err", err)
+		w.i.log.Warn("cannot clear the publisher's last error", "publisher", w.publisher, "err", err)
 	}
 }
 
@@ -341,7 +341,7 @@ func (w *worker) noteOutcome(out outcome) {
 	w.i.metrics.syncsFailed.Inc()
 	if !errors.Is(out.err, store.ErrFailed) && !errors.Is(out.err, store.ErrClosed) {
 		if err := w.i.noteError(w.publisher, out.err); err != nil {
-			w.i.log.Warn("error of publisher not noted", "publisher", w.publisher, "err", err)
+			w.i.log.Warn("cannot record the publisher's last error", "publisher", w.publisher, "err", err)
 		}
 	}
 	if !out.away {
@@ -350,7 +350,7 @@ func (w *worker) noteOutcome(out outcome) {
 	if over, ok := errors.AsType[*overAllowance](out.err); ok {
 		w.over = over.until
 		level := w.overQuota.Fail(slog.LevelWarn)
-		w.i.log.Log(w.ctx, level, "publisher has used its allowance", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
+		w.i.log.Log(w.ctx, level, "publisher has used up its quota", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
 		return
 	}
 	w.away++
@@ -398,6 +398,6 @@ func isOurs(err error) bool {
 // forgetAnnounce deletes a stored announce that has been handled.
 func (i *Ingester) forgetAnnounce(publisher peer.ID, head cid.Cid) {
 	if err := i.cfg.Store.DropAnnounced(publisher, head); err != nil && !errors.Is(err, store.ErrClosed) {
-		i.log.Warn("announce not forgotten", "publisher", publisher, "head", head, "err", err)
+		i.log.Warn("cannot delete a stored announce", "publisher", publisher, "head", head, "err", err)
 	}
 }

@@ -19,10 +19,10 @@ const (
 // unregistered as a single collector.
 type gossipMetrics struct {
 	*prometheus.Registry
-	messages     *prometheus.CounterVec `metric:"signpost_announce_gossip_messages_total" labels:"outcome" help:"Announces received by gossip, by outcome: taken, refused (by this daemon), own (sent by this daemon) or malformed."`
+	messages     *prometheus.CounterVec `metric:"signpost_announce_gossip_messages_total" labels:"outcome" help:"Announces received by gossip, by outcome: taken (accepted), refused (by this daemon), own (sent by this daemon) or malformed."`
 	dropped      prometheus.Counter     `metric:"signpost_announce_gossip_dropped_messages_total" help:"Announces received by gossip and dropped because this daemon was busy. If it grows, look for slow indexers or a slow disk."`
-	dialFailures prometheus.Counter     `metric:"signpost_announce_gossip_dial_failures_total" help:"Failed attempts to connect to a peer of --gossip-peer. If it grows, check that the peer runs and that its port can be reached."`
-	losses       prometheus.Counter     `metric:"signpost_announce_gossip_lost_connections_total" help:"Lost connections to peers of --gossip-peer. The daemon connects again by itself."`
+	dialFailures prometheus.Counter     `metric:"signpost_announce_gossip_dial_failures_total" help:"Failed attempts to connect to a --gossip-peer. If it grows, check that the peer is running and that its port is reachable."`
+	losses       prometheus.Counter     `metric:"signpost_announce_gossip_lost_connections_total" help:"Lost connections to a --gossip-peer. The daemon reconnects automatically."`
 }
 
 // newGossipMetrics creates the metrics of a node. The peers function returns the current number of topic peers.
@@ -31,7 +31,7 @@ func newGossipMetrics(peers func() int) *gossipMetrics {
 	metrics.Fill(m.Registry, m)
 	promauto.With(m.Registry).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "signpost_announce_gossip_peers",
-		Help: "Connected peers that take part in the announce topic. At 0 no announce arrives by gossip: name a peer with --gossip-peer.",
+		Help: "Connected peers that subscribe to the announce topic. At 0, no announces arrive by gossip: add a peer with --gossip-peer.",
 	}, func() float64 { return float64(peers()) })
 	for _, outcome := range []string{outcomeTaken, outcomeRefused, outcomeOwn, outcomeMalformed} {
 		m.messages.WithLabelValues(outcome)

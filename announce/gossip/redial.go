@@ -57,7 +57,7 @@ func (g *Node) keepConnected(id peer.ID, every time.Duration) {
 			default:
 				g.metrics.dialFailures.Inc()
 				if !unreachable {
-					g.log.Warn("gossip peer unreachable, dialling goes on", "peer", id, "err", err)
+					g.log.Warn("gossip peer is unreachable; retrying", "peer", id, "err", err)
 				}
 				unreachable = true
 			}

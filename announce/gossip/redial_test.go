@@ -127,7 +127,7 @@ func TestUnreachablePeerIsDialledUntilItIsThere(t *testing.T) {
 	}
 	receive(t, received)
 	// One line when it was not reached, however often, and one when it was.
-	for _, want := range []string{"gossip peer unreachable", "gossip peer connected"} {
+	for _, want := range []string{"gossip peer is unreachable", "gossip peer connected"} {
 		if line := <-log; !strings.Contains(line, want) {
 			t.Errorf("logged %s instead of %q", line, want)
 		}

@@ -17,7 +17,7 @@ var (
 	ErrNotAllowed = errors.New("announce not allowed")
 	// ErrUnavailable is returned by the callback of [NewHandler] if it temporarily cannot accept the announce. The
 	// handler responds with HTTP 503.
-	ErrUnavailable = errors.New("announces cannot be taken now")
+	ErrUnavailable = errors.New("announces cannot be accepted now")
 )
 
 // UnavailableError is an [ErrUnavailable] with an explanation and a retry delay for the sender.
@@ -109,7 +109,7 @@ func unavailable(w http.ResponseWriter, err error) {
 func (h *handler) probed(w http.ResponseWriter, r *http.Request, a Announce) {
 	v, err := h.probe(r.Context(), a)
 	if err != nil {
-		unavailable(w, &UnavailableError{Text: "the announce was taken; " + err.Error()})
+		unavailable(w, &UnavailableError{Text: "the announce was accepted; " + err.Error()})
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -131,7 +131,7 @@ func TestHandlerAnswersForEachOutcome(t *testing.T) {
 	}{
 		{ErrNotAllowed, 403, "announce requests not allowed from peer " + providerID + "\n"},
 		{errors.Join(errors.New("not assigned"), ErrNotAllowed), 403, "announce requests not allowed from peer " + providerID + "\n"},
-		{ErrUnavailable, 503, "announces cannot be taken now\n"},
+		{ErrUnavailable, 503, "announces cannot be accepted now\n"},
 		{errors.New("disk on fire"), 500, "\n"},
 	} {
 		h := NewHandler(func(context.Context, Announce) error { return tc.err })

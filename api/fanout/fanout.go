@@ -249,9 +249,9 @@ func (f *Finder) tripped(backend string, from, to gobreaker.State, failure error
 	f.metrics.open.WithLabelValues(backend).Set(open)
 	switch gobreaker.StateClosed {
 	case from:
-		f.log.Warn("backend does not answer", "backend", backend, "err", failure)
+		f.log.Warn("backend is not responding", "backend", backend, "err", failure)
 	case to:
-		f.log.Info("backend answers again", "backend", backend)
+		f.log.Info("backend is responding again", "backend", backend)
 		wait.Wake(f.recovered)
 	}
 }

@@ -291,10 +291,10 @@ func TestFailuresAreCountedByBackend(t *testing.T) {
 	for range f.Find(t.Context(), mh) {
 	}
 	if err := testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP signpost_fanout_backend_failures_total Answers that an indexer did not give, or not in time, by backend: the indexer's find URL.
+# HELP signpost_fanout_backend_failures_total Requests to an indexer that failed or timed out, by backend (the indexer's find URL).
 # TYPE signpost_fanout_backend_failures_total counter
 signpost_fanout_backend_failures_total{backend="b"} 1
-# HELP signpost_fanout_backends Indexers that this frontend asks.
+# HELP signpost_fanout_backends Indexers that this frontend queries.
 # TYPE signpost_fanout_backends gauge
 signpost_fanout_backends 2
 `), "signpost_fanout_backend_failures_total", "signpost_fanout_backends"); err != nil {

@@ -94,7 +94,7 @@ const (
 )
 
 // errOpen is the error for a request that was skipped because the backend's circuit breaker is open.
-var errOpen = errors.New("it failed lately, and is tried once a second")
+var errOpen = errors.New("its circuit breaker is open after recent failures; it is retried once a second")
 
 func newLink(b Backend, trips func(name string, from, to gobreaker.State, failure error)) *link {
 	s := new(state)

@@ -86,7 +86,7 @@ const (
 
 // ErrGone means that the indexer no longer retains the requested fingerprints. The follower must open a new
 // subscription.
-var ErrGone = errors.New("keys are gone")
+var ErrGone = errors.New("the indexer has discarded the requested fingerprints")
 
 // Opened is the response to an open request.
 type Opened struct {

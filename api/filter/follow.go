@@ -113,11 +113,11 @@ func (f *Filter) run(ctx context.Context) {
 		case errors.Is(err, errAnew):
 			pause = 0
 		case errors.Is(err, errGrown), errors.Is(err, ErrGone), errors.Is(err, keymap.ErrOutgrown), errors.Is(err, fs.ErrClosed):
-			f.log.Debug("keys are read anew", "why", err)
+			f.log.Debug("reloading the indexer's filter", "why", err)
 		case errors.Is(err, errWrong):
 			f.pool.metrics.wrong.Inc()
 			f.wrong.Store(&Failure{f.url, time.Now(), err})
-			f.log.Error("lookups may have missed content of this indexer: all its keys are read anew", "err", err)
+			f.log.Error("lookups may have missed content of this indexer; reloading its filter", "err", err)
 			pause, distrust = distrust, wrongAgain
 		case errors.Is(err, errNoRoom):
 			pause = noRoom
@@ -138,16 +138,16 @@ func (f *Filter) fail(err error) {
 	if before := f.failed.Load(); before != nil {
 		now.Since = before.Since
 	} else {
-		f.log.Warn("this indexer is asked in every lookup", "err", err)
+		f.log.Warn("no filter for this indexer; it is queried in every lookup", "err", err)
 	}
 	f.failed.Store(&now)
 }
 
 // errWrong ends a session after a false negative: the indexer has a fingerprint that it never sent.
-var errWrong = errors.New("a key that the indexer has was not known here")
+var errWrong = errors.New("the filter lacked a multihash that the indexer has")
 
 // errAnew ends a session because the pool's regions have changed or the on-disk map was replaced.
-var errAnew = errors.New("what is known of keys has changed")
+var errAnew = errors.New("the filter's regions or on-disk map have changed")
 
 // session runs one subscription until it fails. It downloads all wanted regions, except those that the on-disk map
 // already has up to a position from which the indexer can resume.
@@ -162,7 +162,7 @@ func (f *Filter) session(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		if err := s.read(ctx, s.wanted.without(known)); err != nil {
-			return fmt.Errorf("read keys: %w", err)
+			return fmt.Errorf("read fingerprints: %w", err)
 		}
 		return nil
 	})
@@ -194,7 +194,7 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		}
 	}
 	if s.opened.Entries > math.MaxInt64/(2*Ratio) {
-		return known, fmt.Errorf("%d keys: unreadable answer", s.opened.Entries)
+		return known, fmt.Errorf("%d fingerprints: malformed response", s.opened.Entries)
 	}
 	if s.known, err = s.pool.keysFor(s.Filter, s.opened.Entries); err != nil {
 		return known, err
@@ -267,7 +267,7 @@ func (s *session) follow(ctx context.Context) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("follow keys: %w", err)
+			return fmt.Errorf("follow fingerprints: %w", err)
 		}
 		timeouts = 0
 		s.pool.metrics.received.Add(float64(8 * len(added)))
@@ -288,7 +288,7 @@ func (s *session) follow(ctx context.Context) error {
 			found = nil
 			s.held.Store(&held{s.known, whole, asked + min(lease, maxLease), s.found})
 			if whole == s.wanted && s.failed.Swap(nil) != nil {
-				s.log.Info("this indexer is asked for what it may have only")
+				s.log.Info("filter loaded; this indexer is queried only for multihashes that it may have")
 			}
 		}
 		k, ok := s.known.(*diskKeys)

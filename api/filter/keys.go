@@ -29,8 +29,8 @@ type keys interface {
 }
 
 var (
-	errNoRoom = errors.New("no room for its set: raise --filter-memory, or give --filter-dir")
-	errGrown  = errors.New("its set has become too full")
+	errNoRoom = errors.New("not enough memory for the indexer's filter: raise --filter-memory, or set --filter-dir")
+	errGrown  = errors.New("the indexer's filter has outgrown its capacity")
 )
 
 // memoryKeys implements keys with an in-memory set, which is charged to the pool's memory budget.

@@ -152,7 +152,7 @@ func (p *Pool) Run(ctx context.Context) error {
 		}
 		defer func() {
 			if err := p.dir.close(); err != nil {
-				p.cfg.Logger.Warn("keys of indexers are not saved: they are read again at the next start", "err", err)
+				p.cfg.Logger.Warn("cannot save the filters; they will be reloaded from the indexers at the next start", "err", err)
 			}
 		}()
 	}
@@ -318,8 +318,8 @@ func (p *Pool) failures(of func(*Filter) *Failure) (all []Failure) {
 }
 
 type counts struct {
-	received prometheus.Counter `metric:"signpost_filter_received_bytes_total" help:"Bytes of new keys that this frontend received from indexers, 8 for each new multihash. The first read of an indexer's keys does not count."`
-	wrong    prometheus.Counter `metric:"signpost_filter_wrong_total" help:"Times that this frontend found that an indexer has a key which the frontend's filter lacked. The frontend then read all keys of that indexer anew."`
+	received prometheus.Counter `metric:"signpost_filter_received_bytes_total" help:"Bytes of filter updates that this frontend received from indexers, 8 for each new multihash. The initial load of a filter is not counted."`
+	wrong    prometheus.Counter `metric:"signpost_filter_wrong_total" help:"Times that this frontend found that its filter lacked a multihash that an indexer has. The frontend then reloaded that indexer's filter."`
 }
 
 // newCounts creates the pool's metrics and registers them with reg, which may be nil.
@@ -328,8 +328,13 @@ func newCounts(reg prometheus.Registerer, p *Pool) *counts {
 	gauge := func(name, help string, of func(followed, keys, bytes float64) float64) {
 		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return of(p.sums()) })
 	}
-	gauge("signpost_filter_backends", "Indexers that this frontend asks only for keys they may have. If it stays below signpost_fanout_backends, the frontend's log says why.", func(followed, _, _ float64) float64 { return followed })
-	gauge("signpost_filter_keys", "Keys that this frontend knows of all indexers together.", func(_, keys, _ float64) float64 { return keys })
-	gauge("signpost_filter_bytes", "Bytes of memory that the keys of all indexers take at this frontend. --filter-memory is the limit.", func(_, _, bytes float64) float64 { return bytes })
+	gauge("signpost_filter_backends",
+		"Indexers for which this frontend has a usable filter. If it stays below signpost_fanout_backends, the frontend's log says why.",
+		func(followed, _, _ float64) float64 { return followed })
+	gauge("signpost_filter_keys",
+		"Fingerprints in this frontend's filters, summed over all indexers.", func(_, keys, _ float64) float64 { return keys })
+	gauge("signpost_filter_bytes",
+		"Bytes of memory that this frontend's filters use. The limit is --filter-memory.",
+		func(_, _, bytes float64) float64 { return bytes })
 	return metrics.New[counts](reg)
 }

@@ -53,7 +53,7 @@ func (h *handler) guard(method string, next http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), h.token) != 1 {
-			api.Error(w, http.StatusUnauthorized, "keys are for frontends with this pool's index secret: start them with --index-secret FILE")
+			api.Error(w, http.StatusUnauthorized, "filters require this pool's index secret: start the frontend with --index-secret FILE")
 			return
 		}
 		next(w, r)
@@ -100,7 +100,7 @@ func (h *handler) region(w http.ResponseWriter, r *http.Request) {
 	from, most := uint64(0), math.MaxInt
 	if q.Has("from") {
 		if from, err = strconv.ParseUint(q.Get("from"), 10, 64); err != nil || from >= space.Width() {
-			api.Error(w, http.StatusBadRequest, "want from=V, below a 256th of values")
+			api.Error(w, http.StatusBadRequest, "want from=V, less than values/256")
 			return
 		}
 		most = h.pageValues
@@ -182,7 +182,7 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 		q.Set("from", strconv.FormatUint(at.From, 10))
 	}
 	if _, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o); err == nil && o.Epoch == "" {
-		err = fmt.Errorf("open keys at %s: unreadable answer", c)
+		err = fmt.Errorf("open keys at %s: malformed response", c)
 	}
 	return o, err
 }
@@ -200,7 +200,7 @@ func (c client) page(ctx context.Context, space keyset.Space, region int, from u
 	next = space.Width()
 	if text := h.Get(headerNext); text != "" {
 		if next, err = strconv.ParseUint(text, 10, 64); err != nil || next <= from || next >= space.Width() {
-			return nil, 0, fmt.Errorf("keys of %s: unreadable answer", c)
+			return nil, 0, fmt.Errorf("keys of %s: malformed response", c)
 		}
 	}
 	p, err = keyset.ParsePart(b, space.Width())
@@ -225,7 +225,7 @@ func (c client) tail(ctx context.Context, o Opened, follower string, from uint64
 	next, err2 := strconv.ParseUint(h.Get(headerNext), 10, 64)
 	given := uint64(len(b) / 8)
 	if err != nil || err2 != nil || len(b)%8 != 0 || next < from+given || of == allRegions && next != from+given {
-		return nil, 0, 0, fmt.Errorf("keys of %s: unreadable answer", c)
+		return nil, 0, 0, fmt.Errorf("keys of %s: malformed response", c)
 	}
 	for ; len(b) > 0; b = b[8:] {
 		if key := binary.LittleEndian.Uint64(b); of.has(key) { // an indexer may ignore the regions parameter

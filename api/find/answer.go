@@ -137,7 +137,7 @@ func (f format) appendLine(b []byte, r *ProviderResult) ([]byte, bool) {
 	b, fits := appendLine(b, &sent, maxLine)
 	if !fits {
 		f.h.metrics.oversized.Inc()
-		f.h.log.Warn("result too long for a line of NDJSON left out", "provider", r.Provider.ID,
+		f.h.log.Warn("result omitted: it is too long for an NDJSON line", "provider", r.Provider.ID,
 			"bytes", len(r.ContextID)+len(r.Metadata))
 	}
 	return b, true

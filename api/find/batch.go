@@ -248,9 +248,10 @@ func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, q any) bool 
 	body, err := api.ReadBody(r.Body, maxBatchBody)
 	switch {
 	case errors.Is(err, api.ErrTooLarge):
-		api.Error(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("more than %d bytes: ask about at most %d keys at once", maxBatchBody, MaxBatch))
+		api.Error(w, http.StatusRequestEntityTooLarge, fmt.Sprintf(
+			"the request exceeds %d bytes: send at most %d keys in one batch", maxBatchBody, MaxBatch))
 	case err != nil:
-		api.Error(w, http.StatusBadRequest, "body not read: "+err.Error())
+		api.Error(w, http.StatusBadRequest, "cannot read the request body: "+err.Error())
 	default:
 		if err = json.Unmarshal(body, q); err != nil {
 			api.Error(w, http.StatusBadRequest, `want {"Multihashes":["<base64>",...]} at /multihash, {"Cids":["<text>",...]} at /cid: `+err.Error())
@@ -423,7 +424,7 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 const maxReason = 1 << 10
 
 // errNoBatches reports that the server does not support batches, so its 404 does not mean "not found".
-var errNoBatches = errors.New("no answer to a batch")
+var errNoBatches = errors.New("the server does not support batch lookups")
 
 // post sends a batch request. If it returns a response, the status is 200 and the caller must close the body.
 func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Response, error) {

@@ -156,7 +156,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	}{
 		{"no keys", "/multihash", `{}`, 400, "0 keys: want 1 to 1000"},
 		{"too many", "/multihash", multihashes(many...), 400, "1001 keys: want 1 to 1000"},
-		{"too many bytes", "/cid", `{"Cids":["` + strings.Repeat("x", maxBatchBody) + `"]}`, 413, "ask about at most 1000 keys"},
+		{"too many bytes", "/cid", `{"Cids":["` + strings.Repeat("x", maxBatchBody) + `"]}`, 413, "send at most 1000 keys"},
 		{"no JSON", "/multihash", `hello`, 400, "want {"},
 		{"no multihash", "/multihash", `{"Multihashes":["AAAA"]}`, 400, "key 0: "},
 		{"no CIDs", "/cid", `{"Cids":["oops","hm"]}`, 400, "key 0: "},

@@ -380,7 +380,8 @@ func (e *requestError) Unwrap() []error { return []error{e.kind, e.err} }
 
 // ErrNoLookups is returned for a server that does not implement the find API, such as an indexer's admin listener or an
 // unrelated service. A 404 from such a server does not mean "not found".
-var ErrNoLookups = errors.New("the server there answers no lookups: give the URL of an indexer's or frontend's find API, without /cid or /routing/v1")
+var ErrNoLookups = errors.New(
+	"that server does not serve lookups: give the URL of an indexer's or frontend's find API, without /cid or /routing/v1")
 
 // identifyWithin is the timeout of the probe that Identify sends.
 const identifyWithin = 2 * time.Second

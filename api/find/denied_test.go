@@ -51,7 +51,7 @@ func TestDeniedIsGoneWithTheReason(t *testing.T) {
 							h.Get("Retry-After") != "" || h.Get(HeaderPartial) != "" || h.Get("Access-Control-Allow-Origin") != "*" || !strings.HasPrefix(h.Get("Content-Type"), "text/plain") {
 							t.Errorf("%d %q %v", resp.StatusCode, got, h)
 						}
-						if err := testutil.GatherAndCompare(reg, strings.NewReader("# HELP signpost_find_denied_total Keys answered 410, or cut off in a stream, because a denylist forbids the answer: that of this daemon or of an indexer.\n# TYPE signpost_find_denied_total counter\nsignpost_find_denied_total 1\n"),
+						if err := testutil.GatherAndCompare(reg, strings.NewReader("# HELP signpost_find_denied_total Keys answered with 410, or aborted in a stream, because the denylist of this daemon or of an indexer denies them.\n# TYPE signpost_find_denied_total counter\nsignpost_find_denied_total 1\n"),
 							"signpost_find_denied_total"); err != nil {
 							t.Error(err)
 						}
@@ -221,7 +221,7 @@ func TestHostileBatchesDenyOnlyWhatWasAsked(t *testing.T) {
 func TestFrontPageTellsTheReason(t *testing.T) {
 	for denied, want := range map[*DeniedError]string{
 		{Kind: DenyMultihash, Reason: `<script>alert(1)</script> & 7`}: "Reason: &lt;script&gt;alert(1)&lt;/script&gt; &amp; 7.",
-		{Kind: DenyProvider}: "Reason: none is given.",
+		{Kind: DenyProvider}: "Reason: none given.",
 	} {
 		srv := httptest.NewServer(NewHandler(&static{results: extendedResults, err: denied}, Config{Frontend: true}))
 		defer srv.Close()

@@ -391,14 +391,14 @@ func namesOf(header string) []string {
 
 // figures holds the metrics of a handler.
 type figures struct {
-	seconds   *prometheus.HistogramVec `metric:"signpost_find_request_seconds" labels:"endpoint" buckets:"0.0005 2.5 12" help:"Seconds to answer a lookup in full, by endpoint."`
-	results   prometheus.Counter       `metric:"signpost_find_results_total" help:"Results sent in answers to lookups."`
-	missed    prometheus.Counter       `metric:"signpost_find_missed_total" help:"Lookups answered 404: every indexer that may have the key said that it does not."`
-	partial   prometheus.Counter       `metric:"signpost_find_partial_total" help:"Lookups answered in part, because an indexer that may hold more did not answer. signpost_fanout_backend_failures_total tells which."`
-	undecided prometheus.Counter       `metric:"signpost_find_undecided_total" help:"Lookups answered 503: nothing was found, and an indexer that may have the key did not answer. signpost_fanout_backend_failures_total tells which."`
-	failed    prometheus.Counter       `metric:"signpost_find_failed_total" help:"Lookups answered 500 or cut off because this daemon failed. Its log says why; on an indexer, signpost store check finds damage."`
-	oversized prometheus.Counter       `metric:"signpost_find_oversized_total" help:"Results left out of an NDJSON answer because they are longer than a line may be (64 KiB)."`
-	denied    prometheus.Counter       `metric:"signpost_find_denied_total" help:"Keys answered 410, or cut off in a stream, because a denylist forbids the answer: that of this daemon or of an indexer."`
+	seconds   *prometheus.HistogramVec `metric:"signpost_find_request_seconds" labels:"endpoint" buckets:"0.0005 2.5 12" help:"Seconds to send the complete response to a lookup, by endpoint."`
+	results   prometheus.Counter       `metric:"signpost_find_results_total" help:"Results returned by lookups."`
+	missed    prometheus.Counter       `metric:"signpost_find_missed_total" help:"Lookups answered with 404: every indexer that may have the multihash reported that it does not."`
+	partial   prometheus.Counter       `metric:"signpost_find_partial_total" help:"Lookups with a partial response, because an indexer that may have more results did not respond. signpost_fanout_backend_failures_total shows which one."`
+	undecided prometheus.Counter       `metric:"signpost_find_undecided_total" help:"Lookups answered with 503: nothing was found, and an indexer that may have the multihash did not respond. signpost_fanout_backend_failures_total shows which one."`
+	failed    prometheus.Counter       `metric:"signpost_find_failed_total" help:"Lookups answered with 500 or aborted because of an error in this daemon. Its log says why; on an indexer, signpost store check finds damage."`
+	oversized prometheus.Counter       `metric:"signpost_find_oversized_total" help:"Results omitted from an NDJSON response because they exceed the maximum line length (64 KiB)."`
+	denied    prometheus.Counter       `metric:"signpost_find_denied_total" help:"Keys answered with 410, or aborted in a stream, because the denylist of this daemon or of an indexer denies them."`
 
 	line, cid, multihash prometheus.Observer // children of seconds, resolved in advance for the hot paths
 }

@@ -238,7 +238,7 @@ func TestStreamLeavesOutWhatFitsNoLine(t *testing.T) {
 		t.Errorf("got %q", body)
 	}
 	if err := testutil.GatherAndCompare(registry, strings.NewReader(`
-# HELP signpost_find_oversized_total Results left out of an NDJSON answer because they are longer than a line may be (64 KiB).
+# HELP signpost_find_oversized_total Results omitted from an NDJSON response because they exceed the maximum line length (64 KiB).
 # TYPE signpost_find_oversized_total counter
 signpost_find_oversized_total 1
 `), "signpost_find_oversized_total"); err != nil {
@@ -352,8 +352,8 @@ func TestFrontPageAnswersPeople(t *testing.T) {
 		{"by multihash", exampleMultihash, static{results: found}, 200, []string{"1 provider"}},
 		{"nowhere", key, static{stats: Stats{IndexSeconds: 0.42}}, 404, []string{"No provider is known", "about 420 ms after", `href="provider/` + key}},
 		{"in part", key, static{results: found, err: missingB}, 200, []string{"There may be more providers: 2 indexers that may know more did not answer"}},
-		{"undecided", key, static{err: missingB}, 503, []string{"Not decided", "2 indexers that may know more did not answer", "Try again"}},
-		{"broken", key, static{err: errBroken}, 500, []string{"This server failed"}},
+		{"undecided", key, static{err: missingB}, 503, []string{"Inconclusive", "2 indexers that may know more did not answer", "Try again"}},
+		{"broken", key, static{err: errBroken}, 500, []string{"Server error"}},
 		{"a peer", provider.ID.String(), static{}, 400, []string{"a peer ID", `href="provider/` + provider.ID.String()}},
 		{"nonsense", `"><script>alert(1)</script>`, static{}, 400, []string{"neither a CID", "&#34;&gt;&lt;script&gt;"}},
 	} {

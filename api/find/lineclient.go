@@ -28,7 +28,7 @@ const (
 )
 
 // errByHTTP reports that a lookup must be retried over HTTP.
-var errByHTTP = errors.New("ask by HTTP")
+var errByHTTP = errors.New("the lookup must be retried over HTTP")
 
 // errLineRefused reports that the server responded, but did not accept a multiplexed connection.
 var errLineRefused = errors.New("the server refused a multiplexed connection")

@@ -61,12 +61,12 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-slots }()
 	default:
 		w.Header().Set("Retry-After", "5")
-		api.Error(w, http.StatusServiceUnavailable, "too many lines")
+		api.Error(w, http.StatusServiceUnavailable, "too many multiplexed connections")
 		return
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		api.Error(w, http.StatusInternalServerError, "this connection cannot be a line")
+		api.Error(w, http.StatusInternalServerError, "this connection cannot be upgraded to a multiplexed connection")
 		return
 	}
 	defer conn.Close()

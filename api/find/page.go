@@ -109,7 +109,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pageAnswer, int) {
 	c, below, err := ParseCID(query)
 	if err == nil && zeroLength(c.Hash()) {
-		err = fmt.Errorf("%q is a hash of no length", query)
+		err = fmt.Errorf("%q has a zero-length digest", query)
 	}
 	if err != nil {
 		_, noPeer := userinput.PeerID(query)
@@ -143,18 +143,18 @@ func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult,
 	case errors.As(err, &denied):
 		h.metrics.denied.Inc()
 		a.Heading, a.Mood = "Taken down", "idle"
-		a.Text = "The operator of this server has it answer nothing for this content. Reason: " + cmp.Or(denied.Reason, "none is given") + "."
+		a.Text = "The operator of this server has blocked lookups of this content. Reason: " + cmp.Or(denied.Reason, "none given") + "."
 		return http.StatusGone
 	case errors.As(err, &partial) && len(results) > 0:
 		a.Partial = "There may be more providers: " + missing(partial) + "."
 		a.list(results, size)
 		return http.StatusOK
 	case errors.Is(err, ErrUnavailable):
-		a.Heading, a.Mood, a.Retry = "Not decided", "warn", true
+		a.Heading, a.Mood, a.Retry = "Inconclusive", "warn", true
 		a.Text = "No provider was found, but " + missing(partial) + ". Try again in a few seconds."
 		return http.StatusServiceUnavailable
 	}
-	a.Heading, a.Mood, a.Retry = "This server failed", "bad", true
+	a.Heading, a.Mood, a.Retry = "Server error", "bad", true
 	a.Text = "Try again later."
 	return http.StatusInternalServerError
 }

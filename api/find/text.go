@@ -88,7 +88,7 @@ func ParseCID(s string) (c cid.Cid, below string, err error) {
 func ParseKey(s string) (multihash.Multihash, error) {
 	c, below, err := ParseCID(s)
 	if err == nil && below != "" {
-		err = fmt.Errorf("%q is a path below a CID: want the CID alone", api.PlainText(s, maxShown))
+		err = fmt.Errorf("%q is a path below a CID: give only the CID", api.PlainText(s, maxShown))
 	}
 	if err != nil {
 		return nil, err
@@ -151,12 +151,12 @@ func cutKey(s string) (key, below string, err error) {
 	}
 	switch strings.ToLower(kind) {
 	case "ipns":
-		return "", "", errors.New("an IPNS name: look up the CID that it stands for now")
+		return "", "", errors.New("an IPNS name: resolve it, and look up the resulting CID")
 	case "http", "https":
 		return "", "", errors.New("a URL without /ipfs/CID")
 	case "":
 		if _, err := multiaddr.NewMultiaddr(s); err == nil {
-			return "", "", errors.New("a multiaddr: it says where a peer is, and names no content")
+			return "", "", errors.New("a multiaddr: it is the address of a peer, and does not identify content")
 		}
 	}
 	if n := strings.IndexAny(words[0], "?#"); n >= 0 {

@@ -99,7 +99,7 @@ func (a *assignerLink) pollPool(ctx context.Context, report string) {
 	case len(answer.Members) == 0:
 		err = fmt.Errorf("%s: the pool is empty", a.server.Base.JoinPath(poolPath).Redacted())
 	case a.identity != "" && answer.identity() != a.identity:
-		err = fmt.Errorf("%s is not the pool's %s", a.url(), a.identity)
+		err = fmt.Errorf("%s is not an assigner of the pool %s", a.url(), a.identity)
 	}
 	a.note(answer, clock, time.Now(), err)
 }
@@ -138,7 +138,7 @@ func (a *assignerLink) skewed() string {
 	if !s.responds() || s.skew.Abs() <= maxSkew {
 		return ""
 	}
-	return fmt.Sprintf("the assigner's clock is at %s of this machine's", s.skew.Round(time.Second))
+	return fmt.Sprintf("the assigner's clock differs from this machine's by %s", s.skew.Round(time.Second))
 }
 
 // pollHoldings asks the assigner what the indexers hold, and stores the result. It converts the times at which the

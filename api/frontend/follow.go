@@ -72,7 +72,7 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 			return nil
 		case <-f.reload:
 			if f.file == nil {
-				f.log.Warn("nothing to reload: there is no --pool file")
+				f.log.Warn("nothing to reload: --pool is not set")
 				continue
 			}
 			f.file.Look(true)
@@ -172,7 +172,7 @@ func (f *Frontend) ask(indexers []adstatus.Indexer) {
 	for _, ix := range indexers {
 		b, err := f.backendAt(&f.indexers, ix.Find, slices.Contains(named, ix))
 		if err != nil {
-			f.log.Error("backend left out", "backend", ix.Find, "err", err)
+			f.log.Error("ignoring an invalid backend", "backend", ix.Find, "err", err)
 			continue
 		}
 		urls, backends = append(urls, ix.Find), append(backends, b)
@@ -256,7 +256,7 @@ func (f *Frontend) shareKeys(self string, others []string) {
 	for _, u := range others {
 		b, err := f.backendAt(&f.frontends, u+strings.TrimSuffix(ownPath, "/"), false)
 		if err != nil {
-			f.log.Error("frontend left out", "frontend", u, "err", err)
+			f.log.Error("ignoring an invalid frontend", "frontend", u, "err", err)
 			continue
 		}
 		b.Name = u // must match the name that the other frontend uses for itself
@@ -265,8 +265,8 @@ func (f *Frontend) shareKeys(self string, others []string) {
 	f.filters.Keep(f.shared.SetFrontends(self, backends))
 	f.disconnectOthers(&f.frontends, backends)
 	if self == "" {
-		f.log.Warn("this frontend is none of --frontends: it passes all lookups on to them", "frontends", len(backends))
+		f.log.Warn("this frontend is not listed in --frontends; it forwards all lookups to those that are", "frontends", len(backends))
 		return
 	}
-	f.log.Info("frontends share the keys", "self", self, "others", len(backends))
+	f.log.Info("filters are sharded across frontends", "self", self, "others", len(backends))
 }

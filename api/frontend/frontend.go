@@ -105,7 +105,8 @@ func (c Config) Validate() error {
 	case len(c.Members) == 0 && c.PoolFile == "" && len(c.assignerURLs()) == 0:
 		return errors.New("--pool or --assigner is required: the frontend must know its indexers")
 	case len(c.Frontends) > 0 && (len(c.IndexSecret) == 0 || c.FilterMemory < 0):
-		return errors.New("--frontends needs --index-secret, and --filter-memory above 0: frontends share what they know of keys")
+		return errors.New(
+			"--frontends requires --index-secret and a --filter-memory above 0, because it shards the filters across frontends")
 	}
 	for _, u := range c.assignerURLs() {
 		if _, err := api.ParseBaseURL(u); err != nil {

@@ -59,7 +59,8 @@ func (c Config) newNames(stay func() time.Duration) (*members.Names, error) {
 	return &members.Names{
 		Ask: ask, Note: c.note, Keep: func(_ admin.PoolMember, gone time.Duration) bool { return gone < stay() },
 		Failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "signpost_frontend_dns_failures_total", Help: "Failed DNS look-ups of names in the frontend's pool file. If it grows, check the names and --resolver.",
+			Name: "signpost_frontend_dns_failures_total", Help: "Failed DNS lookups of names in the frontend's pool file. If it grows, " +
+				"check the names and --resolver.",
 		}),
 	}, err
 }

@@ -78,7 +78,7 @@ func (f *Frontend) newBoard() *health.Board {
 // ready reports whether a load balancer should send lookups to this frontend, and if not, why.
 func (f *Frontend) ready() (bool, string) {
 	if len(withoutNotKnown(*f.asked.Load())) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).trouble) != "" {
-		return false, "no assigner has named the pool's indexers yet"
+		return false, "no assigner has reported the pool's indexers yet"
 	}
 	return f.finder.Ready()
 }

@@ -76,7 +76,7 @@ func TestFiltersThatFailAreAnAlarmWithItsCause(t *testing.T) {
 		after, ends time.Duration
 	}{
 		"another secret": {"another", health.FilterFailed, "--index-secret", filterPatience, 0},
-		"a lost key":     {keyset.Token(secret), health.FilterWrong, "was not known here", 0, wrongShown},
+		"a lost key":     {keyset.Token(secret), health.FilterWrong, "lacked a multihash", 0, wrongShown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

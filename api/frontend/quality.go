@@ -109,7 +109,7 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 // indexerName returns how health details refer to an indexer.
 func indexerName(find string) string {
 	if find == notKnown {
-		return "a member that no assigner has named"
+		return "a member that no assigner has reported"
 	}
 	return find
 }

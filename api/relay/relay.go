@@ -56,7 +56,7 @@ const (
 )
 
 // ErrNoContent is wrapped by the errors of a Store that currently accepts no new multihashes.
-var ErrNoContent = errors.New("no new multihashes are taken")
+var ErrNoContent = errors.New("new multihashes are not accepted")
 
 // Value is the provider record that a multihash maps to.
 type Value struct {
@@ -93,7 +93,7 @@ type handler struct {
 	cfg      Config
 	log      *slog.Logger
 	bodies   *semaphore.Weighted
-	requests *prometheus.CounterVec `metric:"signpost_relay_requests_total" labels:"method status" help:"Requests of storetheindex to --listen-relay, by method and status. If 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why."`
+	requests *prometheus.CounterVec `metric:"signpost_relay_requests_total" labels:"method status" help:"Requests from storetheindex to --listen-relay, by method and status. If the count for 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why."`
 }
 
 // NewHandler returns a handler that serves the relay API from s.
@@ -123,7 +123,8 @@ func (h *handler) authorized(next http.Handler) http.Handler {
 		got, want := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(h.cfg.Token()))
 		if subtle.ConstantTimeCompare(got[:], want[:]) != 1 {
 			w.Header().Set("WWW-Authenticate", `Basic realm="signpost relay"`)
-			h.fail(w, r, http.StatusUnauthorized, "wrong token: the URL has to be http://relay:TOKEN@HOST:PORT"+Path+" with the token of --relay-token-file")
+			h.fail(w, r, http.StatusUnauthorized, "wrong token: the URL has to be http://relay:TOKEN@HOST:PORT"+Path+
+				" with the token from --relay-token-file")
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -72,8 +72,8 @@ type handler struct {
 	lookups answer.Server[find.ProviderResult, *find.ProviderResult]
 	cache   *api.CachePolicy
 	log     *slog.Logger
-	answer  *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Answers to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
-	took    prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to answer a delegated routing request for providers in full."`
+	answer  *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
+	took    prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to send the complete response to a delegated routing request for providers."`
 }
 
 // NewHandler returns a handler that serves the delegated routing API from f. It responds with 404 to paths outside

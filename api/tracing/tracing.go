@@ -64,7 +64,7 @@ func Open(ctx context.Context, cfg Config) (*Provider, error) {
 	case cfg.Endpoint != "":
 		u, err := url.Parse(userinput.URL(cfg.Endpoint))
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, fmt.Errorf("%q is no http or https URL", cfg.Endpoint)
+			return nil, fmt.Errorf("%q is not an http or https URL", cfg.Endpoint)
 		}
 		if u.Path == "" || u.Path == "/" {
 			u.Path = tracesPath
@@ -80,7 +80,7 @@ func Open(ctx context.Context, cfg Config) (*Provider, error) {
 	complain := rate.Sometimes{Interval: time.Minute}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		if cfg.Logger != nil {
-			complain.Do(func() { cfg.Logger.Warn("spans are not sent", "err", err) })
+			complain.Do(func() { cfg.Logger.Warn("cannot export trace spans", "err", err) })
 		}
 	}))
 	res, err := resource.Merge(resource.NewSchemaless(attribute.String("service.name", cfg.Service),

@@ -34,14 +34,14 @@ func announceCommand() *cli.Command {
 		Usage: "announce a publisher's head to an assigner or indexer",
 		Description: "For storage providers. Example:\n" +
 			"  signpost announce --publisher 12D3KooW... --addr https://pub.example.com --to http://ASSIGNER:3001 --probe\n\n" +
-			"With --probe the exit status is 1 if indexers cannot fetch the chain. doc/manual/providers.md\n" +
-			"lists what --probe may print, and what to do then.",
+			"With --probe the exit code is 1 if indexers cannot fetch the chain. doc/manual/providers.md\n" +
+			"lists the possible results of --probe and their remedies.",
 		Flags: []cli.Flag{
 			stringFlag(flagPublisher, "", "`PEERID` of the publisher (required)"),
 			settings.ListFlag(flagAddr, "`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (required)"),
 			stringFlag(flagHead, "", "`CID` of the advertisement to announce (default: the publisher's head)"),
 			settings.ListFlag(flagTo, "`URL` of an assigner or indexer to announce to; repeatable (default: "+defaultAnnounceURL+")"),
-			boolFlag(flagProbe, "have the receiver try the publisher at once, and print what is wrong"),
+			boolFlag(flagProbe, "make the receiver test the publisher immediately, and print any problems"),
 			boolFlag(flagJSON, "print JSON, and send the announce as JSON instead of CBOR"),
 		},
 		Action: runAnnounce,
@@ -143,7 +143,9 @@ func notAnnounced(to string, err error) error {
 	case !errors.As(err, &status):
 		return fmt.Errorf("not announced: %s; is an assigner or indexer running there?", text.Cause(err.Error()))
 	case status.Code == http.StatusNotFound || status.Code == http.StatusMethodNotAllowed:
-		return fmt.Errorf("not announced: %s takes no announces; give the URL of an assigner (port 3001), or of an indexer's --%s", to, flagListenIngest)
+		return fmt.Errorf(
+			"not announced: %s does not accept announces; give the URL of an assigner (port 3001), or of an indexer's --%s",
+			to, flagListenIngest)
 	}
 	return err
 }
@@ -160,7 +162,7 @@ func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announc
 			return err
 		}
 		if v == nil {
-			from, v = "this machine, as "+from+" does not probe", new(client.Probe(c.Context, a.Publisher))
+			from, v = "this machine, because "+from+" does not support probes", new(client.Probe(c.Context, a.Publisher))
 		}
 		bad = cmp.Or(printVerdict(c, from, v), bad)
 	}

@@ -220,11 +220,11 @@ func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
 	}
 	switch len(found) {
 	case 0:
-		return "", misused("%q: no peer known here has this short ID; give the whole one, which tables show with --%s", arg, flagWide)
+		return "", misused("%q: no known peer has this short ID; give the full ID, which tables show with --%s", arg, flagWide)
 	case 1:
 		return found[0], nil
 	}
-	return "", misused("%q: %d peers have this short ID; give the whole one: %s", arg, len(found), strings.Join(found, " or "))
+	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
 }
 
 // wholeIDs applies wholeID to each argument. It calls known at most once.

@@ -38,36 +38,45 @@ const (
 func assignerCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "assigner",
-		Usage: "run the assigner: it takes announces and gives each publisher to an indexer",
+		Usage: "run the assigner, which receives announces and assigns publishers to indexers",
 		Description: "For operators of a pool. Example:\n" +
 			"  echo 'find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002 token-file=/etc/signpost/admin-token' > pool.txt\n" +
 			"  signpost assigner --pool pool.txt --intents intents.txt --journal journal\n\n" +
-			"token-file has the token of the indexer's admin port. doc/manual/install.md shows how to make it,\n" +
-			"and how to start the whole pool. The assigner reads the pool file again when it changes.\n\n" +
-			"Open the address of --listen-admin in a browser to see the pool and change it. The\n" +
-			"address of --listen shows the same page, read-only.",
+			"token-file contains the token for the indexer's admin API. doc/manual/install.md shows how to\n" +
+			"create it, and how to start the whole pool. The assigner reloads the pool file when it changes.\n\n" +
+			"Open the address of --listen-admin in a browser to view and manage the pool. The address of\n" +
+			"--listen shows the same page, read-only.",
 		Flags: append([]cli.Flag{
-			stringFlag(flagListen, ":3001", "`ADDR` for announces"),
+			stringFlag(flagListen, ":3001", "`ADDR` to listen on for announces"),
 			stringFlag(flagAdvertiseURL, "",
 				"base `URL` at which frontends reach --listen; needed behind NAT or with TLS (default: the address that indexers see)"),
-			stringFlag(flagPool, "", "pool `FILE` with a line for each indexer (required)"),
+			stringFlag(flagPool, "", "pool `FILE` with one line per indexer (required)"),
 			resolverFlag(),
-			stringFlag(flagIntents, "", "`FILE` for the requests of signpost pool, created if missing; without it, only the indexers store them"),
-			stringFlag(flagEvents, "", "`FILE` that gets a JSON line for each event; at 16 MiB it becomes FILE.old"),
-			stringFlag(flagListenAdmin, "127.0.0.1:3004", "`ADDR` for signpost pool and the pool page, or none"),
-			&cli.IntFlag{Name: flagReplication, Value: 1, EnvVars: settings.Env(flagReplication), Usage: "`N` indexers that own each publisher"},
-			durationFlag(flagPollInterval, defaultPoll, "`DURATION` between two reads of each indexer's state"),
-			durationFlag(flagGrace, assigner.DefaultGrace, "`DURATION` for which an indexer that does not answer keeps its publishers; then they go to others (doc/manual/pool.md)"),
-			&cli.IntFlag{Name: flagMoves, Value: assigner.DefaultMoves, EnvVars: settings.Env(flagMoves), Usage: "at most `N` publishers an hour to move for even load; 0 for none"},
-			boolFlag(flagSecondApproval, "have drains, removals, upgrades and changes of policy wait until a second operator confirms them (doc/manual/security.md)"),
-			stringFlag(flagIdentity, "", "`FILE` with the libp2p identity key, made if missing; without it each start has a new identity"),
-			drainFlag(defaultDrain, "announces are still taken"),
+			stringFlag(flagIntents, "", "`FILE` that stores the changes requested with signpost pool, created if missing; without it, "+
+				"only the indexers store them"),
+			stringFlag(flagEvents, "", "`FILE` to which each event is appended as a JSON line; rotated to FILE.old at 16 MiB"),
+			stringFlag(flagListenAdmin, "127.0.0.1:3004", "`ADDR` to listen on for signpost pool and the pool page, or none"),
+			&cli.IntFlag{Name: flagReplication, Value: 1, EnvVars: settings.Env(flagReplication), Usage: "number of replicas: " +
+				"`N` indexers own each publisher"},
+			durationFlag(flagPollInterval, defaultPoll, "`DURATION` between polls of each indexer's state"),
+			durationFlag(flagGrace, assigner.DefaultGrace,
+				"`DURATION` for which an unresponsive indexer keeps its publishers before they are reassigned (doc/manual/pool.md)"),
+			&cli.IntFlag{Name: flagMoves, Value: assigner.DefaultMoves, EnvVars: settings.Env(flagMoves), Usage: "move at most `N` " +
+				"publishers per hour to balance load; 0 to disable rebalancing"},
+			boolFlag(flagSecondApproval,
+				"require a second operator to confirm drains, removals, upgrades and policy changes (doc/manual/security.md)"),
+			stringFlag(flagIdentity, "",
+				"`FILE` with the libp2p identity key, created if missing; without it, each start uses a new identity"),
+			drainFlag(defaultDrain, "announces are still accepted"),
 			metricsFlag(),
 			logLevelFlag(),
-			stringFlag(flagJournal, "", "`DIR` that keeps announces until an indexer takes them; without it the assigner refuses an announce that no indexer takes within 4s"),
-			boolFlag(flagForwardGossip, "publish announces that came by HTTP to the gossip topic too"),
-			settings.ListFlag(flagForwardAnnounce, "base `URL` of another receiver, outside the pool, for every announce; repeatable"),
-			stringFlag(flagStandbyFor, "", "base `URL` of another assigner of the pool: this one stands by, and acts only while that one does not answer"),
+			stringFlag(flagJournal, "", "`DIR` that stores announces until an indexer accepts them; without it, "+
+				"the assigner refuses an announce that no indexer accepts within 4s"),
+			boolFlag(flagForwardGossip, "republish announces received over HTTP on the gossip topic"),
+			settings.ListFlag(flagForwardAnnounce,
+				"base `URL` of a receiver outside the pool to which every announce is forwarded; repeatable"),
+			stringFlag(flagStandbyFor, "", "base `URL` of the pool's primary assigner; this one becomes a standby, "+
+				"which acts only while the primary is unresponsive"),
 			boolFlag(flagAllowPrivate, "with --follow: accept publishers at private and loopback addresses; indexers need it too"),
 		}, slices.Concat(followFlags(), adminServerFlags(), gossipFlags(":3003"))...),
 		Action: asService(runAssigner),
@@ -207,7 +216,7 @@ func announceConfig(c *cli.Context, gossip bool) (assigner.AnnounceConfig, error
 		StandbyFor:    c.String(flagStandbyFor),
 	}
 	if cfg.ForwardGossip && !gossip {
-		return cfg, misused("--%s: there is no gossip; give --%s or --%s", flagForwardGossip, flagListenP2P, flagGossipPeer)
+		return cfg, misused("--%s requires gossip; set --%s or --%s", flagForwardGossip, flagListenP2P, flagGossipPeer)
 	}
 	for i, u := range cfg.ForwardURLs {
 		if _, err := api.ParseBaseURL(u); err != nil {

@@ -36,7 +36,7 @@ const (
 func compareCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "compare",
-		Usage:     "show where two or more indexes answer differently",
+		Usage:     "show where the results of two or more indexes differ",
 		ArgsUsage: "URL URL...",
 		Description: "For operators who move to another index, or doubt a copy. Example:\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000\n" +
@@ -50,8 +50,8 @@ func compareCommand() *cli.Command {
 			"Exit code: 0 if all results are equal, 1 if they differ, 2 for wrong usage, 3 if the comparison\n" +
 			"is inconclusive because an index did not answer or no index found any of the multihashes.",
 		Flags: []cli.Flag{
-			stringFlag(flagManifest, "", "`FILE` with a CID or multihash a line, or - for stdin"),
-			stringFlag(flagPublisher, "", "`PEERID` of the publisher whose newest advertisements give the sample"),
+			stringFlag(flagManifest, "", "`FILE` with one CID or multihash per line, or - for stdin"),
+			stringFlag(flagPublisher, "", "`PEERID` of the publisher whose newest advertisements are sampled"),
 			settings.ListFlag(flagAddr, "with --publisher: `ADDR` (multiaddr or URL) of its chain; repeatable"),
 			&cli.IntFlag{Name: flagSample, Value: defaultPublisherSample, EnvVars: settings.Env(flagSample),
 				DefaultText: "the whole manifest, or else 1000", Usage: "maximum `NUMBER` of multihashes to look up"},
@@ -64,7 +64,7 @@ func compareCommand() *cli.Command {
 
 func runCompare(c *cli.Context) error {
 	if c.Int(flagSample) < 1 {
-		return misused("--%s %d: give a number from 1 on", flagSample, c.Int(flagSample))
+		return misused("--%s %d: give 1 or more", flagSample, c.Int(flagSample))
 	}
 	hc := clients.Outside()
 	var indexes []*find.Client
@@ -106,7 +106,7 @@ func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, erro
 	var err error
 	switch file, publisher := c.String(flagManifest), c.String(flagPublisher); {
 	case file != "" && publisher != "":
-		return nil, misused("--%s and --%s: give one of them", flagManifest, flagPublisher)
+		return nil, misused("--%s and --%s are mutually exclusive", flagManifest, flagPublisher)
 	case publisher != "":
 		keys, err = samplePublisher(c)
 	case file != "":
@@ -124,7 +124,7 @@ func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, erro
 	slices.SortFunc(keys, func(a, b multihash.Multihash) int { return bytes.Compare(a, b) })
 	keys = slices.CompactFunc(keys, func(a, b multihash.Multihash) bool { return bytes.Equal(a, b) })
 	if len(keys) == 0 {
-		return nil, errors.New("nothing to ask for: the sample is empty")
+		return nil, errors.New("no multihashes to look up: the sample is empty")
 	}
 	return keys, nil
 }

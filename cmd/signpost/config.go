@@ -80,10 +80,10 @@ func configCommand() *cli.Command {
 		Description: "For operators. Example:\n" +
 			"  signpost config show indexer --data /var/lib/signpost-indexer\n" +
 			"  signpost config check --config /etc/signpost.yaml\n\n" +
-			"doc/manual/configuration.md describes the settings file, and says which value wins and what\n" +
-			"changes without a restart.",
+			"doc/manual/configuration.md describes the settings file, and explains the order of precedence\n" +
+			"and which settings can change without a restart.",
 		Subcommands: []*cli.Command{
-			configRoles("check", "find settings that a daemon would refuse, without starting it", runConfigCheck),
+			configRoles("check", "validate a daemon's settings without starting it", runConfigCheck),
 			configRoles("show", "print each value that a daemon would use, and its origin", runConfigShow, format),
 			configImportCommand(),
 		},
@@ -98,7 +98,7 @@ func configRoles(name, usage string, do func(*cli.Context, []*settings.Settings)
 		Description: "For operators. Example:\n" +
 			"  signpost config " + name + " --config /etc/signpost.yaml\n" +
 			"  signpost config " + name + " indexer --data /var/lib/signpost-indexer\n\n" +
-			"Without ROLE the command takes each section of the settings file.",
+			"Without ROLE, the command processes every section of the settings file.",
 		Flags: append([]cli.Flag{settings.ConfigFlag()}, extra...),
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
@@ -164,7 +164,7 @@ func runConfigCheck(c *cli.Context, all []*settings.Settings) error {
 	}
 	return show(c, good, func(screen.Layout) (text string) {
 		for _, r := range good {
-			text += fmt.Sprintf("%s: %d of %d settings are given; all are good\n", r.Role, r.Given, r.Settings)
+			text += fmt.Sprintf("%s: %d of %d settings are set; all are valid\n", r.Role, r.Given, r.Settings)
 		}
 		return text
 	})
@@ -193,7 +193,8 @@ func strayVariables(app *cli.App) (notes []string) {
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
 		if strings.HasPrefix(name, settings.EnvPrefix) && !slices.Contains(known, name) {
-			notes = append(notes, fmt.Sprintf("note: %s in the environment is no setting; did you mean %s?", name, settings.Nearest(known, name)))
+			notes = append(notes, fmt.Sprintf(
+				"note: the environment variable %s is not a setting; did you mean %s?", name, settings.Nearest(known, name)))
 		}
 	}
 	slices.Sort(notes)
@@ -308,7 +309,8 @@ func checkFlag(c *cli.Context, name string) (err error) {
 	case flagDenylist:
 		var list *deny.List
 		if list, err = openDenylist(c, quiet, nil); list.Left() != "" {
-			fmt.Fprintf(c.App.ErrWriter, "note: --%s %s: rules that an index cannot apply: %s; all others are in force\n", name, value, list.Left())
+			fmt.Fprintf(c.App.ErrWriter,
+				"note: --%s %s: rules that an index cannot apply: %s; all other rules are in effect\n", name, value, list.Left())
 		}
 	default:
 		free := value == "" && c.Command.Name == "dev" // dev then picks a free port

@@ -26,7 +26,7 @@ const poolLinePrefix = "# " + importedPoolFile + ": "
 func configImportCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "import",
-		Usage:     "turn the configuration of storetheindex or its assigner into a settings file",
+		Usage:     "convert the configuration of storetheindex or its assigner to a settings file",
 		ArgsUsage: "FILE",
 		Description: "For operators who move to Signpost. Example:\n" +
 			"  signpost config import ~/.storetheindex/config > signpost.yaml\n\n" +

@@ -48,23 +48,23 @@ const (
 func devCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "dev",
-		Usage: "run a whole pool in one process: an assigner, indexers and a frontend",
-		Description: "For a first look, and for developers. Example:\n" +
+		Usage: "run a complete pool in one process: an assigner, indexers and a frontend",
+		Description: "For new users and developers. Example:\n" +
 			"  signpost dev\n" +
 			"  signpost dev --demo .\n\n" +
-			"The second command also publishes the current directory, finds it through the frontend,\n" +
-			"fetches a block, verifies it, and prints how long each step took. The next start without\n" +
-			"--demo forgets what the demo published.\n\n" +
-			"The pool listens on loopback: port 3000 for lookups, 3001 for announces and 3004 for\n" +
-			"signpost pool, or any free port if one is taken. doc/manual/quickstart.md goes on from here.",
+			"The second command also publishes the current directory, finds it through the frontend, fetches\n" +
+			"a block, verifies it, and prints how long each step took. The next start without --demo\n" +
+			"discards what the demo published.\n\n" +
+			"The pool listens on loopback: port 3000 for lookups, 3001 for announces and 3004 for signpost\n" +
+			"pool, or any free port if one is in use. doc/manual/quickstart.md has the next steps.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: flagData, Value: homeDir("dev"), DefaultText: "~/.signpost/dev", EnvVars: settings.Env(flagData),
-				Usage: "`DIR` for all data; made if missing"},
+				Usage: "`DIR` for all data; created if missing"},
 			&cli.IntFlag{Name: flagIndexers, Value: 2, EnvVars: settings.Env(flagIndexers), Usage: "`N` indexers, 1 to 64"},
-			stringFlag(flagListen, "", "`ADDR` for lookups (default: 127.0.0.1:3000 or any free port)"),
-			stringFlag(flagListenAnnounce, "", "`ADDR` for announces (default: 127.0.0.1:3001 or any free port)"),
+			stringFlag(flagListen, "", "`ADDR` to listen on for lookups (default: 127.0.0.1:3000 or any free port)"),
+			stringFlag(flagListenAnnounce, "", "`ADDR` to listen on for announces (default: 127.0.0.1:3001 or any free port)"),
 			stringFlag(flagDemo, "", "`PATH` to publish into the pool, find and fetch"),
-			boolFlag(flagExit, "with --demo: end after the demo"),
+			boolFlag(flagExit, "with --demo: exit after the demo"),
 			boolFlag(flagAllowPrivate, "with --follow: accept the followed index's publishers at private and loopback addresses"),
 			cacheFlag(),
 			hitMaxAgeFlag(),
@@ -97,7 +97,7 @@ type devPool struct {
 func devValues(c *cli.Context) (p devPool, err error) {
 	errs := [6]error{dataGiven(c)}
 	if c.Bool(flagExit) && c.String(flagDemo) == "" {
-		errs[1] = misused("--%s goes with --%s PATH", flagExit, flagDemo)
+		errs[1] = misused("--%s requires --%s PATH", flagExit, flagDemo)
 	}
 	if n := c.Int(flagIndexers); n < 1 || n > maxDevIndexers {
 		errs[2] = misused("--%s %d: give a number from 1 to %d", flagIndexers, n, maxDevIndexers)
@@ -376,9 +376,9 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 		return err
 	}
 	s.lap("fetch", "%s from %s, verified against the CID", bytesText(int64(len(block))), from)
-	next := fmt.Sprintf("Without --%s the pool stays up, so that you can ask it yourself.", flagExit)
+	next := fmt.Sprintf("Without --%s, the pool keeps running so that you can query it.", flagExit)
 	if !p.c.Bool(flagExit) {
-		next = fmt.Sprintf("Ask yourself:\n  curl %s/cid/%s", p.ready.Frontend.HTTP, root)
+		next = fmt.Sprintf("Try it:\n  curl %s/cid/%s", p.ready.Frontend.HTTP, root)
 	}
 	fmt.Fprintf(s.w, "\n%s\nall in %v. %s\n", resultTable(layoutFor(p.c, s.w), results), time.Since(s.start).Round(time.Millisecond), next)
 	return nil

@@ -11,7 +11,7 @@ import (
 // TestStatusOfContentThatIsNotDecided is not "not found": an indexer that may know it did
 // not answer.
 func TestStatusOfContentThatIsNotDecided(t *testing.T) {
-	for status, want := range map[int]string{http.StatusServiceUnavailable: "not decided", http.StatusNotFound: "not found", http.StatusGone: "taken down"} {
+	for status, want := range map[int]string{http.StatusServiceUnavailable: "inconclusive", http.StatusNotFound: "not found", http.StatusGone: "taken down"} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {
 			case strings.HasPrefix(r.URL.Path, "/multihash/0"), strings.HasPrefix(r.URL.Path, "/cid/0"): // who is there?

@@ -43,11 +43,11 @@ func findCommand() *cli.Command {
 		Description: "For clients and operators. Example:\n" +
 			"  signpost find bafy...\n" +
 			"  signpost find bafy... --fetch --output block.bin\n\n" +
-			"In place of a CID you may give a multihash in base58 or hex, an ipfs:// URL or a gateway\n" +
-			"URL, and up to 1000 at once. The exit status is 1 if one of them has no provider, is\n" +
-			"denied, or stays undecided because an indexer did not answer.",
+			"Instead of a CID, you can give a multihash in base58 or hex, an ipfs:// URL or a gateway URL,\n" +
+			"and you can give up to 1000 of them. The exit code is 1 if one of them has no provider, is\n" +
+			"denied, or is inconclusive because an indexer did not respond.",
 		Flags: []cli.Flag{
-			stringFlag(flagFind, defaultFindURL, "`URL` of the frontend or indexer to ask"),
+			stringFlag(flagFind, defaultFindURL, "`URL` of the frontend or indexer to query"),
 			wideFlag(),
 			stringFlag(flagFindProvider, "", "show only the records of the provider with this peer `ID`"),
 			&cli.IntFlag{Name: flagLimit, Value: selection.MaxLimit, Usage: "show at most `N` records of each CID, the most useful first"},
@@ -65,7 +65,7 @@ func runFind(c *cli.Context) error {
 	case n > 1 && (c.Bool(flagFetch) || c.String(flagOutput) != ""):
 		return misused("--%s takes one CID, got %d", flagFetch, n)
 	case c.String(flagOutput) != "" && !c.Bool(flagFetch):
-		return misused("--%s goes with --%s", flagOutput, flagFetch)
+		return misused("--%s requires --%s", flagOutput, flagFetch)
 	}
 	q, err := findQuery(c)
 	if err != nil {
@@ -257,7 +257,7 @@ func notFound(b find.Batch, keys []multihash.Multihash, asked map[string]string)
 		errs = append(errs, fmt.Errorf("%s: %w", strings.Join(nobody, ", "), errNobody))
 	}
 	if len(open) > 0 {
-		errs = append(errs, fmt.Errorf("%s: not decided: %w", strings.Join(open, ", "), &find.PartialError{Missing: b.Missing}))
+		errs = append(errs, fmt.Errorf("%s: inconclusive: %w", strings.Join(open, ", "), &find.PartialError{Missing: b.Missing}))
 	}
 	for _, d := range b.Denied {
 		errs = append(errs, fmt.Errorf("%s: %w", asked[string(d.Multihash)], d.Err))

@@ -86,7 +86,7 @@ func logLevelFlag() cli.Flag {
 }
 
 func wideFlag() cli.Flag {
-	return boolFlag(flagWide, "show whole peer IDs and all columns on a terminal too")
+	return boolFlag(flagWide, "show full peer IDs and all columns, even on a terminal")
 }
 
 // layoutFor returns the layout for a command's output to w.
@@ -99,13 +99,13 @@ func layoutFor(c *cli.Context, w io.Writer) screen.Layout {
 }
 
 func metricsFlag() cli.Flag {
-	return stringFlag(flagMetrics, none, "`ADDR` for Prometheus metrics and signpost health, or none")
+	return stringFlag(flagMetrics, none, "`ADDR` to listen on for Prometheus metrics and signpost health, or none")
 }
 
 func gossipFlags(listen string) []cli.Flag {
 	return []cli.Flag{
-		stringFlag(flagListenP2P, listen, "`ADDR` (host:port) for gossip over libp2p, or none"),
-		settings.ListFlag(flagGossipPeer, "`MULTIADDR` of a gossip peer, with /p2p/PEERID at its end; repeatable"),
+		stringFlag(flagListenP2P, listen, "`ADDR` (host:port) to listen on for libp2p gossip, or none"),
+		settings.ListFlag(flagGossipPeer, "`MULTIADDR` of a gossip peer, ending in /p2p/PEERID; repeatable"),
 		stringFlag(flagTopic, gossip.DefaultTopic, "gossip topic for announces"),
 	}
 }
@@ -162,7 +162,7 @@ func urlAt(ln net.Listener, ip net.IP) string {
 
 func dataGiven(c *cli.Context) error {
 	if c.String(flagData) == "" {
-		return misused("--%s is required: name a directory to keep the data in; it is made if absent", flagData)
+		return misused("--%s is required: give a directory for the data; it is created if missing", flagData)
 	}
 	return nil
 }
@@ -182,7 +182,8 @@ func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip
 		// libp2p would share the port with another daemon, and each would receive only some of the connections.
 		if key != nil && !isFree(addr) {
 			if c.IsSet(flagListenP2P) {
-				return nil, fmt.Errorf("--%s %s: another program has this port; choose another one, or port 0 for any free one", flagListenP2P, addr)
+				return nil, fmt.Errorf(
+					"--%s %s: the port is in use by another program; choose another one, or port 0 for any free one", flagListenP2P, addr)
 			}
 			host, _, _ := net.SplitHostPort(addr)
 			addr = net.JoinHostPort(host, "0")
@@ -223,7 +224,7 @@ var manyThousands = regexp.MustCompile(`^\d{1,3}(,\d{3}){2,}[^,]*$`)
 func byteSize(c *cli.Context, flag string) (int64, error) {
 	text := strings.TrimSpace(c.String(flag))
 	if strings.Contains(text, ",") && !manyThousands.MatchString(text) {
-		return 0, misused("--%s %q: its comma can be read in two ways; write a decimal point, as in 1.5GiB, and 1500 without a separator", flag, text)
+		return 0, misused("--%s %q: the comma is ambiguous; write a decimal point, as in 1.5GiB, and 1500 without a separator", flag, text)
 	}
 	n, err := humanize.ParseBytes(text)
 	if err != nil || n > math.MaxInt64/2 {
@@ -239,7 +240,7 @@ func dataDir(c *cli.Context) (string, error) {
 	}
 	dir := c.String(flagData)
 	if _, err := os.Stat(filepath.Join(dir, "datastore")); err == nil {
-		return "", misused("--%s %s: this is the directory of a storetheindex; give Signpost one of its own", flagData, dir)
+		return "", misused("--%s %s: this directory belongs to storetheindex; give Signpost its own directory", flagData, dir)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("--%s: %w", flagData, err)
@@ -262,14 +263,16 @@ const (
 func clientFlags(drain time.Duration) []cli.Flag {
 	return []cli.Flag{
 		&cli.Float64Flag{Name: flagClientRate, EnvVars: settings.Env(flagClientRate),
-			Usage: "at most `COUNT` lookups a second, averaged, for each client address (IPv6: each /64); 0 for no limit"},
-		settings.ListFlag(flagTrustedProxies, "`CIDR` of proxies whose X-Forwarded-For names the client, for --client-rate; repeatable, or separated by commas"),
+			Usage: "allow each client address (IPv6: each /64) an average of `COUNT` lookups per second; 0 for no limit"},
+		settings.ListFlag(flagTrustedProxies,
+			"`CIDR` of proxies whose X-Forwarded-For header identifies the client for --client-rate; repeatable or comma-separated"),
 		drainFlag(drain, "lookups are still answered"),
 	}
 }
 
 func drainFlag(drain time.Duration, what string) cli.Flag {
-	return durationFlag(flagDrainFor, drain, "`TIME` for which "+what+" after SIGTERM, while /health is 503; a second SIGTERM ends the daemon at once")
+	return durationFlag(flagDrainFor, drain, "`TIME` for which "+what+" after SIGTERM, while /health returns 503; "+
+		"a second SIGTERM stops the daemon immediately")
 }
 
 // clientConfig parses the flags of clientFlags. draining is closed when the drain period begins, and is nil if there is
@@ -277,7 +280,8 @@ func drainFlag(drain time.Duration, what string) cli.Flag {
 func clientConfig(c *cli.Context) (limit api.LimitConfig, draining <-chan struct{}, err error) {
 	limit.Rate = c.Float64(flagClientRate)
 	if limit.Rate < 0 || limit.Rate > maxClientRate || math.IsNaN(limit.Rate) {
-		return limit, nil, misused("--%s %v: give lookups a second, up to %v, or 0 for no limit", flagClientRate, limit.Rate, maxClientRate)
+		return limit, nil, misused(
+			"--%s %v: give a number of lookups per second, up to %v, or 0 for no limit", flagClientRate, limit.Rate, maxClientRate)
 	}
 	for _, text := range settings.ListOf(c, flagTrustedProxies) {
 		text = strings.TrimSpace(text)
@@ -286,7 +290,7 @@ func clientConfig(c *cli.Context) (limit api.LimitConfig, draining <-chan struct
 			p, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil {
-			return limit, nil, misused("--%s %q: give addresses such as 10.0.0.0/8 or 10.0.0.7, with commas between them", flagTrustedProxies, text)
+			return limit, nil, misused("--%s %q: give comma-separated addresses such as 10.0.0.0/8 or 10.0.0.7", flagTrustedProxies, text)
 		}
 		limit.TrustedProxies = append(limit.TrustedProxies, p)
 	}
@@ -297,7 +301,7 @@ func clientConfig(c *cli.Context) (limit api.LimitConfig, draining <-chan struct
 func drainConfig(c *cli.Context) (draining <-chan struct{}, err error) {
 	switch d := c.Duration(flagDrainFor); {
 	case d < 0 || d > maxDrain:
-		return nil, misused("--%s %v: give a time from 0s to %v", flagDrainFor, d, maxDrain)
+		return nil, misused("--%s %v: give a duration from 0s to %v", flagDrainFor, d, maxDrain)
 	case d > 0:
 		return c.Context.Done(), nil
 	}
@@ -307,7 +311,8 @@ func drainConfig(c *cli.Context) (draining <-chan struct{}, err error) {
 const flagDenylist = "denylist"
 
 func denylistFlag() cli.Flag {
-	return stringFlag(flagDenylist, "", "denylist `FILE`: lookups of the content and providers in it answer 410 (doc/manual/policy.md); read again when it changes")
+	return stringFlag(flagDenylist, "",
+		"denylist `FILE`: lookups of the listed content and providers return 410 (doc/manual/policy.md); reloaded when it changes")
 }
 
 // openDenylist opens the list that --denylist names, or returns nil if the flag is not set. taken, if not nil, is
@@ -333,5 +338,6 @@ func changeLimit(set func(api.LimitConfig)) func(*cli.Context) {
 }
 
 func traceFlag() cli.Flag {
-	return stringFlag(flagTraceEndpoint, "", "`URL` of an OpenTelemetry collector for traces, by OTLP over HTTP (default: $OTEL_EXPORTER_OTLP_ENDPOINT, or no traces)")
+	return stringFlag(flagTraceEndpoint, "",
+		"`URL` of an OpenTelemetry collector that receives traces over OTLP/HTTP (default: $OTEL_EXPORTER_OTLP_ENDPOINT, or no traces)")
 }

@@ -25,7 +25,7 @@ const (
 func frontendCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "frontend",
-		Usage: "run a frontend: it asks the pool's indexers and merges their answers",
+		Usage: "run a frontend, which queries the pool's indexers and merges their results",
 		Description: "For operators of a pool. Example:\n" +
 			"  signpost frontend --assigner http://ASSIGNER:3001 --index-secret /etc/signpost/index-secret\n" +
 			"  curl http://localhost:3000/cid/bafy...\n\n" +
@@ -33,16 +33,20 @@ func frontendCommand() *cli.Command {
 			"keeps only caches on disk, so you may start as many as you need. doc/manual/clients.md\n" +
 			"describes how programs query it.",
 		Flags: append([]cli.Flag{
-			stringFlag(flagListen, ":3000", "`ADDR` for lookups"),
+			stringFlag(flagListen, ":3000", "`ADDR` to listen on for lookups"),
 			stringFlag(flagPool, "",
-				"pool `FILE` with a line find=URL for each indexer, read again when it changes (this or --assigner is required)"),
+				"pool `FILE` with a find=URL line for each indexer, reloaded when it changes (this or --assigner is required)"),
 			settings.ListFlag(flagAssigner,
-				"`URL` of an assigner, whose indexers add to those of --pool; repeatable; the other assigner is also discovered"),
+				"`URL` of an assigner, whose indexers are added to those of --pool; repeatable; the other assigner is also discovered"),
 			resolverFlag(),
-			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret: with it the frontend asks only indexers that may have a key; made if missing"),
-			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the keys that indexers have, about 1.3 bytes a key, or 0.03 with --filter-dir; 0 to ask every indexer in every lookup"),
-			stringFlag(flagFilterDir, "", "`DIR` for the keys that indexers have, about 2 bytes a key, kept over a restart; without it they are in memory only"),
-			settings.ListFlag(flagFrontends, "`URL` of each frontend that shares the keys with this one, and of this one; of a name, each address counts"),
+			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret, which lets the frontend query only the indexers that "+
+				"may have a multihash; created if missing"),
+			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the filters of the indexers' multihashes: "+
+				"about 1.3 bytes per multihash, or 0.03 with --filter-dir; 0 to query every indexer in every lookup"),
+			stringFlag(flagFilterDir, "",
+				"`DIR` that stores the filters across restarts, at about 2 bytes per multihash; without it, they are kept in memory only"),
+			settings.ListFlag(flagFrontends, "`URL` of each frontend across which the filters are sharded, including this one; "+
+				"a DNS name stands for all of its addresses"),
 			cacheFlag(),
 			hitMaxAgeFlag(),
 			missMaxAgeFlag(),
@@ -57,13 +61,14 @@ func frontendCommand() *cli.Command {
 }
 
 func cacheFlag() cli.Flag {
-	return durationFlag(flagCacheFor, fanout.DefaultCacheFor, "`DURATION`, at most 5s, for which the frontend repeats a complete answer with results; 0 to ask the indexers each time")
+	return durationFlag(flagCacheFor, fanout.DefaultCacheFor,
+		"`DURATION`, at most 5s, for which the frontend caches a complete response with results; 0 to query the indexers every time")
 }
 
 func cacheFor(c *cli.Context) (time.Duration, error) {
 	d := c.Duration(flagCacheFor)
 	if d < 0 || d > fanout.DefaultCacheFor {
-		return 0, misused("--%s %s: give a time from 0 to %s", flagCacheFor, d, fanout.DefaultCacheFor)
+		return 0, misused("--%s %s: give a duration from 0 to %s", flagCacheFor, d, fanout.DefaultCacheFor)
 	}
 	return d, nil
 }

@@ -42,18 +42,18 @@ const (
 func healthCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "health",
-		Usage:     "show what is wrong with the daemons of this machine, or with a pool",
+		Usage:     "show the problems of the daemons on this machine, or of a pool",
 		ArgsUsage: "[URL]",
 		Description: "For operators and monitoring programs. Example:\n" +
 			"  signpost health\n" +
 			"  signpost health http://ASSIGNER:3004\n\n" +
-			"Without URL the command asks all daemons of this machine. URL is the admin URL of an assigner\n" +
-			"or indexer, or the --listen-metrics URL of a frontend. An assigner also has what its indexers\n" +
-			"and frontends report.\n\n" +
-			"The exit status is 0 if nothing needs action, 1 for a warning, 2 if something is critical,\n" +
-			"and 3 if a daemon does not answer. doc/reference/health.md explains each condition.",
+			"Without URL, the command queries all daemons on this machine. URL is the admin URL of an\n" +
+			"assigner or indexer, or the --listen-metrics URL of a frontend. An assigner also reports the\n" +
+			"conditions of its indexers and frontends.\n\n" +
+			"The exit code is 0 if nothing needs action, 1 for a warning, 2 if something is critical, and 3\n" +
+			"if a daemon does not respond. doc/reference/health.md explains each condition.",
 		Flags: []cli.Flag{
-			stringFlag(flagAdmin, "", "`URL` of the daemon to ask, instead of the argument"),
+			stringFlag(flagAdmin, "", "`URL` of the daemon to query, instead of the argument"),
 			tokenFlag(),
 			boolFlag(flagCodes, "list all conditions that a daemon can report"),
 			boolFlag(flagLocal, "Deprecated: use health without URL"),
@@ -214,9 +214,9 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 // ask fetches the daemon's health. It queries all listeners concurrently, because only one serves the health report and
 // another may accept a connection and never respond.
 func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
-	d.Error = "none of its listeners serves its health"
+	d.Error = "none of its listeners serves a health report"
 	if len(d.listeners) == 0 {
-		d.Error = "its listeners are not shown to this user: run this command as root, or as the daemon's user"
+		d.Error = "its listeners are not visible to this user: run this command as root, or as the daemon's user"
 	}
 	ctx, cancel := context.WithTimeout(ctx, localWithin)
 	defer cancel()
@@ -246,12 +246,12 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 			d.URL, d.Report, d.Note, d.Error = a.url, a.Report, "", ""
 			return
 		case a.plain:
-			d.URL, d.Note, d.Error = a.url, "ok: it answers lookups; it tells more if it has --"+flagMetrics, ""
+			d.URL, d.Note, d.Error = a.url, "ok: it answers lookups; for a full report, start it with --"+flagMetrics, ""
 		case refused && strings.Contains(status.Body, admin.ErrUnauthorized.Error()): // a 401 from the admin API, not from the relay
-			d.URL, d.Error = a.url, "refuses our token: give its --"+flagAdminToken
+			d.URL, d.Error = a.url, "rejected the token: give the correct --"+flagAdminToken
 			return
 		case refused && status.Status == http.StatusBadRequest: // plain HTTP to a TLS listener
-			d.Error = "speaks TLS: run signpost health https://NAME:PORT with the name of its certificate"
+			d.Error = "uses TLS: run signpost health https://NAME:PORT with the name in its certificate"
 		case ctx.Err() != nil && d.Note == "":
 			d.Error = "does not answer"
 		}

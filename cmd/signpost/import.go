@@ -29,21 +29,22 @@ const (
 func importCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "import",
-		Usage:     "make an indexer's data directory from that of a storetheindex",
+		Usage:     "create an indexer's data directory from that of storetheindex",
 		ArgsUsage: "DIR",
 		Description: "For operators who move to Signpost. Example:\n" +
 			"  signpost import /var/lib/storetheindex --data /var/lib/signpost-indexer\n\n" +
-			"Stop storetheindex first, or stop it while you copy its directory, and give the copy.\n" +
-			"The import changes nothing there. It prefers stores inside DIR to absolute paths in the\n" +
+			"Stop storetheindex first, or stop it while you copy its directory, and give the copy. The\n" +
+			"import does not modify the source. It prefers stores inside DIR to absolute paths in the\n" +
 			"configuration. If the import is interrupted, run it again to resume. At the end it prints the\n" +
 			"command that starts the indexer. doc/manual/migrate.md has the other steps.",
 		Flags: []cli.Flag{
-			stringFlag(flagData, "", "`DIR` for all data of the new indexer; made if missing (required)"),
+			stringFlag(flagData, "", "`DIR` for all data of the new indexer; created if missing (required)"),
 			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in --data", EnvVars: settings.Env(flagIndexSecret),
-				Usage: "`FILE` with the pool's index secret; made if missing"},
+				Usage: "`FILE` with the pool's index secret; created if missing"},
 			stringFlag(flagPart, "1/1", "`PART` of the publishers to import, such as 2/3, if one disk is too small for all"),
-			stringFlag(flagRelayx, "", "`DIR` of the stopped relayx server that keeps the index, if storetheindex does not keep it itself"),
-			stringFlag(flagStoreMemory, defaultStoreMemory, "`BYTES` of memory for the store, at least 64MiB; each context needs some 40 bytes besides"),
+			stringFlag(flagRelayx, "", "`DIR` of the stopped relayx server, if storetheindex stores its index in one"),
+			stringFlag(flagStoreMemory, defaultStoreMemory,
+				"`BYTES` of memory for the store, at least 64MiB; each context needs about 40 more bytes"),
 			stringFlag(flagLogLevel, "warn", "lowest level to log to stderr: debug, info, warn or error"),
 		},
 		Action: runImport,
@@ -100,7 +101,7 @@ func runImport(c *cli.Context) error {
 			}
 			return printImported(c, data, im.Done)
 		case <-c.Context.Done(): // exit without cleanup; the import tolerates a crash
-			return errors.New("the import was stopped: run the same command again, and it goes on")
+			return errors.New("the import was interrupted: run the same command again to resume it")
 		case <-time.After(time.Second):
 			if text := im.progress(); !screen.Progress(c.App.ErrWriter, text) && seconds%60 == 0 {
 				fmt.Fprintln(c.App.ErrWriter, text)
@@ -112,7 +113,7 @@ func runImport(c *cli.Context) error {
 // importValues parses and validates the flags without side effects.
 func importValues(c *cli.Context) (cfg store.Config, part importPart, err error) {
 	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.n, &part.of); err != nil || part.n < 1 || part.n > part.of {
-		return cfg, part, misused("--%s %q: give a number and how many parts there are, such as 2/3", flagPart, c.String(flagPart))
+		return cfg, part, misused("--%s %q: give the part's number and the number of parts, such as 2/3", flagPart, c.String(flagPart))
 	}
 	if cfg.MemoryBytes, err = byteSize(c, flagStoreMemory); err == nil && cfg.MemoryBytes < minStoreMemory {
 		err = misused("--%s needs at least 64MiB", flagStoreMemory)
@@ -153,9 +154,11 @@ func (im *indexImport) begin() (whole bool, err error) {
 	case placed && same && im.Done != nil:
 		return true, nil
 	case placed:
-		return false, fmt.Errorf("%s has an index already; give --%s a new directory", im.data, flagData)
+		return false, fmt.Errorf("%s already contains an index; give --%s a new directory", im.data, flagData)
 	case begun && !same:
-		return false, fmt.Errorf("%s has the beginning of another import: storetheindex has run since, or --%s was %s. To begin anew, remove %[1]s", im.work(), flagPart, im.Part)
+		return false, fmt.Errorf(
+			"%s contains a different, unfinished import: storetheindex has run since, or --%s was %s. To start over, remove %[1]s",
+			im.work(), flagPart, im.Part)
 	case begun:
 		return false, nil
 	}

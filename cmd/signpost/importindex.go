@@ -85,7 +85,8 @@ func (im *indexImport) run(cfg store.Config) (err error) {
 		err = errors.Join(im.fill(), im.to.Close())
 	}
 	if errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrFailed) {
-		return fmt.Errorf("%w; once the disk of %s works and has room, run the same command again: the import goes on", err, im.data)
+		return fmt.Errorf(
+			"%w; when the disk of %s works and has free space, run the same command again to resume the import", err, im.data)
 	}
 	if err == nil && exists(im.place()) {
 		err = im.startedEarly()
@@ -183,9 +184,9 @@ func (im *indexImport) register(r *imported) error {
 	}
 	r.Providers = len(im.publisher)
 	r.Notes = append(r.Notes, im.from.Notes...)
-	r.note(whole > 0, text.Count(whole, "publisher")+" without a position: the indexer applies the whole chains")
+	r.note(whole > 0, text.Count(whole, "publisher")+" without a sync position: the indexer will ingest their complete chains")
 	r.note(silent > 0, text.Count(silent, "publisher")+" without an address: the indexer follows them once they announce")
-	r.note(known.Frozen, "storetheindex was frozen: the indexer fetches what it has left out since")
+	r.note(known.Frozen, "storetheindex was frozen: the indexer will fetch the content that it skipped")
 	r.note(len(known.Continued) > 0,
 		"frozen indexers have the older content of some publishers; import these too: "+strings.Join(text.All(known.Continued), ", "))
 	return im.carrySettings(r, known)
@@ -206,7 +207,7 @@ func (im *indexImport) records(*imported) error {
 		ids, err := im.loader.Add(batch)
 		for i, id := range ids {
 			if im.ids[keys[i]] != 0 {
-				return errors.New("two contexts have the same hash, by chance: run the same command again, and it goes on")
+				return errors.New("two contexts have colliding hashes: run the same command again to resume the import")
 			}
 			im.ids[keys[i]] = id
 		}
@@ -236,7 +237,7 @@ func (im *indexImport) multihashes(r *imported) error {
 	at := slices.Clone(places[:len(places)-1])
 	if cursor := im.loader.Cursor(); cursor != nil {
 		if err := json.Unmarshal(cursor, &at); err != nil || len(at) != len(places)-1 {
-			return fmt.Errorf("where the import stopped: %w", store.ErrCorrupt)
+			return fmt.Errorf("read the import's checkpoint: %w", store.ErrCorrupt)
 		}
 	}
 	im.mu.Lock()
@@ -339,9 +340,9 @@ func (im *indexImport) progress() string {
 	all := im.from.Left(storetheindex.Places())
 	left := min(im.from.Left(at), all)
 	if left == 0 {
-		return "counting what each context has"
+		return "counting the multihashes of each context"
 	}
 	rest := time.Duration(float64(elapsed) / float64(max(before, left+1)-left) * float64(left))
-	return fmt.Sprintf("%d %%, %s multihashes, %s a second, %s left", 100*(all-left)/all, humanize.Comma(int64(put)),
+	return fmt.Sprintf("%d %%, %s multihashes, %s per second, %s left", 100*(all-left)/all, humanize.Comma(int64(put)),
 		humanize.SIWithDigits(float64(put)/elapsed.Seconds(), 1, ""), rest.Round(cmp.Or(min(time.Minute, rest/100).Truncate(time.Second), time.Second)))
 }

@@ -64,7 +64,7 @@ func (im *indexImport) carrySettings(r *imported, known storetheindex.Registry) 
 	if cfg.Indexer.PebbleDisableWAL || cfg.Indexer.DisableWAL {
 		lostWrites = "storetheindex ran without a write-ahead log, so it may have lost its last writes at each stop"
 	}
-	r.note(true, lostWrites+", and no data tells which: signpost ad resync PEERID brings a publisher's content back")
+	r.note(true, lostWrites+", and its data does not show which: signpost ad resync PEERID restores a publisher's content")
 	r.note(true, "signpost config import converts the other settings, such as listen addresses, gossip peers and the mirror")
 	return nil
 }

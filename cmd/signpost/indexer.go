@@ -59,49 +59,61 @@ const (
 func indexerCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "indexer",
-		Usage: "run an indexer: it fetches publishers' chains, stores their multihashes and answers lookups",
+		Usage: "run an indexer, which fetches publishers' chains, stores their multihashes and answers lookups",
 		Description: "For operators. Example:\n" +
 			"  signpost indexer --data ~/.signpost/indexer\n\n" +
-			"This indexer works alone: it takes announces from any publisher. In a pool add\n" +
+			"This indexer is standalone: it accepts announces from any publisher. In a pool, add\n" +
 			"--assigned-only, so that the assigner chooses its publishers. doc/manual/install.md shows how\n" +
 			"to start a pool.",
 		Flags: append([]cli.Flag{
-			stringFlag(flagData, "", "`DIR` for all data; made if missing (required)"),
-			stringFlag(flagListenFind, ":3000", "`ADDR` for lookups"),
-			stringFlag(flagListenIngest, ":3001", "`ADDR` for announces"),
-			stringFlag(flagListenAdmin, "127.0.0.1:3002", "`ADDR` of the admin API"),
+			stringFlag(flagData, "", "`DIR` for all data; created if missing (required)"),
+			stringFlag(flagListenFind, ":3000", "`ADDR` to listen on for lookups"),
+			stringFlag(flagListenIngest, ":3001", "`ADDR` to listen on for announces"),
+			stringFlag(flagListenAdmin, "127.0.0.1:3002", "`ADDR` to listen on for the admin API"),
 			metricsFlag(),
-			boolFlag(flagAssignedOnly, "take only publishers that an assigner has assigned"),
-			boolFlag(flagAllowPrivate, "fetch from publishers at private and loopback addresses, and give clients such addresses of providers"),
+			boolFlag(flagAssignedOnly, "ingest only publishers that an assigner has assigned"),
+			boolFlag(flagAllowPrivate,
+				"fetch from publishers at private and loopback addresses, and return such provider addresses to clients"),
 			boolFlag(flagAnyPublisher, "let every publisher publish for every provider, except where the policy forbids it (doc/manual/policy.md)"),
-			stringFlag(flagPublisherRate, "0", "at most `BYTES` a second to fetch from each publisher; 0 for no limit"),
+			stringFlag(flagPublisherRate, "0", "fetch at most `BYTES` per second from each publisher; 0 for no limit"),
 			&cli.Int64Flag{Name: flagPublisherAds, EnvVars: settings.Env(flagPublisherAds),
-				Usage: "at most `COUNT` new advertisements an hour, averaged, to take from each publisher; 0 for no limit"},
-			stringFlag(flagPublisherByte, "0", "at most `BYTES` an hour, averaged, to fetch from each publisher; 0 for no limit"),
+				Usage: "ingest an average of at most `COUNT` new advertisements per hour from each publisher; 0 for no limit"},
+			stringFlag(flagPublisherByte, "0", "fetch an average of at most `BYTES` per hour from each publisher; 0 for no limit"),
 			durationFlag(flagFetchTimeout, ipnisync.DefaultMaxTimeout,
 				"longest `TIME` to wait for a slow publisher's response; "+
 					"the timeout starts at 20s and triples with each retry up to this limit"),
 			stringFlag(flagMirror, "", "`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each applied advertisement with its entries"),
-			stringFlag(flagMirrorFrom, "", "`URL` of such a copy, or of another indexer's --listen-mirror, which the indexer reads before it asks the publisher"),
-			stringFlag(flagListenMirror, none, "`ADDR` where other indexers, storetheindex too, can read --mirror over HTTP, or none"),
+			stringFlag(flagMirrorFrom, "", "`URL` of a mirror, or of another indexer's --listen-mirror, "+
+				"which the indexer tries before it fetches from the publisher"),
+			stringFlag(flagListenMirror, none,
+				"`ADDR` that serves --mirror over HTTP to other indexers, including storetheindex, or none"),
 			denylistFlag(),
 			freezeFlag(),
-			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the store, such as 500GiB: the indexer freezes when --freeze-at percent of them are used; 0 for the whole disk"),
-			stringFlag(flagDiskReserve, reserveAuto, "`BYTES` to keep free on the store's disk: with less, the indexer takes no content (doc/manual/pool.md); 0 for none, auto for 4 times --store-memory plus 256MiB"),
+			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the store, such as 500GiB: the indexer freezes when usage reaches "+
+				"--freeze-at percent of it; 0 for the entire disk"),
+			stringFlag(flagDiskReserve, reserveAuto, "`BYTES` to keep free on the store's disk: below this, "+
+				"the indexer ingests no new content (doc/manual/pool.md); 0 for none, auto for 4 times --store-memory plus 256MiB"),
 			stringFlag(flagStoreMemory, defaultStoreMemory, "`BYTES` of memory for the store, at least 64MiB"),
 			stringFlag(flagIngestMemory, defaultIngestMemory, "`BYTES` of memory for fetching and decoding, at least 32MiB"),
 			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in --data", EnvVars: settings.Env(flagIndexSecret),
-				Usage: "`FILE` with the pool's index secret; made if missing"},
+				Usage: "`FILE` with the pool's index secret; created if missing"},
 			traceFlag(),
-			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take: lookups do without this indexer for so long after SIGTERM, if others of its pool have all it has"),
-			boolFlag(flagNoFilter, "do not tell frontends which keys this indexer has; they then ask it in every lookup"),
+			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take: for this long after SIGTERM, "+
+				"lookups skip this indexer if others in its pool have all of its content"),
+			boolFlag(flagNoFilter, "do not send frontends a filter of this indexer's multihashes; they then query it in every lookup"),
 			logLevelFlag(),
-			durationFlag(flagPollInterval, indexer.DefaultPollInterval, "`TIME` without contact after which the indexer polls a publisher; 0: never, and then it hides and removes none"),
-			durationFlag(flagPollRetry, indexer.DefaultPollRetry, "`TIME` between two polls of a silent publisher; 0: as --poll-interval"),
-			durationFlag(flagDeactivateAfter, indexer.DefaultDeactivateAfter, "`TIME` of failed polls after which lookups leave out the publisher's providers; 0: never"),
-			durationFlag(flagRemoveAfter, indexer.DefaultRemoveAfter, "`TIME` of failed polls after which the indexer removes the publisher's content; 0: never"),
-			stringFlag(flagListenRelay, none, "`ADDR` where a storetheindex daemon may keep its index (doc/reference/storetheindex.md), or none"),
-			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay has in its URL; required unless that is on loopback"),
+			durationFlag(flagPollInterval, indexer.DefaultPollInterval, "`TIME` without contact after which the indexer polls a "+
+				"publisher; 0 disables polling, and with it deactivation and removal"),
+			durationFlag(flagPollRetry, indexer.DefaultPollRetry,
+				"`TIME` between polls of an unresponsive publisher; 0 to use --poll-interval"),
+			durationFlag(flagDeactivateAfter, indexer.DefaultDeactivateAfter,
+				"`TIME` of failed polls after which lookups omit the publisher's providers; 0 for never"),
+			durationFlag(flagRemoveAfter, indexer.DefaultRemoveAfter,
+				"`TIME` of failed polls after which the indexer removes the publisher's content; 0 for never"),
+			stringFlag(flagListenRelay, none,
+				"`ADDR` on which to serve as the remote value store of a storetheindex daemon (doc/reference/storetheindex.md), or none"),
+			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay must put in its URL; "+
+				"required unless that address is loopback"),
 		}, slices.Concat(followFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
 		Action: asService(runIndexer),
 	}
@@ -139,11 +151,12 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	case cfg.AssignedOnly && len(cfg.Follow) > 0:
 		err = misused("--%s cannot be combined with --%s: in a pool, give it to the assigner", flagFollow, flagAssignedOnly)
 	case cfg.AwayFor < 0 || cfg.AwayFor > admin.MaxHold:
-		err = misused("--%s %v: give a time from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
+		err = misused("--%s %v: give a duration from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
 	case cfg.FetchTimeout < time.Second:
-		err = misused("--%s %v: give a time of a second or more, such as 5m", flagFetchTimeout, cfg.FetchTimeout)
+		err = misused("--%s %v: give a duration of at least 1s, such as 5m", flagFetchTimeout, cfg.FetchTimeout)
 	case cfg.PublisherAllowance.AdsAnHour < 0:
-		err = misused("--%s %d: give a number of advertisements an hour, or 0 for no limit", flagPublisherAds, cfg.PublisherAllowance.AdsAnHour)
+		err = misused(
+			"--%s %d: give a number of advertisements per hour, or 0 for no limit", flagPublisherAds, cfg.PublisherAllowance.AdsAnHour)
 	case cfg.StoreMemory < minStoreMemory || cfg.IngestMemory < minIngestMemory:
 		err = misused("--%s needs at least 64MiB and --%s at least 32MiB", flagStoreMemory, flagIngestMemory)
 	}
@@ -158,19 +171,23 @@ func mirrorURLs(c *cli.Context) (to, from string, err error) {
 	}
 	switch {
 	case overHTTP(to):
-		return "", "", misused("--%s: a mirror on an HTTP server can only be read; give a directory or s3://BUCKET/PREFIX", flagMirror)
+		return "", "", misused("--%s: a mirror on an HTTP server is read-only; give a directory or s3://BUCKET/PREFIX", flagMirror)
 	case c.String(flagListenMirror) == none:
 	case to == "" && from == "":
-		return "", "", misused("--%s: there is no mirror to serve; add --%s with a directory or s3://BUCKET/PREFIX, where the indexer then keeps what it applies", flagListenMirror, flagMirror)
+		return "", "", misused("--%s: there is no mirror to serve; set --%s to a directory or s3://BUCKET/PREFIX, "+
+			"to which the indexer then writes applied advertisements", flagListenMirror, flagMirror)
 	case to == "" && overHTTP(from):
-		return "", "", misused("--%s: the mirror of --%s is on an HTTP server already; have others read it there, or add --%s", flagListenMirror, flagMirrorFrom, flagMirror)
+		return "", "", misused(
+			"--%s: the mirror in --%s is already on an HTTP server; point other indexers at that server, or add --%s",
+			flagListenMirror, flagMirrorFrom, flagMirror)
 	}
 	return to, from, nil
 }
 
 func freezeFlag() cli.Flag {
 	return &cli.Float64Flag{Name: flagFreezeAt, Value: indexer.DefaultFreezePercent, EnvVars: settings.Env(flagFreezeAt),
-		Usage: "disk usage in `PERCENT` at which an indexer freezes: it then takes no new content; negative: never by itself"}
+		Usage: "disk usage in `PERCENT` at which an indexer freezes and stops ingesting new content; " +
+			"negative to disable automatic freezing"}
 }
 
 func freezePercent(c *cli.Context) (float64, error) {
@@ -296,7 +313,7 @@ func pollConfig(c *cli.Context) (p indexer.PollConfig, err error) {
 	} {
 		d := c.Duration(name)
 		if d != 0 && d < time.Second {
-			return p, misused("--%s %v: give a time of a second or more, such as 24h, or 0", name, d)
+			return p, misused("--%s %v: give a duration of at least 1s, such as 24h, or 0", name, d)
 		}
 		if *to = d; d == 0 {
 			*to = -1
@@ -331,7 +348,7 @@ func relayToken(c *cli.Context, log *slog.Logger) (func() string, error) {
 		}
 		return nil, nil
 	}
-	token, err := api.Reload("token of the relay", log, func() (string, error) { return admin.ReadTokenFile(file) }, file)
+	token, err := api.Reload("relay token", log, func() (string, error) { return admin.ReadTokenFile(file) }, file)
 	if err != nil {
 		return nil, misused("--%s: %v", flagRelayToken, err)
 	}

@@ -91,7 +91,7 @@ func errorText(err error) string {
 	}
 	said = text.Once(said)
 	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
-		said += "; if you trust that authority, name its certificate with --" + flagTLSRoots
+		said += "; if you trust that certificate authority, give its certificate with --" + flagTLSRoots
 	}
 	if strings.Contains(said, syscall.EACCES.Error()) { // a service often runs as a different user
 		if u, err := user.Current(); err == nil {
@@ -114,8 +114,8 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		OnUsageError:         settings.UsageError,
 		Description: "Start here:\n" +
 			"  signpost dev --demo .\n\n" +
-			"This runs a whole pool, publishes the current directory into it and finds it again.\n" +
-			"The manual begins with doc/manual/quickstart.md.",
+			"This runs a complete pool, publishes the current directory into it and finds it again. The\n" +
+			"manual begins with doc/manual/quickstart.md.",
 		Commands: completed(
 			configurable("dev"), configurable("indexer"), configurable("assigner"), configurable("frontend"), configurable("publish"),
 			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(), policyCommand(), poolCommand(),
@@ -142,7 +142,9 @@ func noArgs(c *cli.Context) error {
 	}
 	if len(below) > 1 { // cli adds a help subcommand to every command
 		above := strings.TrimPrefix(c.Command.HelpName+" ", "signpost ")
-		return misused("unknown command %q; did you mean %s%s? %s --help lists all", above+c.Args().First(), above, settings.Nearest(below, c.Args().First()), c.Command.HelpName)
+		return misused(
+			"unknown command %q; did you mean %s%s? %s --help lists all commands",
+			above+c.Args().First(), above, settings.Nearest(below, c.Args().First()), c.Command.HelpName)
 	}
 	return misused("%s takes no arguments, got %q; see signpost %s --help", c.Command.Name, c.Args().First(), c.Command.Name)
 }
@@ -251,9 +253,11 @@ var completions embed.FS
 
 func completionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "completion", Usage: "print a script that completes commands and flags in a shell", ArgsUsage: "bash|zsh|fish",
-		Description: "Example:\n  source <(signpost completion bash)\n\n" +
-			"Put that line into ~/.bashrc; for zsh the same into ~/.zshrc, below compinit. For fish:\n" +
+		Name: "completion", Usage: "print a shell completion script", ArgsUsage: "bash|zsh|fish",
+		Description: "Example:\n" +
+			"  source <(signpost completion bash)\n\n" +
+			"Add that line to ~/.bashrc. For zsh, replace bash with zsh and add it to ~/.zshrc, after\n" +
+			"compinit. For fish:\n" +
 			"signpost completion fish > ~/.config/fish/completions/signpost.fish",
 		Action: func(c *cli.Context) error {
 			script, err := completions.ReadFile("completion/signpost." + c.Args().First())

@@ -18,23 +18,25 @@ const flagReset = "reset"
 func policyCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "policy",
-		Usage: "set which peers an indexer takes content from, and which may publish for others",
+		Usage: "set which peers an indexer ingests content from, and which may publish for others",
 		Description: forIndexer + "policy block 12D3KooW...\n" +
 			"  signpost policy show\n\n" +
-			"The policy is that of one indexer, and survives restarts. After a change,\n" +
-			"signpost ad resync applies again what the old policy rejected. doc/manual/policy.md has the rules.",
+			"The policy applies to one indexer and persists across restarts. After a change, signpost ad\n" +
+			"resync reprocesses the advertisements that the old policy rejected. doc/manual/policy.md has\n" +
+			"the rules.",
 		Subcommands: []*cli.Command{
 			nodeCommand("show", "show the policy", "",
 				"policy show", askIndexer(showing((*admin.Client).Policy, policyText)), wideFlag()),
-			nodeCommand("allow", "take content from a publisher or provider again", "PEERID",
+			nodeCommand("allow", "ingest content from a publisher or provider again", "PEERID",
 				"policy allow 12D3KooW...", policyAllow(true)),
-			nodeCommand("block", "take no content from a publisher or provider, and leave it out of answers", "PEERID",
+			nodeCommand("block", "stop ingesting content from a publisher or provider, and omit it from lookup results", "PEERID",
 				"policy block 12D3KooW...\n\n"+
-					"Its stored content stays, and is found again after signpost policy allow.", policyAllow(false)),
-			nodeCommand("publish", "name the publishers that may publish for a provider", "PROVIDER [PUBLISHER...]",
+					"Its stored content is kept, and is returned again after signpost policy allow.", policyAllow(false)),
+			nodeCommand("publish", "set the publishers that may publish for a provider", "PROVIDER [PUBLISHER...]",
 				"policy publish 12D3KooWprovider... 12D3KooWpublisher...\n\n"+
-					"Only these publishers and the provider itself may then publish for it. They replace those\n"+
-					"that you named for it earlier.", tellIndexer(runPolicyPublish), boolFlag(flagReset, "forget the publishers named for this provider, so that the general rule applies again")),
+					"Only these publishers and the provider itself may then publish for it. They replace the\n"+
+					"provider's previous list.", tellIndexer(runPolicyPublish), boolFlag(flagReset,
+					"delete this provider's list of publishers, so that the default rule applies again")),
 		},
 	}
 }
@@ -71,10 +73,10 @@ func policyText(s screen.Layout, p admin.Policy) string {
 	text := s.Table([]string{"who", "taken", "may publish for others"}, rows)
 	for _, l := range p.Publishers {
 		if l.Anyone {
-			text += fmt.Sprintf("for %s anyone except: %v\n", l.Provider, l.Except)
+			text += fmt.Sprintf("publishers for %s: anyone except %v\n", l.Provider, l.Except)
 			continue
 		}
-		text += fmt.Sprintf("for %s besides itself: %v\n", l.Provider, l.Publishers)
+		text += fmt.Sprintf("publishers for %s, besides itself: %v\n", l.Provider, l.Publishers)
 	}
 	return text
 }
@@ -94,7 +96,7 @@ func policyAllow(allow bool) cli.ActionFunc {
 
 func runPolicyPublish(c *cli.Context, client *admin.Client) (string, error) {
 	if c.Bool(flagReset) && c.NArg() > 1 {
-		return "", misused("policy publish takes a provider and the publishers for it, or a provider and --%s", flagReset)
+		return "", misused("policy publish takes a provider and its publishers, or a provider and --%s", flagReset)
 	}
 	ids, err := peerArgs(c, client)
 	if err != nil {
@@ -108,30 +110,33 @@ func runPolicyPublish(c *cli.Context, client *admin.Client) (string, error) {
 	if !c.Bool(flagReset) {
 		p.Publishers = append(p.Publishers, admin.PublisherList{Provider: ids[0], Publishers: ids[1:]})
 	}
-	return fmt.Sprintf("%s: named for it besides itself: %s", ids[0], text.Count(len(ids)-1, "publisher")), client.SetPolicy(c.Context, p)
+	return fmt.Sprintf(
+		"%s: allowed to publish for it, besides itself: %s", ids[0], text.Count(len(ids)-1, "publisher")), client.SetPolicy(c.Context, p)
 }
 
 func freezeCommand() *cli.Command {
-	return nodeCommand("freeze", "make an indexer take no new content, also after a restart", "", "freeze\n\n"+
-		"The indexer still answers lookups, and applies removals and updates. In a pool its\n"+
-		"publishers go to other indexers. signpost unfreeze ends this.",
+	return nodeCommand("freeze", "stop an indexer from ingesting new content; persists across restarts", "", "freeze\n\n"+
+		"The indexer still answers lookups, and applies removals and updates. In a pool, its publishers\n"+
+		"are handed off to other indexers. signpost unfreeze reverses the freeze.",
 		tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
-			return client.String() + " is frozen: it takes no new content; lookups, removals and updates go on", client.Freeze(c.Context)
+			return client.String() + " is frozen: it ingests no new content; lookups, removals and updates continue",
+				client.Freeze(c.Context)
 		}))
 }
 
 func unfreezeCommand() *cli.Command {
-	return nodeCommand("unfreeze", "make a frozen indexer take content again", "", "unfreeze\n\n"+
-		"The indexer refuses while it would freeze again at once: make space first. Then it\n"+
-		"fetches what it skipped of the publishers that it still owns.",
+	return nodeCommand("unfreeze", "let a frozen indexer ingest new content again", "", "unfreeze\n\n"+
+		"The indexer refuses if it would freeze again immediately, so free disk space first. It then\n"+
+		"fetches the content that it skipped for the publishers that it still owns.",
 		tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
 			if err := client.Unfreeze(c.Context); err != nil {
 				return "", err
 			}
-			next := "what it skipped while frozen it fetches now"
+			next := "it now fetches the content that it skipped while frozen"
 			if node, err := client.Node(c.Context); err == nil && node.Publishers == 0 {
-				next = "it has no publishers; a storetheindex that keeps its index there has to sync its own again (doc/reference/storetheindex.md)"
+				next = "it has no publishers; a storetheindex that uses it as a value store must resync its own publishers " +
+					"(doc/reference/storetheindex.md)"
 			}
-			return client.String() + " takes content again; " + next, nil
+			return client.String() + " ingests new content again; " + next, nil
 		}))
 }

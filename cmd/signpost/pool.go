@@ -30,83 +30,97 @@ const (
 func poolCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "pool",
-		Usage: "look at a pool and change it, through its assigner",
+		Usage: "inspect and manage a pool through its assigner",
 		Description: forPool + "list\n" +
 			"  signpost pool plan --admin http://ASSIGNER:3004\n\n" +
-			"The assigner records requests and carries them out; doc/manual/pool.md explains them. INDEXER is\n" +
-			"an admin URL, or a name or peer ID as tables have it.",
+			"The assigner records requests and carries them out; doc/manual/pool.md explains them. INDEXER\n" +
+			"is an admin URL, or a name or peer ID as shown in tables.",
 		Subcommands: []*cli.Command{
-			askCommand("list", "show how the pool is: its indexers, the publishers that need a look, and operators' requests", "",
+			askCommand("list", "show the pool's status: its indexers, publishers that need attention, and operators' requests", "",
 				"list\n\ndoc/reference/health.md explains the states of indexers.", runPoolList),
-			askCommand("events", "show what operators asked for and what the assigner did", "", "events --publisher 12D3KooW...", askEvents(false, eventLines),
+			askCommand("events",
+				"show operators' requests and the assigner's actions", "", "events --publisher 12D3KooW...", askEvents(false, eventLines),
 				&cli.Uint64Flag{Name: flagSince, EnvVars: settings.Env(flagSince), Usage: "only events after number `N`"},
 				stringFlag(flagPublisher, "", "only events about the publisher with this `PEERID`"),
 				stringFlag(flagIndexerID, "", "only events about the indexer with this `PEERID`"),
-				&cli.IntFlag{Name: flagLimit, Value: defaultEventLimit, EnvVars: settings.Env(flagLimit), Usage: "only the newest `N` events; 0 for all that the assigner keeps"}),
-			askCommand("history", "show the states that indexers were in, since when, why, and who asked for them", "[INDEXER]",
-				"history 12D3KooW...\n\nWithout INDEXER it shows all, also those that have left the pool.", askEvents(true, historyTable),
-				&cli.IntFlag{Name: flagLimit, Value: defaultEventLimit, EnvVars: settings.Env(flagLimit), Usage: "only the newest `N` states; 0 for all that the assigner keeps"}),
+				&cli.IntFlag{Name: flagLimit, Value: defaultEventLimit, EnvVars: settings.Env(flagLimit), Usage: "only the newest `N` " +
+					"events; 0 for all that the assigner retains"}),
+			askCommand("history", "show the state changes of indexers, with their time, reason and operator", "[INDEXER]",
+				"history 12D3KooW...\n\n"+
+					"Without INDEXER, it shows all indexers, including those that have left the pool.", askEvents(true, historyTable),
+				&cli.IntFlag{Name: flagLimit, Value: defaultEventLimit, EnvVars: settings.Env(flagLimit), Usage: "only the newest `N` " +
+					"states; 0 for all that the assigner retains"}),
 			askCommand("plan", "show what the assigner would do now, and why", "", "plan", showing((*assigner.Client).Plan, planText)),
-			askCommand("explain", "show where a publisher is, why, and what it waits for", "PUBLISHER", "explain 12D3KooW...", runPoolExplain),
+			askCommand("explain",
+				"show which indexers have a publisher, why, and what it is waiting for",
+				"PUBLISHER", "explain 12D3KooW...", runPoolExplain),
 			wishCommand("add", "add an indexer, or all addresses of a DNS name", "LINE",
 				"add find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002\n\n"+
-					"LINE is a line as in the pool file: doc/reference/assigner.md lists its words.", wishAdd),
+					"LINE has the syntax of a line in the pool file; doc/reference/assigner.md lists its fields.", wishAdd),
 			wishCommand("remove", "remove an indexer from the pool", "INDEXER",
 				"remove 12D3KooW... --dry-run\n\n"+
-					"Drain the indexer first: the assigner refuses if publishers would have too few copies.\n"+
-					"To remove a DNS name that signpost pool add has added, give that name.",
+					"Drain the indexer first: the assigner refuses if publishers would have too few replicas. To\n"+
+					"remove a DNS name that signpost pool add has added, give that name.",
 				func(w *wish) (assigner.Done, error) {
 					return w.client.Remove(w.ctx, w.args[0], w.Bool(flagDryRun), w.why)
 				},
-				boolFlag(flagDryRun, "only say whether the assigner would do it")),
+				boolFlag(flagDryRun, "only report whether the assigner would remove it")),
 			wishCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
 				"drain 12D3KooW... --reason 'disk is dying'\n\n"+
-					"It is done when signpost pool list says that the indexer owns and holds nothing.", about((*assigner.Client).Drain)),
-			wishCommand("undrain", "end a drain; what has moved stays moved", "INDEXER", "undrain 12D3KooW...", about((*assigner.Client).Undrain)),
+					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.", about((*assigner.Client).Drain)),
+			wishCommand("undrain",
+				"cancel a drain; publishers that have already moved do not move back",
+				"INDEXER", "undrain 12D3KooW...", about((*assigner.Client).Undrain)),
 			upgradeCommand(),
 			reindexCommand(),
 			tasksCommand(),
-			wishCommand("freeze", "make an indexer take no new content", "INDEXER",
+			wishCommand("freeze", "stop an indexer from ingesting new content", "INDEXER",
 				"freeze 12D3KooW...\n\nThis does the same as signpost freeze at that indexer.", about((*assigner.Client).Freeze)),
-			wishCommand("unfreeze", "make a frozen indexer take content again", "INDEXER",
+			wishCommand("unfreeze", "let a frozen indexer ingest new content again", "INDEXER",
 				"unfreeze 12D3KooW...\n\nThis does the same as signpost unfreeze at that indexer.", about((*assigner.Client).Unfreeze)),
-			wishCommand("assign", "bind a publisher to the indexers you name, or free it", "PUBLISHER [INDEXER...]",
+			wishCommand("assign", "pin a publisher to the given indexers, or unpin it", "PUBLISHER [INDEXER...]",
 				"assign 12D3KooWpublisher... 12D3KooWindexer...\n\n"+
-					"No other indexer then gets the publisher. Without INDEXER the publisher is free again: the\n"+
-					"assigner chooses its indexers.", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
+					"The publisher is then assigned to no other indexer. Without INDEXER, the publisher is unpinned\n"+
+					"and the assigner chooses its indexers.", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
 					return w.client.Pin(w.ctx, id, w.args[1:], w.why)
 				})),
-			wishCommand("move", "move a publisher from one indexer to another, and bind it there", "PUBLISHER FROM TO",
+			wishCommand("move", "move a publisher from one indexer to another, and pin it there", "PUBLISHER FROM TO",
 				"move 12D3KooWpublisher... 12D3KooWfrom... 12D3KooWto...", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
 					return w.client.Move(w.ctx, id, w.args[1], w.args[2], w.why)
 				})),
-			wishCommand("replication", "set a publisher's number of copies", "PUBLISHER COPIES",
-				"replication 12D3KooW... 3\n\n0 stands for the assigner's --replication.", aboutPublisher(wishReplication)),
-			wishCommand("name", "say what pages and lists call a publisher", "PUBLISHER [NAME...]",
-				"name 12D3KooW... 'Example Storage'\n\nWithout NAME the publisher has none again.", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
+			wishCommand("replication", "set a publisher's number of replicas", "PUBLISHER COPIES",
+				"replication 12D3KooW... 3\n\n"+
+					"COPIES is the number of replicas; 0 selects the assigner's --replication.", aboutPublisher(wishReplication)),
+			wishCommand("name", "set a publisher's display name for pages and lists", "PUBLISHER [NAME...]",
+				"name 12D3KooW... 'Example Storage'\n\n"+
+					"Without NAME, the publisher's name is cleared.", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
 					return w.client.SetName(w.ctx, id, strings.Join(w.args[1:], " "), w.why)
 				})),
-			wishCommand("allow", "take announces of a publisher, or of all", "PUBLISHER|all", "allow 12D3KooW...\n\n\"all\" also ends earlier requests to deny single publishers.", wishAllowed(true)),
-			wishCommand("deny", "refuse announces of a publisher, or of all", "PUBLISHER|all",
-				"deny 12D3KooW...\n\nIndexed content stays. \"all\" also ends earlier requests to allow single publishers.", wishAllowed(false)),
-			wishCommand("clean", "free content of which other indexers have enough copies", "", "clean --dry-run",
+			wishCommand("allow", "accept announces from a publisher, or from all publishers", "PUBLISHER|all", "allow 12D3KooW...\n\n"+
+				"\"all\" also cancels earlier requests to deny individual publishers.", wishAllowed(true)),
+			wishCommand("deny", "refuse announces from a publisher, or from all publishers", "PUBLISHER|all",
+				"deny 12D3KooW...\n\n"+
+					"Indexed content is kept. \"all\" also cancels earlier requests to allow individual publishers.", wishAllowed(false)),
+			wishCommand("clean", "delete surplus replicas of content", "", "clean --dry-run",
 				func(w *wish) (assigner.Done, error) { return w.client.Clean(w.ctx, w.Bool(flagDryRun), w.why) },
-				boolFlag(flagDryRun, "only say what the assigner would free")),
-			wishCommand("rebalance", "switch moves for even load on or off", "on|off", "rebalance off", wishRebalance),
+				boolFlag(flagDryRun, "only report what the assigner would delete")),
+			wishCommand("rebalance", "turn automatic load balancing on or off", "on|off", "rebalance off", wishRebalance),
 			adviceCommand(),
-			wishCommand("confirm", "have a request carried out that another operator made", "REQUEST",
+			wishCommand("confirm", "approve a request that another operator made", "REQUEST",
 				"confirm k3jf7a\n\n"+
-					"With --second-approval of the assigner, drains, removals, upgrades and changes of policy wait\n"+
-					"for this. signpost pool list shows them. In an emergency --override does without a second\n"+
-					"operator; it needs --reason.", wishConfirm,
-				boolFlag(flagOverride, "do without a second operator")),
-			wishCommand("withdraw", "forget a request that waits for a second operator", "REQUEST", "withdraw k3jf7a", about((*assigner.Client).Withdraw)),
+					"If the assigner runs with --second-approval, drains, removals, upgrades and policy changes wait\n"+
+					"for this approval. signpost pool list shows them. In an emergency, --override bypasses the\n"+
+					"second operator; it requires --reason.", wishConfirm,
+				boolFlag(flagOverride, "proceed without a second operator's approval")),
+			wishCommand("withdraw",
+				"withdraw a request that is waiting for a second operator",
+				"REQUEST", "withdraw k3jf7a", about((*assigner.Client).Withdraw)),
 		},
 	}
 }
 
 func reasonFlag() cli.Flag {
-	return stringFlag(flagReason, "", "`TEXT` that says why, for signpost pool events")
+	return stringFlag(flagReason, "", "`TEXT` that gives the reason, shown by signpost pool events")
 }
 
 // wish is the context of a command that asks the assigner for a change.
@@ -175,7 +189,7 @@ func wishAdd(w *wish) (assigner.Done, error) {
 func wishReplication(w *wish, id peer.ID) (assigner.Done, error) {
 	n, err := strconv.Atoi(w.args[1])
 	if err != nil || n < 0 {
-		return assigner.Done{}, misused("%q: give a number of copies, or 0 for the pool's setting", w.args[1])
+		return assigner.Done{}, misused("%q: give a number of replicas, or 0 for the pool's default", w.args[1])
 	}
 	return w.client.SetReplication(w.ctx, id, n, w.why)
 }
@@ -194,14 +208,14 @@ func wishAllowed(allowed bool) func(*wish) (assigner.Done, error) {
 
 func wishConfirm(w *wish) (assigner.Done, error) {
 	if w.Bool(flagOverride) && strings.TrimSpace(w.why.Reason) == "" {
-		return assigner.Done{}, misused("--%s: say why there is no second operator", flagReason)
+		return assigner.Done{}, misused("--%s is required: explain why there is no second operator", flagReason)
 	}
 	return w.client.Confirm(w.ctx, w.args[0], w.Bool(flagOverride), w.why)
 }
 
 func wishRebalance(w *wish) (assigner.Done, error) {
 	if w.args[0] != "on" && w.args[0] != "off" {
-		return assigner.Done{}, misused("%q: say on or off", w.args[0])
+		return assigner.Done{}, misused("%q: give on or off", w.args[0])
 	}
 	return w.client.SetRebalance(w.ctx, w.args[0] == "on", w.why)
 }
@@ -209,13 +223,13 @@ func wishRebalance(w *wish) (assigner.Done, error) {
 func planText(_ screen.Layout, p assigner.PlanPage) string {
 	var t screen.Text
 	if p.Unread > 0 {
-		t.Line("new publishers wait: the assigner has yet to read %s", text.Count(p.Unread, "indexer"))
+		t.Line("new publishers are waiting: the assigner has not yet polled %s", text.Count(p.Unread, "indexer"))
 	}
 	if p.Unplaced > 0 {
-		t.Line("no indexer takes the ads of %s, and none can", text.Count(p.Unplaced, "publisher"))
+		t.Line("no indexer ingests the ads of %s, and none is able to", text.Count(p.Unplaced, "publisher"))
 	}
 	for _, s := range p.Underway {
-		t.Line("under way: %s", stepText(s))
+		t.Line("in progress: %s", stepText(s))
 	}
 	for _, s := range p.Steps {
 		t.Line("%s", stepText(s))
@@ -249,37 +263,39 @@ func runPoolExplain(c *cli.Context, client *assigner.Client) error {
 
 func explainText(s screen.Layout, x assigner.Explanation, now time.Time) string {
 	var t screen.Text
-	whole := fmt.Sprintf("whole copies of its chain: %d", x.Whole)
+	whole := fmt.Sprintf("complete replicas of its chain: %d", x.Whole)
 	t.Line("%s: %s", strings.ToLower(x.Standing.State.Word()), x.Standing.Sentence())
 	if x.Whole < 0 {
-		whole = "copies of its chain not known, as an indexer does not report what it holds"
+		whole = "number of replicas unknown, because an indexer does not report what it holds"
 	}
-	t.Line("publisher %s: %s wished; %s", x.Publisher, text.Count(x.Wished, "owner"), whole)
+	t.Line("publisher %s: %s requested; %s", x.Publisher, text.Count(x.Wished, "owner"), whole)
 	if len(x.Bound) > 0 {
-		t.Line("bound to %s", strings.Join(text.All(x.Bound), ", "))
+		t.Line("pinned to %s", strings.Join(text.All(x.Bound), ", "))
 	}
 	for _, p := range x.Places {
 		t.Line("%s %s, which is %s%s", p.Role, p.Indexer, p.State, sinceText(p.Since, now))
 		if p.Continued != "" {
-			t.Line("  goes on from %s", p.Continued)
+			t.Line("  continues from %s", p.Continued)
 		}
 		if p.Plain {
-			t.Line("  does not report what it holds, as it has no roles API")
+			t.Line("  does not report what it holds, because it has no roles API")
 		} else {
-			t.Line("  %s done, %s waiting, %s multihashes a second", text.Count(int(p.Height), "ad"), humanize.Comma(int64(p.Pending)), text.Rate(p.Load))
+			t.Line(
+				"  %s done, %s waiting, %s multihashes per second",
+				text.Count(int(p.Height), "ad"), humanize.Comma(int64(p.Pending)), text.Rate(p.Load))
 		}
 		if p.Filling {
-			t.Line("  fetches older ads")
+			t.Line("  is fetching older ads")
 		}
 		if p.LastError != "" {
 			t.Line("  last error: %s", text.Cause(p.LastError))
 		}
 	}
 	for _, r := range x.Refused {
-		t.Line("not asked of %s for another %s: %s", r.Indexer, r.Until.Sub(now).Round(time.Second), r.Why)
+		t.Line("not retried at %s for another %s: %s", r.Indexer, r.Until.Sub(now).Round(time.Second), r.Why)
 	}
 	for _, s := range x.Underway {
-		t.Line("under way: %s", stepText(s))
+		t.Line("in progress: %s", stepText(s))
 	}
 	for _, s := range x.Steps {
 		t.Line("next: %s", stepText(s))
@@ -307,11 +323,14 @@ func adviceCommand() *cli.Command {
 			return w.client.SetExempt(w.ctx, w.args[0], exempt, w.why)
 		}
 	}
-	cmd := askCommand("advice", "show which indexer the pool could do without, and what a drain would cost", "",
-		"advice\n\nThe assigner never drains an indexer by itself. doc/reference/assigner.md says what it goes by.", showing((*assigner.Client).Advice, adviceText))
+	cmd := askCommand("advice", "show which indexer the pool could spare, and what draining it would cost", "",
+		"advice\n\n"+
+			"The assigner never drains an indexer automatically. doc/reference/assigner.md lists the\n"+
+			"criteria.", showing((*assigner.Client).Advice, adviceText))
 	cmd.Subcommands = []*cli.Command{
-		wishCommand("exempt", "leave an indexer out of the advice", "INDEXER", "advice exempt 12D3KooW... --reason 'it is new'", exempt(true)),
-		wishCommand("include", "end an exemption", "INDEXER", "advice include 12D3KooW...", exempt(false)),
+		wishCommand("exempt",
+			"exclude an indexer from the advice", "INDEXER", "advice exempt 12D3KooW... --reason 'it is new'", exempt(true)),
+		wishCommand("include", "cancel an exemption", "INDEXER", "advice include 12D3KooW...", exempt(false)),
 	}
 	return cmd
 }
@@ -319,20 +338,22 @@ func adviceCommand() *cli.Command {
 func adviceText(_ screen.Layout, a assigner.Advice) string {
 	var t screen.Text
 	if a.Indexer == "" {
-		t.Line("The assigner advises to keep all indexers: %s.", a.Why)
+		t.Line("The assigner advises keeping all indexers: %s.", a.Why)
 		return t.String()
 	}
 	t.Line("The pool could do without indexer %s at %s.", a.Indexer, a.Admin)
 	t.Line("A drain would move %s that it owns, and older parts of %s.", text.Count(a.Owned, "publisher"), humanize.Comma(int64(a.Held)))
 	if a.Fetched > 0 {
-		t.Line("Others would fetch content of %s, at most %s.", text.Count(a.Fetched, "publisher"), humanize.IBytes(uint64(max(a.Bytes, 0))))
+		t.Line(
+			"Other indexers would fetch the content of %s, at most %s.",
+			text.Count(a.Fetched, "publisher"), humanize.IBytes(uint64(max(a.Bytes, 0))))
 	} else {
-		t.Line("Others have all its content already.")
+		t.Line("Other indexers already have all of its content.")
 	}
 	if a.FullDays > 0 {
 		t.Line("Their disks would then be full in %.0f days.", a.FullDays)
 	} else {
-		t.Line("Their disks do not grow.")
+		t.Line("Their disk usage is not growing.")
 	}
 	return t.String()
 }

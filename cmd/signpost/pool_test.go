@@ -115,7 +115,7 @@ func TestPoolListShowsMembersAndWishes(t *testing.T) {
 		{"(not read yet)", "http://b:3", "unknown", "connection refused"},
 		{"added", "admin=http://c:3"},
 		{"draining", idA + ", 1 hour ago by root: disk  is dying"},
-		{"copies", idB + " has 3"}, {"assigned", idB + " to " + idA}, {"policy", "refused"}, {"policy", "but not " + idB}, {"rebalance", "off"},
+		{"replicas", idB + " has 3"}, {"assigned", idB + " to " + idA}, {"policy", "refused"}, {"policy", "except " + idB}, {"rebalance", "off"},
 		{"waiting", "confirm with signpost pool confirm k3jf7a: it is drained, by alice"}, {"no --intents file"},
 		{"warning", "pool-file-stale"}, {"line 1: ingst"}, {"do: correct it"}, {"fe-1:3000: 2 of 3 are down"},
 		{"health", "2 critical, 1 warning"}, {"a:3: input/output error"},
@@ -145,7 +145,7 @@ func TestPoolListAnswersFirstHowThePoolIs(t *testing.T) {
 	}
 	lines := strings.Split(out.String(), "\n")
 	for _, want := range [][]string{
-		{"lookups", "12/s", "at most 900 ms; no answer from a:3: they wait, or fail"}, {"slowest publisher is " + idA + ", waiting for 12 s"}, {"health", "not known"},
+		{"lookups", "12/s", "at most 900 ms; no answer from a:3: lookups are delayed or fail"}, {"slowest publisher is " + idA + ", waiting for 12 s"}, {"health", "not known"},
 		{"first full: " + idB + ", in 2 h"}, {idA, "not findable", idA, "3"},
 	} {
 		if !hasLine(lines, want) {
@@ -211,7 +211,7 @@ func TestPoolAdviceSaysWhatADrainCosts(t *testing.T) {
 	for answer, want := range map[string][]string{
 		fmt.Sprintf(`{"Indexer":%q,"Admin":"http://a:3","Owned":1200,"Held":3,"Fetched":7,"Bytes":2147483648,"FullDays":290}`, idA): {
 			"without indexer " + idA + " at http://a:3.", "1,200 publishers", "of 7 publishers, at most 2.0 GiB", "290 days"},
-		`{"Why":"no indexer has room"}`: {"The assigner advises to keep all indexers: no indexer has room."},
+		`{"Why":"no indexer has room"}`: {"The assigner advises keeping all indexers: no indexer has room."},
 	} {
 		url, _ := servePool(t, map[string]string{"/signpost/v1/pool/advice": answer})
 		var out, errs bytes.Buffer

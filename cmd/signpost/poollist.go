@@ -80,7 +80,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		unplaced = ": " + judge.Count(p.Standings)
 	}
 	if p.Unplaced > 0 {
-		unplaced += fmt.Sprintf(", and %s that no indexer has or can take now", humanize.Comma(int64(p.Unplaced)))
+		unplaced += fmt.Sprintf(", and %s that no indexer has or can accept now", humanize.Comma(int64(p.Unplaced)))
 	}
 	head := []string{
 		"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag",
@@ -121,10 +121,10 @@ func vitalLines(v page.Vitals, verdict string) string {
 	}
 	var lookups []string
 	if v.Asked > 0 {
-		lookups = append(lookups, fmt.Sprintf("%s/s, of which 99 of 100 take at most %s", text.Rate(v.Asked), text.Seconds(v.AskedSeconds)))
+		lookups = append(lookups, fmt.Sprintf("%s/s, p99 latency %s", text.Rate(v.Asked), text.Seconds(v.AskedSeconds)))
 	}
 	if v.NoAnswer != "" {
-		lookups = append(lookups, "no answer from "+v.NoAnswer+": they wait, or fail")
+		lookups = append(lookups, "no answer from "+v.NoAnswer+": lookups are delayed or fail")
 	} else if v.AskedSlowest != "" {
 		lookups = append(lookups, fmt.Sprintf("at most %s at the slowest indexer, %s", text.Seconds(v.AskedSlowestSeconds), v.AskedSlowest))
 	} else if v.LookupSeconds > 0 {
@@ -141,7 +141,9 @@ func vitalLines(v page.Vitals, verdict string) string {
 			humanize.Comma(int64(v.WaitingAnnounces)), text.Seconds(v.LongestIndex), v.SlowPublisher)
 	} else if v.LongestIndex > 0 {
 		how := map[bool]string{false: "after", true: "waiting for"}[v.StillWaits]
-		t.Line("announces  found after %s, the median; the slowest publisher is %s, %s %s", text.Seconds(v.IndexSeconds), v.SlowPublisher, how, text.Seconds(v.LongestIndex))
+		t.Line(
+			"announces  findable after a median of %s; the slowest publisher is %s, %s %s",
+			text.Seconds(v.IndexSeconds), v.SlowPublisher, how, text.Seconds(v.LongestIndex))
 	}
 	switch {
 	case v.PoolFull:
@@ -222,7 +224,7 @@ func wishLines(p assigner.IntentsPage, now time.Time) string {
 		t.Line("draining   %s%s%s", d.Indexer, paused, whyText(d.Wish, now))
 	}
 	for _, w := range in.Copies {
-		t.Line("copies     %s has %d", w.Publisher, w.Copies)
+		t.Line("replicas   %s has %d", w.Publisher, w.Copies)
 	}
 	for _, w := range in.Pins {
 		t.Line("assigned   %s to %s", w.Publisher, strings.Join(text.All(w.Indexers), ", "))
@@ -231,13 +233,13 @@ func wishLines(p assigner.IntentsPage, now time.Time) string {
 		t.Line("policy     publishers are refused")
 	}
 	for _, id := range in.Policy.Except {
-		t.Line("policy     but not %s", id)
+		t.Line("policy     except %s", id)
 	}
 	if in.NoRebalance {
 		t.Line("rebalance  off")
 	}
 	for _, e := range in.Exempt {
-		t.Line("exempt     %s is left out of advice%s", e.Indexer, whyText(e.Wish, now))
+		t.Line("exempt     %s is excluded from advice%s", e.Indexer, whyText(e.Wish, now))
 	}
 	for _, w := range in.Proposals {
 		t.Line("waiting    for a second operator; confirm with signpost pool confirm %s: %s%s", w.ID, w.Text, whyText(w.Wish, now))
@@ -334,7 +336,7 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 // historyTable formats one row for each state, oldest first.
 func historyTable(s screen.Layout, states []assigner.Event) string {
 	if len(states) == 0 {
-		return "the assigner has seen no state of it\n"
+		return "the assigner has recorded no states for this indexer\n"
 	}
 	var rows [][]any
 	ended := make(map[string]time.Time) // start of the following state, by admin URL
@@ -355,5 +357,6 @@ func historyTable(s screen.Layout, states []assigner.Event) string {
 		})
 	}
 	slices.Reverse(rows)
-	return s.Table([]string{"indexer", screen.WideOnly + "admin", "state", "since", "for", screen.Below + "asked for by", screen.Below + "why"}, rows)
+	return s.Table([]string{"indexer", screen.WideOnly + "admin", "state", "since", "for", screen.Below + "requested by",
+		screen.Below + "why"}, rows)
 }

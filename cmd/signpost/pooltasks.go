@@ -31,7 +31,7 @@ func tasksCommand() *cli.Command {
 				indexer = w.args[1]
 			}
 			if do == "skip" && strings.TrimSpace(w.why.Reason) == "" {
-				return assigner.Done{}, misused("--%s: say why the step is skipped", flagReason)
+				return assigner.Done{}, misused("--%s is required: explain why the step is skipped", flagReason)
 			}
 			return w.client.ChangeTask(w.ctx, w.args[0], do, indexer, w.why)
 		}
@@ -39,12 +39,13 @@ func tasksCommand() *cli.Command {
 	cmd := askCommand("tasks", "show upgrades, re-indexes, drains and backfills; pause, retry or end them", "",
 		"tasks\n  signpost pool tasks pause upgrade-3", showing((*assigner.Client).Tasks, taskLines))
 	cmd.Subcommands = []*cli.Command{
-		wishCommand("pause", "pause a task, so that it begins no other step", "TASK", "tasks pause upgrade-3", change("pause")),
-		wishCommand("resume", "continue a paused task", "TASK", "tasks resume upgrade-3", change("resume")),
-		wishCommand("retry", "try the failed step again", "TASK [INDEXER]", "tasks retry upgrade-3", change("retry")),
-		wishCommand("skip", "continue without an indexer; needs --reason", "TASK [INDEXER]",
-			"tasks skip upgrade-3 --reason 'its disk is being replaced'\n\nWithout INDEXER it skips the current step.", change("skip")),
-		wishCommand("end", "give up an upgrade or re-index", "TASK", "tasks end upgrade-3", change("end")),
+		wishCommand("pause", "pause a task, so that it starts no further steps", "TASK", "tasks pause upgrade-3", change("pause")),
+		wishCommand("resume", "resume a paused task", "TASK", "tasks resume upgrade-3", change("resume")),
+		wishCommand("retry", "retry the failed step", "TASK [INDEXER]", "tasks retry upgrade-3", change("retry")),
+		wishCommand("skip", "continue without an indexer; requires --reason", "TASK [INDEXER]",
+			"tasks skip upgrade-3 --reason 'its disk is being replaced'\n\n"+
+				"Without INDEXER, it skips the current step.", change("skip")),
+		wishCommand("end", "cancel an upgrade or re-index", "TASK", "tasks end upgrade-3", change("end")),
 	}
 	return cmd
 }
@@ -60,7 +61,7 @@ func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 		}
 	}
 	if len(p.Tasks) == 0 {
-		out.Line("no upgrade, no re-index, no drain, and no older ads are being fetched")
+		out.Line("no upgrade, re-index, drain or backfill is in progress")
 	}
 	if !p.Kept {
 		out.Line("Only the indexers store upgrades and re-indexes: the assigner has no --intents file.")
@@ -103,7 +104,7 @@ func followTask(c *cli.Context, client *assigner.Client, kind assigner.TaskKind,
 	case c.Bool(flagDetach):
 		return tell(c, done)
 	case done.Proposal != "":
-		done.Note = strings.TrimPrefix(done.Note+"; once it is confirmed, give this command again with --"+flagResume, "; ")
+		done.Note = strings.TrimPrefix(done.Note+"; once it is confirmed, run this command again with --"+flagResume, "; ")
 		return tell(c, done)
 	}
 	f.say("%s", done.Text)
@@ -139,7 +140,7 @@ func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) 
 // resume resumes the latest task if it is paused, or retries it if it has failed, and then follows it.
 func (f *follower) resume(c *cli.Context) error {
 	if c.Args().Present() {
-		return misused("--%s goes on with the indexers that were named at first", flagResume)
+		return misused("--%s takes no indexers: it continues with those that were given originally", flagResume)
 	}
 	ctx, why := c.Context, whyOf(c)
 	t, err := f.newest(ctx)
@@ -148,7 +149,7 @@ func (f *follower) resume(c *cli.Context) error {
 	}
 	switch t.State {
 	case assigner.TaskDone, assigner.TaskEnded:
-		return fmt.Errorf("%w: %s is %s; begin another one", admin.ErrRefused, t.ID, t.State)
+		return fmt.Errorf("%w: %s is %s; start a new one", admin.ErrRefused, t.ID, t.State)
 	case assigner.TaskPaused:
 		_, err = f.client.ChangeTask(ctx, t.ID, "resume", "", why)
 	case assigner.TaskFailed:
@@ -166,7 +167,7 @@ func (f *follower) follow(ctx context.Context) error {
 		t, err := f.newest(ctx)
 		if errors.Is(err, admin.ErrUnavailable) && ctx.Err() == nil { // the assigner may be restarting
 			if !f.away {
-				f.say("the assigner does not answer, and is asked again: %v", err)
+				f.say("the assigner is not responding; retrying: %v", err)
 			}
 			f.away = true
 			return false, nil
@@ -178,7 +179,8 @@ func (f *follower) follow(ctx context.Context) error {
 		return f.look(ctx, t)
 	})
 	if errors.Is(err, context.Canceled) {
-		return fmt.Errorf("%s goes on at the assigner as far as it can; signpost pool %s --%s follows it again", f.id, f.kind, flagResume)
+		return fmt.Errorf(
+			"%s continues at the assigner as far as possible; run signpost pool %s --%s to follow it again", f.id, f.kind, flagResume)
 	}
 	return err
 }
@@ -204,7 +206,8 @@ func (f *follower) look(ctx context.Context, t assigner.Task) (over bool, err er
 	case assigner.TaskFailed:
 		for _, s := range t.Steps {
 			if s.State == assigner.StepFailed {
-				return true, fmt.Errorf("%s has stopped at indexer %s: %s; signpost pool %s --%s tries it again, signpost pool tasks skip %s --reason TEXT goes on without it",
+				return true, fmt.Errorf("%s has stopped at indexer %s: %s; signpost pool %s --%s retries the step, "+
+					"signpost pool tasks skip %s --reason TEXT skips that indexer",
 					t.ID, s.Indexer, api.PlainText(s.Text, 0), f.kind, flagResume, t.ID)
 			}
 		}
@@ -216,23 +219,24 @@ func (f *follower) look(ctx context.Context, t assigner.Task) (over bool, err er
 const flagThenMarkWhole = "then-mark-whole"
 
 func reindexCommand() *cli.Command {
-	return askCommand("reindex", "have indexers apply all advertisements again, to bring back lost postings", "[INDEXER...]",
+	return askCommand("reindex", "make indexers reprocess all advertisements, to restore lost postings", "[INDEXER...]",
 		"reindex --then-mark-whole --reason 'the disk is replaced'\n"+
 			"  signpost pool reindex --resume\n\n"+
-			"Without INDEXER it takes all indexers that have lost postings, one after the other. The\n"+
-			"assigner saves the progress: if this command ends early, the re-index goes on, and\n"+
-			"--resume follows it again. doc/manual/recovery.md says when you need it.",
+			"Without INDEXER, it re-indexes all indexers that have lost postings, one at a time. The\n"+
+			"assigner saves the progress: if this command exits early, the re-index continues, and --resume\n"+
+			"follows it again. doc/manual/recovery.md says when you need it.",
 		runPoolReindex,
-		boolFlag(flagThenMarkWhole, "run signpost store mark-whole for each indexer that is done"),
-		boolFlag(flagDetach, "do not wait for the end; signpost pool tasks shows the progress"),
-		boolFlag(flagResume, "follow the re-index that is under way, and retry its failed step"),
-		durationFlag(flagBackWithin, assigner.DefaultBackWithin, "`TIME` for which an indexer may be silent before the re-index stops"),
+		boolFlag(flagThenMarkWhole, "run signpost store mark-whole for each indexer that finishes"),
+		boolFlag(flagDetach, "do not wait for completion; signpost pool tasks shows the progress"),
+		boolFlag(flagResume, "follow the re-index that is in progress, and retry its failed step"),
+		durationFlag(flagBackWithin, assigner.DefaultBackWithin,
+			"`TIME` for which an indexer may be unresponsive before the re-index stops"),
 		reasonFlag())
 }
 
 func runPoolReindex(c *cli.Context, client *assigner.Client) error {
 	if c.Bool(flagResume) && c.Bool(flagDetach) {
-		return misused("--%s follows; signpost pool tasks resume and retry do not", flagResume)
+		return misused("--%s always waits for the task; to continue without waiting, use signpost pool tasks resume or retry", flagResume)
 	}
 	set := assigner.ReindexSettings{BackWithin: c.Duration(flagBackWithin), MarkWhole: c.Bool(flagThenMarkWhole)}
 	return followTask(c, client, assigner.TaskReindex, nil, func(indexers []string) (assigner.Done, error) {
@@ -253,23 +257,26 @@ const (
 )
 
 func upgradeCommand() *cli.Command {
-	return askCommand("upgrade", "restart indexers, one after the other, without a failed lookup", "[INDEXER...]",
+	return askCommand("upgrade", "restart indexers one at a time, without failing lookups", "[INDEXER...]",
 		"upgrade --exec 'ssh {host} systemctl restart signpost-indexer'\n"+
 			"  signpost pool upgrade --exec 'ssh {host} systemctl restart signpost-indexer' --resume\n\n"+
-			"Without INDEXER it restarts all. doc/manual/upgrade.md describes the steps.\n\n"+
+			"Without INDEXER, it restarts all indexers. doc/manual/upgrade.md describes the steps.\n\n"+
 			"This machine runs CMD for each indexer, split at spaces and without a shell. In CMD, {id},\n"+
 			"{host}, {find}, {ingest} and {admin} are the indexer's ID, host and URLs, and {task} is the\n"+
-			"upgrade's ID. CMD also gets them as environment variables: UPGRADE_ID, UPGRADE_HOST and so\n"+
-			"on. Without --exec, restart each indexer yourself when signpost pool tasks calls it ready.\n\n"+
-			"The assigner saves the progress: if this command ends early, continue with --resume.",
+			"upgrade's ID. CMD also gets them as environment variables: UPGRADE_ID, UPGRADE_HOST and so on.\n"+
+			"Without --exec, restart each indexer yourself when signpost pool tasks shows it as ready.\n\n"+
+			"The assigner saves the progress: if this command exits early, continue with --resume.",
 		runUpgrade,
 		stringFlag(flagExec, "", "`CMD` that restarts one indexer"),
-		boolFlag(flagResume, "continue the upgrade that is under way, and retry its failed step"),
-		stringFlag(flagMaxDown, assigner.DefaultMaxDown, "at most `N` indexers out of service at once, or a share such as 25%; others that are down count too"),
+		boolFlag(flagResume, "continue the upgrade that is in progress, and retry its failed step"),
+		stringFlag(flagMaxDown, assigner.DefaultMaxDown, "at most `N` indexers out of service at a time, or a percentage such as 25%; "+
+			"includes indexers that are down for other reasons"),
 		&cli.IntFlag{Name: flagMinCopies, Value: assigner.DefaultMinCopies, EnvVars: settings.Env(flagMinCopies),
-			Usage: "`N` whole copies of an indexer's content that others must have before it restarts; 0: lookups may fail meanwhile"},
-		durationFlag(flagDownFor, assigner.DefaultDownFor, "more `TIME` for an indexer to catch up after its restart"),
-		durationFlag(flagBackWithin, assigner.DefaultBackWithin, "`TIME` within which an indexer must answer after its restart, and then again to catch up"),
+			Usage: "`N` complete replicas of an indexer's content that must exist elsewhere before it restarts; with 0, " +
+				"lookups may fail during the restart"},
+		durationFlag(flagDownFor, assigner.DefaultDownFor, "additional `TIME` for an indexer to catch up after its restart"),
+		durationFlag(flagBackWithin, assigner.DefaultBackWithin,
+			"`TIME` within which an indexer must respond after its restart; it then has the same time to catch up"),
 		reasonFlag())
 }
 
@@ -330,7 +337,7 @@ func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep
 		return nil
 	}
 	if ctx.Err() != nil {
-		err = fmt.Errorf("%w, and was ended: %w", err, ctx.Err())
+		err = fmt.Errorf("%w, and was terminated: %w", err, ctx.Err())
 	}
 	return fmt.Errorf("%s: %w: %s", words[0], err, said.Bytes()[max(0, said.Len()-commandTail):])
 }

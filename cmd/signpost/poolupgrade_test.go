@@ -87,7 +87,7 @@ func TestAReindexThatStopsSaysHowToGoOn(t *testing.T) {
 	}
 	task.State, task.Steps[0].State, task.Steps[0].Text = assigner.TaskFailed, assigner.StepFailed, "it refused"
 	over, err := f.look(t.Context(), task)
-	if !over || err == nil || !strings.Contains(err.Error(), "it refused; signpost pool reindex --resume tries it again") {
+	if !over || err == nil || !strings.Contains(err.Error(), "it refused; signpost pool reindex --resume retries the step") {
 		t.Errorf("when it has failed: %v, %v", over, err)
 	}
 }

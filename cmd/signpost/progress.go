@@ -31,22 +31,22 @@ const (
 func adCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "ad",
-		Usage: "have an indexer try advertisements again, or skip them",
+		Usage: "make an indexer retry or skip advertisements",
 		Description: forIndexer + "status --admin http://localhost:3002 --publisher 12D3KooW...\n" +
 			"  signpost ad requeue baguqeera...\n\n" +
-			"The first command lists the advertisements that wait, and why. doc/manual/troubleshooting.md says what\n" +
-			"you can do about them.",
+			"The first command lists the advertisements that are waiting, and why.\n" +
+			"doc/manual/troubleshooting.md says what you can do about them.",
 		Subcommands: []*cli.Command{
-			nodeCommand("requeue", "try a rejected advertisement again", "CID",
+			nodeCommand("requeue", "retry a rejected advertisement", "CID",
 				"ad requeue baguqeera...\n\n"+
 					"Remove the cause of the rejection first: doc/manual/troubleshooting.md says how to find it.", tellIndexer(runRequeue)),
-			nodeCommand("skip", "give up an advertisement that waits, or a gap in the chain", "CID",
+			nodeCommand("skip", "skip a waiting advertisement, or a gap in the chain", "CID",
 				"ad skip --publisher 12D3KooW... --reason 'history lost' baguqeera...\n\n"+
-					"If you skip a gap, the chain counts as beginning above it.", tellIndexer(runSkip), stringFlag(flagPublisher, "", "`PEERID` of the chain's publisher (required)"),
-				stringFlag(flagReason, "", "`TEXT` that says why; the indexer keeps it with the advertisement")),
-			nodeCommand("resync", "apply a publisher's advertisements again", "PEERID",
+					"If you skip a gap, the chain is treated as starting after it.", tellIndexer(runSkip), stringFlag(flagPublisher, "", "`PEERID` of the chain's publisher (required)"),
+				stringFlag(flagReason, "", "`TEXT` that gives the reason; the indexer stores it with the advertisement")),
+			nodeCommand("resync", "reprocess a publisher's advertisements", "PEERID",
 				"ad resync --depth 100 12D3KooW...\n\n"+
-					"Use it after a change of the policy, for example.", tellIndexer(runResync), &cli.IntFlag{Name: flagDepth, EnvVars: settings.Env(flagDepth), Usage: "`NUMBER` of advertisements, counted from the newest; 0 for all"}),
+					"Use it after a policy change, for example.", tellIndexer(runResync), &cli.IntFlag{Name: flagDepth, EnvVars: settings.Env(flagDepth), Usage: "`NUMBER` of advertisements, counted from the newest; 0 for all"}),
 		},
 	}
 }
@@ -56,7 +56,7 @@ func runRequeue(c *cli.Context, client *admin.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return ad.String() + " will be tried again", client.Requeue(c.Context, ad)
+	return ad.String() + " will be retried", client.Requeue(c.Context, ad)
 }
 
 func runSkip(c *cli.Context, client *admin.Client) (string, error) {
@@ -114,16 +114,16 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 // progressStory formats the progress of a publisher's chain.
 func progressStory(p admin.Progress, now time.Time) string {
 	var t screen.Text
-	state := "everything that is known of its chain is done"
+	state := "all known advertisements are processed"
 	if p.NeverFetched {
 		state = "never fetched"
 	} else if p.Pending > 0 || len(p.Gaps) > 0 {
-		state = fmt.Sprintf("%s ads wait", humanize.Comma(int64(p.Pending)))
+		state = fmt.Sprintf("%s ads are waiting", humanize.Comma(int64(p.Pending)))
 		if len(p.Gaps) > 0 {
 			state += fmt.Sprintf(", the chain has %d gaps", len(p.Gaps))
 		}
 	} else if !p.NextTry.IsZero() {
-		state += ", but the last visit to the publisher failed"
+		state += ", but the last sync with the publisher failed"
 	}
 	t.Line("publisher %s: %s", p.Publisher, state)
 	if len(p.Addrs) > 0 {
@@ -136,7 +136,7 @@ func progressStory(p admin.Progress, now time.Time) string {
 		t.Line("  beyond it   %s newer ads are done", humanize.Comma(int64(p.Above)))
 	}
 	if s := p.Running; s != nil {
-		t.Line("  working     since %s: %s ads passed, %s done, %d failed tries, %s multihashes in %s",
+		t.Line("  working     since %s: %s ads scanned, %s done, %d failed attempts, %s multihashes in %s",
 			ago(s.Since, now), humanize.Comma(int64(s.Scanned)), humanize.Comma(int64(s.Done)), s.Failed,
 			humanize.Comma(int64(s.Multihashes)), humanize.IBytes(uint64(max(s.Bytes, 0))))
 	}
@@ -148,13 +148,14 @@ func progressStory(p admin.Progress, now time.Time) string {
 		if d.Next.After(now) {
 			next = "in " + d.Next.Sub(now).Round(time.Second).String()
 		}
-		t.Line("  %s %s: tried %d times since %s, again %s: %s", what, d.Ad, d.Attempts, ago(d.Since, now), next, text.Cause(d.Reason))
+		t.Line(
+			"  %s %s: tried %d times since %s, next attempt %s: %s", what, d.Ad, d.Attempts, ago(d.Since, now), next, text.Cause(d.Reason))
 	}
 	if p.LastError != "" {
 		t.Line("  last error  %s: %s", ago(p.LastErrorTime, now), text.Cause(p.LastError))
 	}
 	if p.NextTry.After(now) {
-		t.Line("  next try    in %s, or at once when it announces", p.NextTry.Sub(now).Round(time.Second))
+		t.Line("  next try    in %s, or as soon as it announces", p.NextTry.Sub(now).Round(time.Second))
 	}
 	return t.String()
 }

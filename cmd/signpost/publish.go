@@ -55,30 +55,34 @@ func publishCommand() *cli.Command {
 			"  signpost publish ./photos\n" +
 			"  signpost publish --remove ./photos --wait\n" +
 			"  signpost publish --update-metadata bitswap,ipfs-gateway-http --wait\n\n" +
-			"The command adds the content to your chain of advertisements and announces it. Then it\n" +
-			"serves the chain, and the content as a trustless gateway, until you stop it. With --wait\n" +
-			"it ends once the pool has indexed everything. While one process serves a --data directory,\n" +
-			"other runs hand their changes over to it, and end.\n\n" +
-			"Each --remove takes one value: repeat it, put commas between names, or name a directory\n" +
-			"to withdraw all that was published from it. To publish in the same run, put PATH first.\n\n" +
-			"Keep a copy of the --data directory: it has your identity and the chain, which the\n" +
-			"next run continues. doc/manual/providers.md has more, also for Boost and Curio.",
+			"The command adds the content to your chain of advertisements and announces it. Then it serves\n" +
+			"the chain, and the content as a trustless gateway, until you stop it. With --wait, it exits\n" +
+			"once the pool has indexed everything. While one process serves a --data directory, other runs\n" +
+			"pass their changes to it and exit.\n\n" +
+			"Each --remove takes one value: repeat it, separate names with commas, or name a directory to\n" +
+			"withdraw everything that was published from it. To publish in the same run, put PATH first.\n\n" +
+			"Back up the --data directory: it contains your identity and the chain, which the next run\n" +
+			"continues. doc/manual/providers.md has more details, including for Boost and Curio.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: flagData, Value: homeDir("publish"), DefaultText: "~/.signpost/publish", EnvVars: settings.Env(flagData),
 				Usage: "`DIR` with the identity, the chain and the CARs"},
 			stringFlag(flagListen, ":3104", "`ADDR` that serves the chain and the content"),
 			settings.ListFlag(flagAnnounce, "`URL` of an assigner or indexer to announce to, or none; repeatable (default: "+defaultAnnounceURL+")"),
-			stringFlag(flagFind, defaultFindURL, "`URL` of a frontend or indexer that says whether everything is indexed, or none; commas between several"),
+			stringFlag(flagFind, defaultFindURL,
+				"`URL` of a frontend or indexer at which to check that everything is indexed, or none; separate several with commas"),
 			settings.ListFlag(flagPublisherAddr, "`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (default: guessed from --listen)"),
-			settings.ListFlag(flagProviderAddr, "`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: as --publisher-addr)"),
+			settings.ListFlag(flagProviderAddr,
+				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: same as --publisher-addr)"),
 			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, or metadata as base64:... (default: ipfs-gateway-http)"),
 			stringFlag(flagUpdateMetadata, "", "`NAMES` of protocols, as for --metadata, to advertise for everything that is published"),
 			settings.NameListFlag(flagRemove, "`PATH`, context ID (base64) or root CID of content to remove from the index; repeatable"),
 			boolFlag(flagList, "list what is published, and which --find has indexed it"),
-			boolFlag(flagWait, "end once the pool has indexed everything"),
+			boolFlag(flagWait, "exit once the pool has indexed everything"),
 			durationFlag(flagWaitLimit, 0, "fail if not everything is indexed after this `DURATION`; 0 for no limit"),
 			boolFlag(flagHidden, "include files whose names begin with a dot"),
-			stringFlag(flagCIDProfile, publish.ProfileKubo, "`PROFILE` that decides the CIDs of files and directories: "+publish.ProfileKubo+", as Kubo's add --cid-version=1, or "+publish.Profile2025),
+			stringFlag(flagCIDProfile, publish.ProfileKubo,
+				"`PROFILE` that determines the CIDs of files and directories: "+publish.ProfileKubo+
+					", like Kubo's add --cid-version=1, or "+publish.Profile2025),
 			stringFlag(flagCodec, "dag-json", "`CODEC` of new advertisements: dag-json or dag-cbor"),
 			boolFlag(flagJSON, "print each step on stdout, as a line of JSON"),
 			logLevelFlag(),
@@ -136,11 +140,12 @@ func runPublish(s *service) error {
 		case reached: // the other process is exiting, now or after its own order
 			if begin = time.Now(); !told {
 				told = true
-				p.say.trouble(fmt.Errorf("another run of this command has %s: this one begins when that ends", cfg.Dir))
+				p.say.trouble(fmt.Errorf("another run of this command is using %s; waiting for it to finish", cfg.Dir))
 			}
 		}
 		if time.Since(begin) > startPatience {
-			return true, fmt.Errorf("%w; no publisher takes orders there: start it again, or give another --%s", err, flagData)
+			return true, fmt.Errorf(
+				"%w; the process that uses the directory does not accept changes: restart it, or give another --%s", err, flagData)
 		}
 		return false, nil
 	})
@@ -172,7 +177,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	}
 	onCommandLine := func(flag string) bool { return p.settings.Source(flag) == "flag" }
 	if c.Bool(flagList) && (c.Args().Present() || onCommandLine(flagRemove) || onCommandLine(flagUpdateMetadata)) {
-		return cfg, misused("--%s changes nothing: run it without PATH, --%s and --%s", flagList, flagRemove, flagUpdateMetadata)
+		return cfg, misused("--%s is read-only: run it without PATH, --%s and --%s", flagList, flagRemove, flagUpdateMetadata)
 	}
 	exists := func(path string) bool { _, err = os.Stat(path); return err == nil }
 	if paths := c.Args().Slice(); len(paths) > 0 && !slices.ContainsFunc(paths, exists) {
@@ -202,7 +207,8 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 		for _, a := range p.addrs {
 			if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil {
 				p.say.event("trouble", map[string]any{"error": "path in the provider's address"},
-					"clients drop the path of %s, and will not find the content there: have your server pass on /ipfs/ too, and give its address without a path as --%s", a, flagProviderAddr)
+					"clients drop the path of %s, and will not find the content there: make your server also forward /ipfs/, "+
+						"and give its address without a path as --%s", a, flagProviderAddr)
 			}
 		}
 	}
@@ -217,7 +223,7 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 		err = os.Chmod(addr.Name, 0o600) // only this user and root may send orders, regardless of the umask
 	}
 	if err != nil {
-		p.log.Warn("other runs of this command cannot hand over changes", "err", err)
+		p.log.Warn("other runs of this command cannot pass changes to this one", "err", err)
 		done()
 	} else {
 		p.closers = append(p.closers, func() error { done(); return nil })
@@ -266,7 +272,7 @@ func publishValues(c *cli.Context) (o order, err error) {
 	_, errs[7] = addrFlag(c, flagPublisherAddr)
 	watches, err := newIndexWatches(o.Find, nil, nil)
 	if err == nil && o.Wait && watches == nil {
-		err = misused("--%s needs --%s URL: a frontend or indexer that says whether everything is indexed", flagWait, flagFind)
+		err = misused("--%s requires --%s URL: a frontend or indexer at which to check that everything is indexed", flagWait, flagFind)
 	}
 	errs[8] = err
 	if o.Dir, err = os.Getwd(); err != nil {
@@ -283,7 +289,7 @@ func announceURLs(c *cli.Context) ([]string, error) {
 	case len(urls) == 1 && urls[0] == none:
 		return []string{}, nil
 	case slices.Contains(urls, none):
-		return nil, misused("--%s none goes with no other --%s", flagAnnounce, flagAnnounce)
+		return nil, misused("--%s none cannot be combined with another --%s", flagAnnounce, flagAnnounce)
 	}
 	return urls, nil
 }
@@ -334,7 +340,7 @@ func (p *publishing) work(ctx context.Context) error {
 		}
 		for n, problem := range c.Problems {
 			p.say.event("trouble", map[string]any{"error": problem},
-				"clients cannot fetch what is published from %s: %s; publish it again from where it is now, or --%s it",
+				"clients cannot fetch the content published from %s: %s; publish it again from its current location, or --%s it",
 				c.Paths[n], problem, flagRemove)
 		}
 	}
@@ -342,7 +348,7 @@ func (p *publishing) work(ctx context.Context) error {
 		p.say.event("ended", nil, "this command has stopped serving: run it without --%s to let clients fetch the content from here", flagWait)
 		return nil
 	}
-	p.say.event("waiting", nil, "serving until told to stop (Ctrl-C)")
+	p.say.event("waiting", nil, "serving until interrupted (Ctrl-C)")
 	return nil
 }
 

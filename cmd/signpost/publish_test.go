@@ -80,7 +80,7 @@ func TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce(t *testing.T) {
 	}
 
 	var out, errs bytes.Buffer
-	if code := run(args(standsBy, other), &out, &errs); code != exitFailed || !strings.Contains(errs.String(), other+" takes no announces; give the URL of an assigner") {
+	if code := run(args(standsBy, other), &out, &errs); code != exitFailed || !strings.Contains(errs.String(), other+" does not accept announces; give the URL of an assigner") {
 		t.Errorf("status %d: %s", code, errs.String())
 	}
 }

@@ -66,7 +66,7 @@ func (t *teller) announced(head cid.Cid, to string) {
 }
 
 func (t *teller) announcedAgain(err error) {
-	t.event("trouble", map[string]any{"error": err.Error()}, "%s; it is announced again until it is taken", errorText(err))
+	t.event("trouble", map[string]any{"error": err.Error()}, "%s; retrying until the announce is accepted", errorText(err))
 }
 
 // announceEvery is the interval at which failed announces are retried.
@@ -241,7 +241,7 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	info, err := w.client.Provider(ctx, id)
 	if info == nil && !errors.Is(err, find.ErrNotFound) {
-		return nil, fmt.Errorf("--%s %s does not tell: %s", flagFind, w.client, text.Cause(err.Error()))
+		return nil, fmt.Errorf("--%s %s did not report the status: %s", flagFind, w.client, text.Cause(err.Error()))
 	}
 	return info, nil
 }
@@ -257,7 +257,8 @@ func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	}
 	last := info.LastAdvertisement
 	if _, err := pub.Block(ctx, last); errors.Is(err, ipnisync.ErrNotFound) {
-		w.say.event("behind", map[string]any{"last": last.String()}, "the pool has newer advertisements of this publisher, up to %s, as after a restored backup: publish their content again, so that clients can fetch it", last)
+		w.say.event("behind", map[string]any{"last": last.String()}, "the pool has newer advertisements of this publisher, up to %s, "+
+			"for example because a backup was restored: publish their content again, so that clients can fetch it", last)
 	}
 }
 
@@ -276,7 +277,7 @@ func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, 
 		if answers {
 			heard = time.Now()
 		} else if time.Since(heard) > silentLimit {
-			return fmt.Errorf("whether it is indexed is not known: %w", err)
+			return fmt.Errorf("cannot determine whether it is indexed: %w", err)
 		}
 		if !done && time.Now().After(ask) {
 			if cause := why(ctx); cause != nil {
@@ -344,7 +345,7 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	case ads[0].Complete: // the index may know a newer head, as after a backup was restored
 		return true, true, nil
 	case ads[0].Frozen:
-		w.text = "the indexer that has looked at it takes no new content, as its disk is nearly full: another one has to take it"
+		w.text = "the indexer that fetched it ingests no new content because its disk is nearly full: another indexer must take over"
 		return false, true, errors.New(w.text)
 	}
 	w.text = "the index has not caught up with the newest advertisement"

@@ -45,7 +45,7 @@ func TestAFrozenIndexDoesNotHaveWhatItLeavesOut(t *testing.T) {
 	}{{done: true}, {before, time.Now(), false}, {head, time.Now(), true}} {
 		info.FrozenAt, info.FrozenAtTime = tc.frozen, tc.since
 		done, answers, err := watches[0].look(t.Context(), id, head)
-		if done != tc.done || !answers || (err == nil) != tc.done || err != nil && !strings.Contains(err.Error(), "takes no new content") {
+		if done != tc.done || !answers || (err == nil) != tc.done || err != nil && !strings.Contains(err.Error(), "ingests no new content") {
 			t.Errorf("frozen at %v: done %t, answers %t, %v", tc.frozen, done, answers, err)
 		}
 	}

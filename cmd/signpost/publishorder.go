@@ -134,7 +134,7 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	err := in.Decode(&o)
 	say := newTeller(screen.Open(stdout), screen.Open(stderr), o.JSON)
 	if err != nil {
-		err = fmt.Errorf("the publisher that runs is of another version, restart it: %w", err)
+		err = fmt.Errorf("the running publisher is a different version, restart it: %w", err)
 	} else if p.own.Wait && !o.Wait && !o.List {
 		return // this process is about to exit, so the sender must serve the content itself
 	} else {
@@ -152,7 +152,7 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 		return
 	}
 	if err == nil && !o.List {
-		say.event("ended", nil, "done by the publisher that runs, process %d", os.Getpid())
+		say.event("ended", nil, "done by the running publisher, process %d", os.Getpid())
 	}
 	_, _ = conn.Write([]byte{byte(exitCode(err, say.err))})
 }

@@ -220,7 +220,7 @@ func TestOrdersAtTheSocket(t *testing.T) {
 		says   string
 	}{
 		{fmt.Sprintf(list, strings.Repeat("x", 512+2-len(list))), 0, "nothing is published yet"}, // what a decoder reads at once
-		{`{"List":true,"Later":1}`, 1, "another version"},
+		{`{"List":true,"Later":1}`, 1, "a different version"},
 	} {
 		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket, Net: "unix"})
 		if err != nil {

@@ -65,18 +65,18 @@ func (x *reloading) want(text string, lines ...string) {
 
 func TestEachDifferenceIsToldAndWhatCanBeIsChanged(t *testing.T) {
 	x := newReloading(t, "indexer", "indexer:\n  data: d\n  topic: a\n  listen-p2p: none\n", "--listen-p2p=:1")
-	unchanged := `level=INFO msg="settings read again" file=FILE changed=0`
-	x.want("indexer:\n  data: d\n  topic: a\n", `level=INFO msg="setting changed in the file only: it is given before that" setting=listen-p2p running=:1 from=flag`, unchanged)
-	restart := `level=WARN msg="setting differs: it needs a restart" setting=store-memory running=1GiB new=2GiB from=FILE:4`
+	unchanged := `level=INFO msg="settings reloaded" file=FILE changed=0`
+	x.want("indexer:\n  data: d\n  topic: a\n", `level=INFO msg="setting changed in the file, but a flag or environment variable overrides it" setting=listen-p2p running=:1 from=flag`, unchanged)
+	restart := `level=WARN msg="setting changed in the file, but requires a restart" setting=store-memory running=1GiB new=2GiB from=FILE:4`
 	x.want("indexer:\n  data: d\n  topic: b\n  store-memory: 2GiB\n",
 		restart,
 		`level=INFO msg="setting changed" setting=topic old=a new=b from=FILE:3`,
-		`level=INFO msg="settings read again" file=FILE changed=1`)
+		`level=INFO msg="settings reloaded" file=FILE changed=1`)
 	x.want("indexer:\n  data: d\n  topic: b\n  store-memory: 2GiB\n", restart, unchanged)
 	x.want("indexer:\n  data: d\n  topic: b\n", unchanged)
 	x.want("indexer:\n  data: d\n",
 		`level=INFO msg="setting changed" setting=topic old=b new=/indexer/ingest/mainnet from=default`,
-		`level=INFO msg="settings read again" file=FILE changed=1`)
+		`level=INFO msg="settings reloaded" file=FILE changed=1`)
 	x.want("indexer:\n  data: d\n  # as before\n", unchanged)
 	if diff := cmp.Diff(map[string]string{flagTopic: "/indexer/ingest/mainnet"}, x.set); diff != "" {
 		t.Errorf("in force (-want +got):\n%s", diff)
@@ -94,7 +94,7 @@ func TestABrokenFileChangesNothing(t *testing.T) {
 		"indexer:\n  data: d\n  topic: b\nfrontend:\n  no-such-key: 1": "FILE:5: unknown key",
 	} {
 		got := x.with(text)
-		if !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "the running ones stay") || !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
+		if !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "the current ones remain in effect") || !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
 			t.Errorf("after\n%s: %s", text, got)
 		}
 	}

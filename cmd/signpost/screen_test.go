@@ -121,7 +121,7 @@ func TestShortPeerIDsAreTaken(t *testing.T) {
 		{"events --publisher Example", "GET events?limit=50&publisher=" + idB, ""},
 		{"events --indexer ams-1:3002", "GET events?indexer=" + idA + "&limit=50", ""},
 		{"history ams-1:3002", "GET events?indexer=" + idA + "&limit=50&states=true", ""},
-		{"drain 12D3…zzzzzz", "", "no peer known here has this short ID"},
+		{"drain 12D3…zzzzzz", "", "no known peer has this short ID"},
 		{"explain 12D3KooW...", "", "give a peer ID"},
 		{"deny Twin", "", "2 peers have this name"},
 	} {
@@ -161,7 +161,7 @@ func TestWhatWasDoneIsToldInSentences(t *testing.T) {
 // TestAPublisherThatIsOutOfReachIsNotJustDone in the story that the alarm about its lag leads to.
 func TestAPublisherThatIsOutOfReachIsNotJustDone(t *testing.T) {
 	now := time.Now()
-	if first, _, _ := strings.Cut(progressStory(admin.Progress{NextTry: now.Add(time.Minute)}, now), "\n"); !strings.HasSuffix(first, "the last visit to the publisher failed") {
+	if first, _, _ := strings.Cut(progressStory(admin.Progress{NextTry: now.Add(time.Minute)}, now), "\n"); !strings.HasSuffix(first, "the last sync with the publisher failed") {
 		t.Error(first)
 	}
 }

@@ -25,8 +25,8 @@ const (
 func tlsFlags(purpose string) []cli.Flag {
 	return []cli.Flag{
 		stringFlag(flagTLSCert, "", "PEM `FILE` with a "+purpose),
-		stringFlag(flagTLSKey, "", "PEM `FILE` with the key of --tls-cert"),
-		stringFlag(flagTLSRoots, "", "PEM `FILE` with authorities to trust besides the system's"),
+		stringFlag(flagTLSKey, "", "PEM `FILE` with the private key for --tls-cert"),
+		stringFlag(flagTLSRoots, "", "PEM `FILE` with certificate authorities to trust in addition to the system's"),
 	}
 }
 
@@ -36,8 +36,10 @@ const forDaemon = "certificate chain for TLS on all HTTP listeners; also the cli
 func adminServerFlags() []cli.Flag {
 	return append(tlsFlags(forDaemon),
 		stringFlag(flagAdminToken, "", "`FILE` with the token for callers of the admin API, or with a line for each caller (doc/manual/security.md)"),
-		stringFlag(flagClientCA, "", "PEM `FILE` with authorities whose certificates callers of the admin API may show instead of a token"),
-		stringFlag(flagAuditLog, "", "`FILE` that gets a JSON line for each action and refusal of the admin API; renamed at 16 MiB, with the last eight kept"),
+		stringFlag(flagClientCA, "",
+			"PEM `FILE` with certificate authorities whose client certificates the admin API accepts instead of a token"),
+		stringFlag(flagAuditLog, "",
+			"`FILE` to which each admin API action and refusal is appended as a JSON line; rotated at 16 MiB, keeping the last eight"),
 		boolFlag(flagInsecureAdmin, "serve the admin API without a token on any address, not only on loopback"),
 	)
 }
@@ -82,10 +84,13 @@ func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err
 		}
 	}
 	if n := callers.Operators(); c.Bool(flagSecondApproval) && n < 2 {
-		return nil, misused("--%s: nobody could confirm a request, as only %d operators have names; give --%s a file with a line for each of them, such as: operator alice token=…", flagSecondApproval, n, flagAdminToken)
+		return nil, misused("--%s: nobody could confirm a request, because only %d operators have names; "+
+			"give --%s a file with a line for each of them, such as: operator alice token=…", flagSecondApproval, n, flagAdminToken)
 	}
 	if c.String(flagClientCA) != "" && callers == nil {
-		return nil, misused("--%s: say in the file of --%s whose certificates may do what, such as: operator alice cert=alice.example.com", flagClientCA, flagAdminToken)
+		return nil, misused(
+			"--%s: list the certificates and their roles in the --%s file, such as: operator alice cert=alice.example.com",
+			flagClientCA, flagAdminToken)
 	}
 	if addr := c.String(flagListenAdmin); addr != none {
 		if err := admin.CheckListen(addr, callers != nil, c.Bool(flagInsecureAdmin)); err != nil {

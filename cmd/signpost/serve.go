@@ -146,7 +146,7 @@ func (s *service) traces(instance string) (*tracing.Provider, error) {
 func (s *service) reload(what string, read func() error) {
 	s.reloads = append(s.reloads, func() {
 		if err := read(); err != nil {
-			s.log.Error("reload; what was read before stays in force", "what", what, "err", err)
+			s.log.Error("reload failed; the previous version remains in effect", "what", what, "err", err)
 		} else {
 			s.log.Info("reloaded", "what", what)
 		}

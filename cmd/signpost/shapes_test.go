@@ -31,7 +31,7 @@ func shapes(t *testing.T) string {
 		{"policy show", "`GET /signpost/v1/policy`, as `PUT` takes it"},
 		{"status PEERID, status CID", "`{Lines, Facts, Lists, …}`: what the page `/provider/PEERID` says"},
 		{"status", jsonFields(statusReport{}) + ", each as the API has it; with `--publisher` `GET /signpost/v1/publishers/PEERID`"},
-		{"find", "`{MultihashResults}`, as `GET /cid/CID`; for several CIDs also `Unknown`, those that are not decided; `Denied` has " + jsonFields(denied{})},
+		{"find", "`{MultihashResults}`, as `GET /cid/CID`; for several CIDs also `Unknown`, those whose lookup was inconclusive; `Denied` has " + jsonFields(denied{})},
 		{"compare", jsonFields(comparison{})},
 		{"announce", "a line for each receiver: `{event, head, to}`; with `--probe` " + jsonFields(seen{})},
 		{"publish", "a line for each step, with its name in `event`"},

@@ -30,12 +30,13 @@ func snapshotCommand() *cli.Command {
 	return nodeCommand("snapshot", "copy a running indexer's data to a directory or bucket", "DEST",
 		"snapshot ./backup/indexer-1 --keep 7\n"+
 			"  signpost snapshot 's3://BUCKET/indexer-1?region=eu-west-1' --rate 50MiB\n\n"+
-			"Run it on the indexer's machine, as the indexer's user. Each indexer needs a DEST of its\n"+
-			"own, to which the command copies only what is new. A snapshot lacks identity.key and\n"+
-			"the index secret: keep copies of both elsewhere. doc/manual/recovery.md has more, also on buckets.",
+			"Run it on the indexer's machine, as the indexer's user. Each indexer needs its own DEST, to\n"+
+			"which the command copies only new files. A snapshot does not include identity.key or the index\n"+
+			"secret: back up both separately. doc/manual/recovery.md has more details, including for\n"+
+			"buckets.",
 		askIndexer(runSnapshot),
 		&cli.IntFlag{Name: flagKeep, EnvVars: settings.Env(flagKeep), Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
-		stringFlag(flagRate, "0", "at most `BYTES` a second to copy; 0 for no limit"),
+		stringFlag(flagRate, "0", "copy at most `BYTES` per second; 0 for no limit"),
 		boolFlag(flagWithKeys, "add the indexer's private key and the index secret to the snapshot, unencrypted"),
 		&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory", EnvVars: settings.Env(flagIndexSecret),
 			Usage: "`FILE` with the pool's index secret, for --with-keys"},
@@ -94,7 +95,7 @@ func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, 
 		end, cancel := context.WithTimeout(context.WithoutCancel(c.Context), endPatience)
 		defer cancel()
 		if endErr := client.EndSnapshot(end, point.ID); endErr != nil && !errors.Is(endErr, admin.ErrNotFound) {
-			cfg.Logger.Warn("the indexer's checkpoint was not given back: it removes it by itself", "err", endErr)
+			cfg.Logger.Warn("cannot release the indexer's checkpoint; the indexer will remove it automatically", "err", endErr)
 		}
 	}()
 	if _, err := os.Stat(filepath.Join(point.Dir, "FORMAT")); err != nil {
@@ -110,7 +111,7 @@ func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, 
 	}
 	taken, err = snapshot.Take(ctx, cfg)
 	if err != nil && errors.Is(cfg.Held(ctx), admin.ErrNotFound) {
-		err = fmt.Errorf("the indexer has removed the checkpoint, as it was started again or could not be reached for too long: %w", err)
+		err = fmt.Errorf("the indexer removed the checkpoint, because it restarted or was unreachable for too long: %w", err)
 	}
 	return taken, err
 }
@@ -133,7 +134,7 @@ func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, er
 		return nil, err
 	}
 	if store.SecretID(b) != point.Secret {
-		return nil, misused("--%s %s: this is not the secret of the indexer", flagIndexSecret, secret)
+		return nil, misused("--%s %s: this is not the indexer's secret", flagIndexSecret, secret)
 	}
 	files[snapshot.SecretFile] = secret
 	return files, nil
@@ -157,7 +158,8 @@ func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 	fmt.Fprintf(c.App.ErrWriter, "%d files of %s, of which %s in %d files were copied, in %s; %d older snapshots were removed\n",
 		r.Files, bytesText(r.Bytes), bytesText(r.CopiedBytes), r.CopiedFiles, taken.Elapsed.Round(time.Millisecond), r.Removed)
 	if m.Private() {
-		fmt.Fprintln(c.App.ErrWriter, "the snapshot has the indexer's private key and the index secret, unencrypted: a reader can impersonate the indexer")
+		fmt.Fprintln(c.App.ErrWriter, "the snapshot contains the indexer's private key and the index secret, unencrypted: "+
+			"anyone who can read it can impersonate the indexer")
 	}
 	return nil
 }
@@ -167,13 +169,13 @@ const flagSnapshot = "snapshot"
 func restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Usage:     "make an indexer's data directory from a snapshot",
+		Usage:     "create an indexer's data directory from a snapshot",
 		ArgsUsage: "SOURCE",
 		Description: forIndexer + "restore ./backup/indexer-1 --list\n" +
 			"  signpost restore ./backup/indexer-1 --data ./restored --index-secret /etc/signpost/index-secret\n\n" +
 			"Then start an indexer with that --data: it fetches what is newer than the snapshot. With\n" +
-			"--identity it is the same indexer as before; without it the pool sees a new one. If the\n" +
-			"command was killed, run it again. doc/manual/recovery.md has the whole procedure.",
+			"--identity it keeps its previous identity; without it, the pool sees a new indexer. If the\n" +
+			"command was killed, run it again. doc/manual/recovery.md has the complete procedure.",
 		Flags: []cli.Flag{
 			stringFlag(flagData, "", "`DIR` to restore to, missing or empty (required without --list)"),
 			stringFlag(flagSnapshot, "", "`ID` of the snapshot (default: the newest)"),
@@ -230,14 +232,16 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 	if err := show(c, resultOf(m, len(m.Files), m.Bytes(), done.Elapsed), func(screen.Layout) string { return m.ID + "\n" }); err != nil || c.Bool(flagJSON) {
 		return err
 	}
-	fmt.Fprintf(c.App.ErrWriter, "restored what %s had at %s: %d files of %s in %s\n", m.Node, m.Time.Format(time.RFC3339), len(m.Files),
+	fmt.Fprintf(c.App.ErrWriter,
+		"restored the data of %s as of %s: %d files of %s in %s\n", m.Node, m.Time.Format(time.RFC3339), len(m.Files),
 		bytesText(m.Bytes()), done.Elapsed.Round(time.Millisecond))
 	switch {
 	case identity == "" && !m.Has(snapshot.IdentityFile):
-		fmt.Fprintf(c.App.ErrWriter, "the indexer makes a new identity when it starts, and the pool sees a new indexer. To make it %s again,\n"+
-			"put its identity.key into %s first\n", m.Node, cfg.Dir)
+		fmt.Fprintf(c.App.ErrWriter,
+			"the indexer will create a new identity when it starts, and the pool will see a new indexer. To keep the identity %s,\n"+
+				"put its identity.key into %s first\n", m.Node, cfg.Dir)
 	case identity != "" && identity != m.Node:
-		fmt.Fprintf(c.App.ErrWriter, "the identity is that of %s, the snapshot was taken of %s\n", identity, m.Node)
+		fmt.Fprintf(c.App.ErrWriter, "the identity is %s, but the snapshot was taken of %s\n", identity, m.Node)
 	}
 	return nil
 }
@@ -248,9 +252,9 @@ func listSnapshots(c *cli.Context) error {
 	var rows [][]any
 	for n, m := range list {
 		out[n] = resultOf(m, 0, 0, 0)
-		keys := "not in it"
+		keys := "not included"
 		if m.Private() {
-			keys = "in it"
+			keys = "included"
 		}
 		rows = append(rows, []any{m.ID, ago(m.Time, time.Now()), bytesText(m.Bytes()), len(m.Files), len(m.Marks), m.Format, keys, m.Node})
 	}

@@ -26,17 +26,17 @@ import (
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "status",
-		Usage:     "show what a pool or an indexer has indexed, and what waits",
+		Usage:     "show what a pool or an indexer has indexed, and what is pending",
 		ArgsUsage: "[PEERID|CID]",
 		Description: "For operators and storage providers. Example:\n" +
 			"  signpost status 12D3KooW...\n" +
 			"  signpost status\n" +
 			"  signpost status --admin http://INDEXER:3002\n" +
 			"  signpost status --admin http://INDEXER:3002 --publisher 12D3KooW... --watch\n\n" +
-			"The first command says in words what the pool knows of a provider, or by its CID of\n" +
-			"an advertisement or of content. The second lists the providers that a frontend knows.\n" +
-			"The third lists the publishers of one indexer; add --find for the providers too. The\n" +
-			"last shows what is left to do for one publisher, and what went wrong.",
+			"The first command describes the state of a provider in the pool; given a CID, it describes that\n" +
+			"advertisement or content. The second lists the providers that a frontend knows. The third lists\n" +
+			"the publishers of one indexer; add --find for the providers too. The last shows what is left to\n" +
+			"do for one publisher, and what went wrong.",
 		Flags: []cli.Flag{
 			stringFlag(flagFind, defaultFindURL, "`URL` of the frontend or indexer whose providers to list"),
 			stringFlag(flagAdmin, "", "admin `URL` of the indexer whose state and publishers to list"),
@@ -304,7 +304,8 @@ func runExplain(c *cli.Context, query string) error {
 	case http.StatusBadRequest:
 		return misused("%s", r.Problem)
 	}
-	return errors.New(cmp.Or(map[int]string{http.StatusServiceUnavailable: "not decided", http.StatusGone: "taken down"}[status], "not found"))
+	return errors.New(cmp.Or(map[int]string{http.StatusServiceUnavailable: "inconclusive",
+		http.StatusGone: "taken down"}[status], "not found"))
 }
 
 func explanation(r adstatus.Report) string {

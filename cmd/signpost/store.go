@@ -36,38 +36,38 @@ const (
 var errDamaged = errors.New("the store is damaged")
 
 func storeCommand() *cli.Command {
-	detach := boolFlag(flagDetach, "do not wait for the end; signpost store status shows the progress")
+	detach := boolFlag(flagDetach, "do not wait for completion; signpost store status shows the progress")
 	return &cli.Command{
 		Name:  "store",
 		Usage: "maintain an indexer's store: size, compaction, checks, repair",
 		Description: forIndexer + "store status\n\n" +
-			"doc/manual/recovery.md says how to repair a store and how to make space.",
+			"doc/manual/recovery.md says how to repair a store and how to free disk space.",
 		Subcommands: []*cli.Command{
 			nodeCommand("status", "show the store's size, its garbage and its last job", "",
 				"store status", askIndexer(showing((*admin.Client).Store, storeText)), wideFlag()),
-			nodeCommand("compact", "free the disk space of removed content now", "",
+			nodeCommand("compact", "reclaim the disk space of removed content now", "",
 				"store compact\n\n"+
-					"The indexer frees it by itself once a fifth of the index is garbage.", storeJob(admin.JobCompact), detach),
-			nodeCommand("check", "read the whole store and list what is damaged", "",
+					"The indexer reclaims it automatically once a fifth of the index is garbage.", storeJob(admin.JobCompact), detach),
+			nodeCommand("check", "read the entire store and list any damage", "",
 				"store check\n\n"+
-					"The exit status is 1 if anything is damaged. doc/manual/recovery.md says what to do then.", storeJob(admin.JobCheck), detach),
+					"The exit code is 1 if anything is damaged. doc/manual/recovery.md says what to do then.", storeJob(admin.JobCheck), detach),
 			nodeCommand("repair", "remove the damaged parts of the index", "",
 				"store repair\n\n"+
-					"Afterwards bring back the lost postings: doc/manual/recovery.md has the steps.", storeJob(admin.JobRepair), detach),
-			nodeCommand("reindex", "apply all advertisements again, to bring back lost postings", "",
+					"Afterwards, restore the lost postings: doc/manual/recovery.md has the steps.", storeJob(admin.JobRepair), detach),
+			nodeCommand("reindex", "reprocess all advertisements, to restore lost postings", "",
 				"store reindex\n\n"+
-					"In a pool use signpost pool reindex, which follows the work to its end. Otherwise run\n"+
+					"In a pool, use signpost pool reindex, which waits for the work to finish. Otherwise, run\n"+
 					"signpost store mark-whole when signpost status shows no lag.", tellIndexer(runReindex)),
 			nodeCommand("mark-whole", "declare the index complete again after a re-index", "",
 				"store mark-whole\n\n"+
-					"As long as postings may be missing, some lookups that find nothing end with an error.\n"+
-					"This command ends that. Run it when no publisher lags.",
+					"As long as postings may be missing, some lookups that find nothing return an error. After this\n"+
+					"command, they report a normal miss again. Run it when no publisher is lagging.",
 				tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
-					return "the index counts as complete again", client.MarkWhole(c.Context, c.Bool(flagForce))
-				}), boolFlag(flagForce, "do it even while publishers are syncing")),
+					return "the index is marked as complete again", client.MarkWhole(c.Context, c.Bool(flagForce))
+				}), boolFlag(flagForce, "proceed even if publishers are still syncing")),
 			nodeCommand("remove-provider", "remove a provider and all its content", "PEERID",
 				"store remove-provider 12D3KooW...\n\n"+
-					"The indexer still takes what the provider publishes later. To prevent that, block the\n"+
+					"The indexer still ingests what the provider publishes later. To prevent that, block the\n"+
 					"provider first: signpost policy block.", tellIndexer(runRemoveProvider)),
 		},
 	}
@@ -76,7 +76,7 @@ func storeCommand() *cli.Command {
 // storeText formats the size of a store and the state of its last job.
 func storeText(layout screen.Layout, s admin.StoreStatus) string {
 	rows := [][]any{
-		{"postings", humanize.Comma(int64(s.Postings)), "multihashes put and not removed"},
+		{"postings", humanize.Comma(int64(s.Postings)), "multihashes added and not removed"},
 		{"multihashes", humanize.Comma(int64(s.Multihashes)), fmt.Sprintf("distinct, estimated to %.1f %%", 100*s.MultihashesError)},
 		{"records", humanize.Comma(int64(s.Records)), "of a provider and context ID"},
 		{"garbage", humanize.Comma(int64(s.Garbage)), garbageNote(s)},
@@ -86,12 +86,12 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 		{"    records", bytesText(s.Bytes.Records), "estimated"},
 		{"    ledger", bytesText(s.Bytes.Ledger), "estimated"},
 		{"  log", bytesText(s.Bytes.Log), ""},
-		{"obsolete", bytesText(s.Bytes.Obsolete), "part of the above, removed in a moment"},
+		{"obsolete", bytesText(s.Bytes.Obsolete), "included above; will be deleted shortly"},
 	}
 	out := layout.Table(nil, rows)
 	if s.LostShare > 0 {
-		out += fmt.Sprintf("damage has cost postings of %.4f %% of all multihashes: lookups that find nothing there fail;\n"+
-			"signpost store reindex brings them back\n", 100*s.LostShare)
+		out += fmt.Sprintf("postings of %.4f %% of all multihashes were lost to damage: lookups of those fail if they find nothing;\n"+
+			"signpost store reindex restores them\n", 100*s.LostShare)
 	}
 	if s.Job != nil {
 		out += jobText(s.Job) + "\n"
@@ -100,12 +100,12 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 }
 
 func garbageNote(s admin.StoreStatus) string {
-	note := "of removed records, space not back yet"
+	note := "of removed records, space not yet reclaimed"
 	if all := s.Garbage + s.Postings; all > 0 {
 		note = fmt.Sprintf("%.1f %% of the index; ", 100*float64(s.Garbage)/float64(all)) + note
 	}
 	if s.RemovedProviders > 0 {
-		note += fmt.Sprintf("; %d removed providers not swept yet", s.RemovedProviders)
+		note += fmt.Sprintf("; %d removed providers not yet purged", s.RemovedProviders)
 	}
 	return note
 }
@@ -114,13 +114,13 @@ func perPosting(s admin.StoreStatus) string {
 	if s.Postings == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%.1f bytes a posting", float64(s.Bytes.Total)/float64(s.Postings))
+	return fmt.Sprintf("%.1f bytes per posting", float64(s.Bytes.Total)/float64(s.Postings))
 }
 
 func jobText(j *admin.StoreJob) string {
 	switch {
 	case j.Running():
-		return fmt.Sprintf("%s began %s", j.Kind, ago(j.Started, time.Now()))
+		return fmt.Sprintf("%s started %s", j.Kind, ago(j.Started, time.Now()))
 	case j.Error != "":
 		return fmt.Sprintf("%s failed after %s: %s", j.Kind, j.Ended.Sub(j.Started).Round(time.Millisecond), api.PlainText(text.Cause(j.Error), 0))
 	}
@@ -137,7 +137,7 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 			return err
 		}
 		if c.Bool(flagDetach) {
-			return tell(c, assigner.Done{Text: string(kind) + " begins; signpost store status shows the progress"})
+			return tell(c, assigner.Done{Text: string(kind) + " started; signpost store status shows the progress"})
 		}
 		status, err := awaitJob(c.Context, client, kind)
 		if err != nil {
@@ -171,22 +171,25 @@ func awaitJob(ctx context.Context, client *admin.Client, kind admin.JobKind) (st
 			return false, err
 		}
 		if status.Job == nil || status.Job.Kind != kind {
-			return false, fmt.Errorf("%s was lost: the indexer was started again", kind)
+			return false, fmt.Errorf("%s was interrupted: the indexer restarted", kind)
 		}
 		return !status.Job.Running(), nil
 	})
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("no longer waiting, the %s goes on: %w", kind, ctx.Err())
+		err = fmt.Errorf("no longer waiting, the %s continues: %w", kind, ctx.Err())
 	}
 	return status, err
 }
 
 func runReindex(c *cli.Context, client *admin.Client) (string, error) {
 	done, err := client.Reindex(c.Context)
-	said := fmt.Sprintf("the indexer applies all advertisements of %s again; when it has done so, run signpost store mark-whole", text.Count(done.Publishers, "publisher"))
+	said := fmt.Sprintf(
+		"the indexer is reprocessing all advertisements of %s; when it has finished, run signpost store mark-whole",
+		text.Count(done.Publishers, "publisher"))
 	if done.PassedOver > 0 {
-		said += fmt.Sprintf(". Passed over, as not assigned or without a known address: %s. The lost postings there "+
-			"come back only after you assign them again; the indexer's log names them", text.Count(done.PassedOver, "publisher"))
+		said += fmt.Sprintf(". Skipped because they are not assigned or have no known address: %s. "+
+			"Their lost postings are restored only after you assign them again; the indexer's log names them",
+			text.Count(done.PassedOver, "publisher"))
 	}
 	return said, err
 }
@@ -196,7 +199,8 @@ func runRemoveProvider(c *cli.Context, client *admin.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("removed %s; what its publisher announces from now on is taken as before", ids[0]), client.RemoveProvider(c.Context, ids[0])
+	return fmt.Sprintf(
+		"removed %s; new advertisements from its publisher will still be ingested", ids[0]), client.RemoveProvider(c.Context, ids[0])
 }
 
 const (
@@ -209,18 +213,18 @@ const (
 func checkCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "check",
-		Usage:     "verify the data directory of a stopped indexer, and set aside what is damaged",
+		Usage:     "verify the data directory of a stopped indexer, and quarantine damaged files",
 		ArgsUsage: "DIR",
 		Description: forIndexer + "check /var/lib/signpost-indexer\n" +
 			"  signpost check /var/lib/signpost-indexer --quarantine\n\n" +
-			"Without --quarantine the directory stays as it is, except for temporary links in\n" +
-			"DIR/store/check.tmp. With it, the command moves what is damaged to DIR/quarantine, and\n" +
-			"prints what was lost and what the indexer will fetch again after its start.\n\n" +
-			"The exit status is 0 if the directory is sound, 1 if it is damaged, and 2 if the command\n" +
-			"could not check it. For a running indexer use signpost store check. doc/manual/recovery.md says\n" +
-			"when to restore a snapshot instead.",
+			"Without --quarantine, the directory is not modified, except for temporary links in\n" +
+			"DIR/store/check.tmp. With it, the command moves damaged files to DIR/quarantine, and prints\n" +
+			"what was lost and what the indexer will fetch again when it starts.\n\n" +
+			"The exit code is 0 if the directory is intact, 1 if it is damaged, and 2 if the command could\n" +
+			"not check it. For a running indexer, use signpost store check. doc/manual/recovery.md says when\n" +
+			"to restore a snapshot instead.",
 		Flags: []cli.Flag{
-			boolFlag(flagQuarantine, "set aside what is damaged, so that the store opens again"),
+			boolFlag(flagQuarantine, "move damaged files aside, so that the store can be opened again"),
 			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in DIR", EnvVars: settings.Env(flagIndexSecret),
 				Usage: "`FILE` with the pool's index secret"},
 			stringFlag(flagLogLevel, "error", "lowest level to log to stderr: debug, info, warn or error"),
@@ -275,7 +279,7 @@ func runCheck(c *cli.Context) error {
 		err = check()
 	}
 	if errors.Is(err, store.ErrInUse) {
-		err = fmt.Errorf("%w; signpost store check asks an indexer that runs", err)
+		err = fmt.Errorf("%w; to check a running indexer, use signpost store check", err)
 	}
 	if err != nil {
 		return cli.Exit(errors.Join(err, printChecked(c, r, false)), exitUnchecked)
@@ -332,28 +336,32 @@ func checkedText(r checkResult, repaired bool) string {
 		t.Line("and %d more", more)
 	}
 	for _, path := range r.Aside {
-		t.Line("set aside: %s", path)
+		t.Line("quarantined: %s", path)
 	}
 	isLog := func(line string) bool { return strings.HasPrefix(line, "log: ") }
 	switch {
 	case !repaired:
 	case r.Anew:
-		t.Line("the store could not be repaired: it is set aside as a whole, and the indexer starts with a new one. It fetches everything again")
-		t.Line("from the publishers below. Until then lookups that find nothing fail. When none of the publishers lags, run signpost store mark-whole")
+		t.Line("the store could not be repaired: all of it is quarantined, and the indexer starts with a new one. " +
+			"It fetches everything again")
+		t.Line("from the publishers below. Until then, lookups that find nothing fail. When no publisher is lagging, " +
+			"run signpost store mark-whole")
 	case r.LostShare > 0:
-		t.Line("postings of %.4f %% of all multihashes may be lost, and lookups of these fail if they find nothing. After its start the", 100*r.LostShare)
-		t.Line("indexer indexes the publishers below again. When none of them lags, run signpost store mark-whole")
+		t.Line(
+			"postings of %.4f %% of all multihashes may be lost, and lookups of these fail if they find nothing. When it starts, the",
+			100*r.LostShare)
+		t.Line("indexer re-indexes the publishers below. When none of them is lagging, run signpost store mark-whole")
 	case !slices.ContainsFunc(r.Damage, isLog):
 		t.Line("the store is repaired, and nothing is lost")
 	default:
-		t.Line("all that stood before the damage is there. After its start the indexer fetches from the publishers what came later.")
-		t.Line("Repeat assignments and settings of the last minutes if they are missing")
+		t.Line("everything written before the damage is intact. When it starts, the indexer fetches newer content from the publishers.")
+		t.Line("Repeat any assignments and settings from the last few minutes that are missing")
 	}
 	for _, p := range r.Publishers {
-		t.Line("to be indexed again: %s", p)
+		t.Line("to be re-indexed: %s", p)
 	}
 	for _, p := range r.GivenUp {
-		t.Line("held in part, and not fetched again: %s", p)
+		t.Line("only part of the chain is held here, so it is not fetched again: %s", p)
 	}
 	return t.String()
 }

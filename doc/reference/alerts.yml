@@ -1,5 +1,5 @@
-# Alert rules of Signpost for Prometheus: rule_files in prometheus.yml. The job of
-# every daemon has to be called signpost, or begin so:
+# Prometheus alert rules for Signpost. Add this file to rule_files in prometheus.yml.
+# The job name of every daemon must begin with signpost:
 #
 #   scrape_configs:
 #     - job_name: signpost
@@ -7,15 +7,16 @@
 #       static_configs:
 #         - targets: ["10.0.0.1:9090", "10.0.0.2:9090", "10.0.0.9:9090"]   # --listen-metrics
 #
-# An alert fires within five minutes of what it is about: tests inject the faults
-# into real daemons and have promtool evaluate this file over what they show then.
-# Severity is that of the health code: warning wants a look within a day, critical a
-# person now. The annotation code is the health code, and doc the paragraph on it.
+# Each alert fires within five minutes of its fault. Tests inject the faults into real
+# daemons, and evaluate this file with promtool against the resulting metrics.
+# An alert has the severity of its health code: a warning needs attention within a day,
+# and a critical alert needs it immediately. The annotation "code" is the health code,
+# and "doc" links to its documentation.
 groups:
   - name: signpost
     interval: 30s
     rules:
-      # What the daemons say of themselves; signpost health URL has the details.
+      # Conditions that the daemons report. signpost health URL shows the details.
       - alert: SignpostDiskFilling
         expr: signpost_health_condition{code="disk-filling"} == 1
         for: 2m
@@ -322,7 +323,7 @@ groups:
           doc: doc/reference/health.md#assigners-both-active
           summary: "two assigners are active at the same time"
           remedy: "restore the connection from the standby to the primary, and check --standby-for"
-      # What only others can say.
+      # Failures that a daemon cannot report itself.
       - alert: SignpostDown
         expr: up{job=~"signpost.*"} == 0
         for: 2m
@@ -331,7 +332,7 @@ groups:
           doc: doc/reference/health.md#what-to-do-when
           summary: "Prometheus cannot scrape a daemon"
           remedy: "restart it; its log says why it stopped"
-      # What clients see.
+      # Failures that clients see.
       - alert: SignpostLookupsUndecided
         expr: increase(signpost_find_undecided_total[5m]) > 0
         for: 1m

@@ -193,7 +193,7 @@ func TestAStoretheindexMoves(t *testing.T) {
 	if out, err := exec.Command(binary, importing...).CombinedOutput(); err != nil || !strings.Contains(string(out), "equal answers") {
 		t.Errorf("import once more: %v, %s", err, out)
 	}
-	if out, err := exec.Command(binary, append(importing, "--part", "1/2")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "has an index already") {
+	if out, err := exec.Command(binary, append(importing, "--part", "1/2")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "already contains an index") {
 		t.Errorf("import of a part into the same directory: %v, %s", err, out)
 	}
 	from.inParts(data)

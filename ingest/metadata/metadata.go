@@ -142,7 +142,7 @@ func Encode(codes ...Code) ([]byte, error) {
 			md = append(md, varint.ToUvarint(uint64(code))...)
 			md = append(md, 0)
 		default:
-			return nil, fmt.Errorf("encode metadata: %s has parameters that a code does not give", code)
+			return nil, fmt.Errorf("encode metadata: %s requires parameters, so its code is not enough", code)
 		}
 	}
 	return md, nil
@@ -184,7 +184,7 @@ func codeOf(name string) (Code, error) {
 			return code, nil
 		}
 	}
-	return 0, fmt.Errorf("metadata: unknown protocol %q; known are bitswap, ipfs-gateway-http, filecoin-piece-http, or base64:…", name)
+	return 0, fmt.Errorf("metadata: unknown protocol %q; use bitswap, ipfs-gateway-http, filecoin-piece-http, or base64:…", name)
 }
 
 // cborBytes returns the encoded length of the dag-cbor map at the start of b.

@@ -189,7 +189,7 @@ func TestParseNames(t *testing.T) {
 		{"", `unknown protocol ""`},
 		{"http", `unknown protocol "http"`},
 		{"bitswap,", `unknown protocol ""`},
-		{"graphsync-filecoinv1", "has parameters"},
+		{"graphsync-filecoinv1", "requires parameters"},
 		{"base64:", "0 bytes"},
 		{"base64:!", "illegal base64"},
 		{"base64:" + strings.Repeat("AAAA", 342), "1026 bytes"},

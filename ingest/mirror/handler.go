@@ -44,7 +44,7 @@ type Handler struct {
 func NewHandler(m *Mirror) (*Handler, error) {
 	files, ok := m.files.(*spread)
 	if !ok {
-		return nil, errors.New("the mirror is on an HTTP server already; have others read it there")
+		return nil, errors.New("the mirror is already on an HTTP server; point other indexers at that server")
 	}
 	return &Handler{
 		files: files, log: m.cfg.Logger, stall: m.cfg.StallTimeout,
@@ -63,15 +63,15 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
-		api.Error(w, http.StatusMethodNotAllowed, "a mirror can only be read")
+		api.Error(w, http.StatusMethodNotAllowed, "the mirror is read-only")
 	case !ok:
 		api.Error(w, http.StatusNotFound, "the mirror is at "+Path)
 	case file == ".." || strings.HasPrefix(file, "../"):
-		api.Error(w, http.StatusBadRequest, "the path leaves the mirror")
+		api.Error(w, http.StatusBadRequest, "the path is outside the mirror")
 	case list:
 		h.inTurn(w, r, h.listing, func() { h.list(w, r, file) })
 	case !isName(file):
-		api.Error(w, http.StatusNotFound, "no such file; "+Path+"?list=true lists all")
+		api.Error(w, http.StatusNotFound, "no such file; "+Path+"?list=true lists all files")
 	default:
 		h.inTurn(w, r, h.sending, func() { h.send(w, r, file) })
 	}
@@ -84,7 +84,7 @@ func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphor
 	defer cancel()
 	if turns.Acquire(ctx, 1) != nil {
 		w.Header().Set("Retry-After", "10")
-		api.Error(w, http.StatusServiceUnavailable, "too many requests at once")
+		api.Error(w, http.StatusServiceUnavailable, "too many concurrent requests")
 		return
 	}
 	defer turns.Release(1)
@@ -149,7 +149,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 		next := line{File: &listed{Modified: info.Modified.UTC(), Path: info.Name, Size: info.SizeBytes}}
 		if err != nil {
 			h.failed(r, err)
-			next = line{Error: "the list is not complete: the mirror cannot be read, or not in time"}
+			next = line{Error: "the list is incomplete: reading the mirror failed or timed out"}
 		}
 		if lines.Encode(next) != nil {
 			return // the client disconnected or is too slow

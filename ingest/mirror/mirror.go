@@ -79,7 +79,7 @@ type Config struct {
 
 func (c Config) withDefaults() (Config, error) {
 	if c.MaxFileBytes < 0 || c.MaxSpoolBytes < 0 || c.StallTimeout < 0 {
-		return c, errors.New("mirror: a bound is below 0")
+		return c, errors.New("mirror: a limit is negative")
 	}
 	c.MaxFileBytes = cmp.Or(c.MaxFileBytes, DefaultMaxFileBytes)
 	c.MaxSpoolBytes = cmp.Or(c.MaxSpoolBytes, DefaultMaxSpoolBytes)

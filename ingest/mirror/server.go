@@ -36,7 +36,7 @@ func openServer(ctx context.Context, cfg Config) (*server, error) {
 	case err != nil:
 		return nil, err
 	case cfg.SpoolDir != "":
-		return nil, errors.New("a mirror on an HTTP server can only be read; write to a directory or to s3://BUCKET/PREFIX")
+		return nil, errors.New("a mirror on an HTTP server is read-only; write to a directory or to s3://BUCKET/PREFIX")
 	}
 	if strings.Trim(base.Path, "/") == "" {
 		base.Path = Path
@@ -45,7 +45,7 @@ func openServer(ctx context.Context, cfg Config) (*server, error) {
 	s.client.Timeout = 0 // objects.Paced enforces a timeout that scales with the file size
 	temporary, err := s.check(ctx)
 	if temporary {
-		cfg.Logger.Warn("the mirror does not answer; publishers are asked until it does", "url", s.base.Redacted(), "err", err)
+		cfg.Logger.Warn("the mirror is not responding; fetching from publishers until it recovers", "url", s.base.Redacted(), "err", err)
 		return s, nil
 	}
 	if err != nil {
@@ -76,7 +76,7 @@ func (s *server) check(ctx context.Context) (temporary bool, err error) {
 		}
 	}
 	if err != nil {
-		return false, fmt.Errorf("%w; no CAR mirror is there: its URL looks like http://HOST:3005%s", err, Path)
+		return false, fmt.Errorf("%w; no CAR mirror found there: a mirror's URL looks like http://HOST:3005%s", err, Path)
 	}
 	return false, nil
 }

@@ -111,7 +111,7 @@ func TestWhatIsNoMirrorIsRefusedWithTheRemedy(t *testing.T) {
 			}
 		})
 	}
-	if _, err := Open(t.Context(), Config{URL: serve(t, reference(nil)), SpoolDir: t.TempDir()}); err == nil || !strings.Contains(err.Error(), "only be read") {
+	if _, err := Open(t.Context(), Config{URL: serve(t, reference(nil)), SpoolDir: t.TempDir()}); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("a mirror to write to: %v", err)
 	}
 	if _, err := NewHandler(openAs(t, Config{URL: serve(t, reference(nil))})); err == nil {

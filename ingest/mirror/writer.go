@@ -115,7 +115,7 @@ func (w *Writer) block(c cid.Cid, block []byte) error {
 	return w.car.Put(context.Background(), c.KeyString(), block)
 }
 
-var errEnded = errors.New("writer has ended")
+var errEnded = errors.New("writer is closed")
 
 // maxBlockBytes returns the maximum size of the block at index n of a file. Index 0 is the advertisement.
 func maxBlockBytes(n int) int {

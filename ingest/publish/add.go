@@ -192,7 +192,7 @@ func (p *Publisher) read(ctx context.Context, src *source, work string, o Option
 		} else if ok {
 			readIn = func() error { return p.buildCAR(ctx, b, f, work, m) }
 		} else if carName.MatchString(src.Path) {
-			m.note("%s is no CAR, and published as a plain file: if it is compressed, unpack it to publish its blocks", src.Path)
+			m.note("%s is not a CAR, so it is published as a plain file: if it is compressed, unpack it to publish its blocks", src.Path)
 		}
 	} else if !info.IsDir() {
 		return nil, errors.New("neither a file nor a directory")
@@ -234,7 +234,7 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 		return ErrEmpty
 	}
 	if im.left > 0 {
-		m.note("%s: %d hidden files and directories are left out; --hidden takes them", src.Path, im.left)
+		m.note("%s: %d hidden files and directories are skipped; --hidden includes them", src.Path, im.left)
 	}
 	if im.cars > 0 {
 		m.note("%s: %d CARs in it are published as files; give the CARs themselves, as in %s/*.car, to publish their blocks", src.Path, im.cars, src.Path)
@@ -288,7 +288,8 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 	src.Index, src.DataSize = workIndex, src.Size
 	src.Roots, odd = r.found()
 	if large > 0 {
-		m.note("%s: clients such as Kubo refuse blocks of more than 2 MiB, and %d have more, such as %s: make the CAR anew with smaller chunks", src.Path, large, such)
+		m.note("%s: clients such as Kubo refuse blocks larger than 2 MiB, and %d blocks are larger, such as %s: "+
+			"recreate the CAR with smaller chunks", src.Path, large, such)
 	}
 	if odd = strings.Join(slices.DeleteFunc([]string{odd, r.left}, func(s string) bool { return s == "" }), "; "); odd != "" && b.Blocks > 0 {
 		m.note("%s: %s; its %d blocks are published", src.Path, odd, b.Blocks)

@@ -137,18 +137,19 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 				return k, data, offset, nil
 			}
 		case offset%unpaddedUnit == 0:
-			r.left = fmt.Sprintf("what begins at byte %d is no CAR", offset)
+			r.left = fmt.Sprintf("the data at byte %d is not a CAR", offset)
 			return cid.Undef, nil, 0, io.EOF
 		default:
-			err = errors.New("something else than a CAR begins there")
+			err = errors.New("the data there is not a CAR")
 		}
 		switch {
 		case err == nil:
 		case r.unfinished:
-			r.left = fmt.Sprintf("its writer was interrupted: there is no whole block after byte %d", offset)
+			r.left = fmt.Sprintf("its writer was interrupted: there is no complete block after byte %d", offset)
 			return cid.Undef, nil, 0, io.EOF
 		case errors.Is(err, io.ErrUnexpectedEOF):
-			return cid.Undef, nil, 0, fmt.Errorf("%w: it is cut off in the block at byte %d: get the file anew", ErrBadCAR, offset)
+			return cid.Undef, nil, 0, fmt.Errorf(
+				"%w: it is truncated in the block at byte %d: download or create the file again", ErrBadCAR, offset)
 		default:
 			return cid.Undef, nil, 0, fmt.Errorf("%w: at byte %d: %w", ErrBadCAR, offset, err)
 		}
@@ -238,7 +239,7 @@ func readSection(r *bufio.Reader, buf *[]byte) (cid.Cid, []byte, error) {
 		return cid.Undef, nil, err
 	}
 	if length > maxSection {
-		return cid.Undef, nil, fmt.Errorf("a block of %d bytes, the most are %d", length, maxSection)
+		return cid.Undef, nil, fmt.Errorf("a block of %d bytes exceeds the limit of %d", length, maxSection)
 	}
 	*buf = slices.Grow((*buf)[:0], int(length))[:length]
 	if _, err := io.ReadFull(r, *buf); err != nil {

@@ -111,7 +111,7 @@ func (p FetchProvider) places(c cid.Cid) (all []Attempt) {
 	name := cmp.Or(p.ID.String(), "provider")
 	records, _ := metadata.Parse(p.Metadata)
 	if !slices.ContainsFunc(records, func(r metadata.Record) bool { return r.Code == metadata.IPFSGatewayHTTP }) {
-		return []Attempt{{name, fmt.Errorf("does not speak %s", metadata.IPFSGatewayHTTP)}}
+		return []Attempt{{name, fmt.Errorf("does not support %s", metadata.IPFSGatewayHTTP)}}
 	}
 	for _, u := range httpath.Servers(p.Addrs) {
 		u = u.JoinPath("ipfs", c.String())

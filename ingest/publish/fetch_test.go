@@ -70,7 +70,7 @@ func TestFetchTakesTheFirstTrueBlock(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	for i, want := range []string{
-		p.ID().String() + ": does not speak transport-ipfs-gateway-http", "has no HTTP address",
+		p.ID().String() + ": does not support transport-ipfs-gateway-http", "has no HTTP address",
 		"EOF", "bytes do not match the CID", "status 404", "over 8388608 bytes",
 	} {
 		a := failed.Attempts[i]

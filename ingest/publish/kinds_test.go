@@ -85,7 +85,7 @@ func TestCARsAsPeopleHaveThem(t *testing.T) {
 		{"one root of two", rooted(t, []cid.Cid{rawCID(one[0]), placeholder}, one...), 20, 1, "placeholder"},
 		{"cat", slices.Concat(a, b), 40, 2, ""},
 		{"zeros between and after", slices.Concat(pad(a, 1024), pad(b, 2048), make([]byte, 3<<20)), 40, 2, ""},
-		{"parts of a piece and their index", slices.Concat(pad(a, 127*64), pad(b, 127*64), bytes.Repeat([]byte("index "), 20)), 40, 2, "is no CAR"},
+		{"parts of a piece and their index", slices.Concat(pad(a, 127*64), pad(b, 127*64), bytes.Repeat([]byte("index "), 20)), 40, 2, "is not a CAR"},
 		{"two of version 2", slices.Concat(indexed(a), indexed(b)), 40, 2, ""},
 		{"version 2, zeros, version 1", slices.Concat(pad(indexed(a), 512), b), 40, 2, ""},
 		{"interrupted writer", crashed, 20, 1, "interrupted"},
@@ -114,8 +114,8 @@ func TestCARsAsPeopleHaveThem(t *testing.T) {
 func TestWhatIsNamedCARAndIsNone(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	for _, c := range []struct{ name, content, says string }{
-		{"x.car", "<html>504 Gateway Time-out</html>", "no CAR"},
-		{"x.CAR", "", "no CAR"},
+		{"x.car", "<html>504 Gateway Time-out</html>", "not a CAR"},
+		{"x.CAR", "", "not a CAR"},
 		{"x.car", "\x1f\x8b\x08 packed", "unpack"},
 		{"x.car.zst", "\x28\xb5\x2f\xfd packed", "unpack"},
 		{"x.car.jpg", "\xff\xd8\xff a picture", ""},
@@ -147,7 +147,7 @@ func TestADirectoryInUse(t *testing.T) {
 		t.Errorf("added %+v, %v", a, err)
 	}
 	_, notes := told(t, p, dir)
-	for _, want := range []string{"pipe is left out", "2 hidden", "1 CARs"} {
+	for _, want := range []string{"pipe is skipped", "2 hidden", "1 CARs"} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("notes lack %q: %s", want, notes)
 		}

@@ -89,7 +89,7 @@ func parseManifest(data []byte) (changes []change, whole int, err error) {
 		case !ok || !ended:
 			cut = true
 		case whole == 0 && c.Format != manifestFormat:
-			return nil, 0, fmt.Errorf("format %d, this program knows %d", c.Format, manifestFormat)
+			return nil, 0, fmt.Errorf("format %d, but this binary supports %d", c.Format, manifestFormat)
 		default:
 			changes, whole = append(changes, c), whole+len(line)
 		}

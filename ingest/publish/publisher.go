@@ -111,7 +111,7 @@ func (c Config) Validate() error {
 	case c.ChunkSize < 0 || c.ChunkSize > MaxChunkSize:
 		return fmt.Errorf("publish: chunk size %d, want 1 to %d", c.ChunkSize, MaxChunkSize)
 	case c.MaxAdEntries < 0:
-		return fmt.Errorf("publish: %d entries an advertisement", c.MaxAdEntries)
+		return fmt.Errorf("publish: invalid limit of %d entries per advertisement", c.MaxAdEntries)
 	case len(c.Metadata) > schema.MaxMetadataBytes:
 		return fmt.Errorf("publish: metadata of %d bytes, at most %d", len(c.Metadata), schema.MaxMetadataBytes)
 	}
@@ -197,7 +197,8 @@ func (p *Publisher) openDir(dir string) error {
 	lock := filepath.Join(dir, "lock")
 	var st unix.Stat_t
 	if err := unix.Stat(lock, &st); err == nil && os.Geteuid() == 0 && st.Uid != 0 {
-		return fmt.Errorf("publish: %s: %w by user %d: run this as that user, who could not write what root leaves there", dir, ErrLocked, st.Uid)
+		return fmt.Errorf("publish: %s: %w by user %d: run this command as that user, because files that root creates there would not "+
+			"be writable for that user", dir, ErrLocked, st.Uid)
 	}
 	p.chain = chain{filepath.Join(dir, "chain")}
 	p.cars = filepath.Join(dir, "cars")
@@ -269,7 +270,7 @@ func (p *Publisher) start(s *state, last change, lines int) error {
 			return fmt.Errorf("publish: head of the chain: %w", err)
 		}
 		if last.Publisher != p.id.String() || last.Provider != p.provider.String() {
-			return fmt.Errorf("publish: %w: it is of publisher %s for provider %s, this is %s for %s",
+			return fmt.Errorf("publish: %w: it belongs to publisher %s for provider %s, but this is %s for %s",
 				ErrOtherIdentity, last.Publisher, last.Provider, p.id, p.provider)
 		}
 	}

@@ -74,14 +74,14 @@ func (im *importer) add(ctx context.Context, path string, info fs.FileInfo) (for
 		return im.file(ctx, path)
 	case mode.IsDir():
 		if im.leavesOut(info) {
-			im.skip(path, "it has data of this program")
+			im.skip(path, "it contains Signpost's own data")
 			return nil, nil
 		}
 		return im.directory(ctx, path)
 	case mode&fs.ModeSymlink != 0:
 		return im.symlink(ctx, path)
 	default:
-		im.skip(path, "it is no regular file")
+		im.skip(path, "it is not a regular file")
 		return nil, nil
 	}
 }
@@ -92,7 +92,7 @@ func (im *importer) leavesOut(dir fs.FileInfo) bool {
 
 func (im *importer) skip(path, reason string) {
 	im.meter.skipped++
-	im.meter.note("%s is left out: %s", path, reason)
+	im.meter.note("%s is skipped: %s", path, reason)
 }
 
 func (im *importer) file(ctx context.Context, path string) (format.Node, error) {
@@ -164,7 +164,7 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 			child, err = im.add(ctx, filepath.Join(path, e.Name()), info)
 		}
 		if cause := (unreadable{}); errors.As(err, &cause) {
-			im.meter.note("%s is left out: %v", filepath.Join(path, e.Name()), cause)
+			im.meter.note("%s is skipped: %v", filepath.Join(path, e.Name()), cause)
 			if !errors.Is(cause, fs.ErrNotExist) { // a file that was deleted during the import is not a failure
 				im.meter.unreadable++
 			}

@@ -43,7 +43,7 @@ func verifyEnvelope(sealed, preimage []byte) (peer.ID, error) {
 		return "", fmt.Errorf("%w: %v", ErrBadSignature, err)
 	}
 	if !payloadMatches(payload, preimage) {
-		return "", fmt.Errorf("%w: it signs other values", ErrBadSignature)
+		return "", fmt.Errorf("%w: the signed payload does not match", ErrBadSignature)
 	}
 	signer, err := peer.IDFromPublicKey(key)
 	if err != nil {

@@ -76,7 +76,7 @@ func (a *Advertisement) signExtended(p *Provider, main crypto.PrivKey, keyOf fun
 			return fmt.Errorf("sign extended provider: key of %s: %w", p.ID, err)
 		}
 		if !id.MatchesPrivateKey(key) {
-			return fmt.Errorf("sign extended provider: key of %s is of another peer", p.ID)
+			return fmt.Errorf("sign extended provider: the key for %s belongs to another peer", p.ID)
 		}
 	}
 	sig, err := seal(key, extendedPayloadType, a.extendedPreimage(p))

@@ -50,7 +50,7 @@ type Client struct {
 var (
 	// ErrNothing reports that the source no longer has any of the parts being copied.
 	ErrNothing = errors.New("the indexer no longer has the content")
-	errFrame   = errors.New("unreadable answer")
+	errFrame   = errors.New("malformed response")
 )
 
 // Ask asks the indexer whose find API is at base which of the wanted parts it has. taken tells that indexer, for each

@@ -67,12 +67,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+h.Token)) != 1 {
-		api.Error(w, http.StatusUnauthorized, "content is for indexers with this pool's index secret: start them with --index-secret FILE")
+		api.Error(w, http.StatusUnauthorized,
+			"copying content requires this pool's index secret: start the indexer with --index-secret FILE")
 		return
 	}
 	var q Request
 	if err := gob.NewDecoder(io.LimitReader(r.Body, maxRequest)).Decode(&q); err != nil {
-		api.Error(w, http.StatusBadRequest, "want a request for copies: "+err.Error())
+		api.Error(w, http.StatusBadRequest, "invalid copy request: "+err.Error())
 		return
 	}
 	ctx, abort := context.WithCancel(r.Context())
@@ -86,7 +87,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = control.SetWriteDeadline(time.Now().Add(stalled))
 		select {
 		case <-h.Ended:
-			return errors.New("the indexer stops")
+			return errors.New("the indexer is stopping")
 		case <-ctx.Done():
 			return ctx.Err()
 		default:
@@ -95,7 +96,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return enc.Encode(f)
 	})
 	if err != nil && begun { // the client detects the failure from the missing final frame
-		h.Log.Info("copy for another indexer broken off", "to", q.From, "err", err)
+		h.Log.Info("copy to another indexer interrupted", "to", q.From, "err", err)
 		panic(http.ErrAbortHandler)
 	} else if err != nil {
 		w.Header().Set("Retry-After", "10")
@@ -112,7 +113,7 @@ func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 	if previous := h.served[to]; previous != nil {
 		previous.abort()
 	} else if len(h.served) == maxServed {
-		return nil, errors.New("other indexers copy from this one, ask again later")
+		return nil, errors.New("too many indexers are copying from this one; try again later")
 	}
 	if h.served == nil {
 		h.served = make(map[peer.ID]*servedCopy)

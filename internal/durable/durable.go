@@ -92,7 +92,7 @@ func ReplaceJSON(path string, v any) error {
 }
 
 // ErrLocked is returned by Lock if another process holds the lock.
-var ErrLocked = errors.New("another process uses it")
+var ErrLocked = errors.New("another process is using it")
 
 // Lock acquires an exclusive lock on a file without blocking, and creates the file if necessary. The kernel releases
 // the lock when the file is closed or the process exits for any reason.

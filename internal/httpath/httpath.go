@@ -172,7 +172,7 @@ func fromURL(u *url.URL) (multiaddr.Multiaddr, error) {
 		return nil, errors.New("scheme is neither http nor https")
 	}
 	if u.User != nil || u.RawQuery != "" || u.Fragment != "" {
-		return nil, errors.New("user, query or fragment have no place in a multiaddr")
+		return nil, errors.New("a multiaddr cannot contain a user, query or fragment")
 	}
 	text := "/dns/" + u.Hostname()
 	if ip, err := netip.ParseAddr(u.Hostname()); err != nil && !ValidHost(u.Hostname()) {

@@ -21,7 +21,7 @@ type wording struct {
 // wordings lists all states, from the least to the most urgent.
 var wordings = []wording{
 	{Indexed, "Indexed", "ok", "Clients find all of its content."},
-	{Unreached, "Not reached", "warn", "Clients find all of its known content, but the last visit to the publisher failed."},
+	{Unreached, "Not reached", "warn", "Clients find all of its known content, but the last sync with the publisher failed."},
 	{Unfetched, "Never fetched", "calm", "No indexer has fetched any of its advertisements."},
 	{Indexing, "Being indexed", "calm", "MISSING is being indexed."},
 	{Unknown, "Not known", "calm", "The indexers have not reported enough to tell."},

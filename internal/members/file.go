@@ -74,9 +74,9 @@ func (f *File) Look(now bool) {
 		return
 	}
 	if err := f.Read(); err == nil {
-		f.Note("the pool file was read again", nil)
+		f.Note("the pool file was reloaded", nil)
 	} else if err.Error() != before {
-		f.Note("the pool file cannot be used; what was read before stays in force", err)
+		f.Note("the pool file cannot be used; the previous version remains in effect", err)
 	}
 }
 

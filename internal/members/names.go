@@ -57,13 +57,13 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 				n.Failures.Inc()
 			}
 			if failing[name] = true; !n.failing[name] {
-				n.Note(name+" cannot be looked up; its last addresses stay in force", err)
+				n.Note(name+" cannot be resolved; its last known addresses remain in effect", err)
 			}
 			known[name] = n.known[name]
 			continue
 		}
 		if n.failing[name] {
-			n.Note(name+" is looked up again", nil)
+			n.Note(name+" resolves again", nil)
 		}
 		known[name] = n.endpoints(l, fresh.names[name], time.Now())
 	}
@@ -106,7 +106,7 @@ func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 		over := len(known) - room
 		if over > 0 && !n.crowded {
 			n.crowded = true
-			n.Note(fmt.Sprintf("the names of the pool have more than %d addresses; the rest is left out", maxAddresses), nil)
+			n.Note(fmt.Sprintf("the pool's DNS names have more than %d addresses; the rest are ignored", maxAddresses), nil)
 		}
 		es := slices.DeleteFunc(slices.SortedFunc(maps.Keys(known), endpoint.Compare), func(e endpoint) bool {
 			drop := over > 0 && !known[e].IsZero()

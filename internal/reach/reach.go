@@ -75,7 +75,7 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	case <-ctx.Done():
-		api.Error(w, http.StatusServiceUnavailable, "too many checks are under way; try again in a few seconds")
+		api.Error(w, http.StatusServiceUnavailable, "too many checks are in progress; try again in a few seconds")
 		return
 	}
 	at, offers := peer.AddrInfo{ID: id}, make(map[metadata.Code]bool)
@@ -110,8 +110,8 @@ func (f Finding) Error() string { return f.Text }
 
 var (
 	errLacks     = Finding{"warn", "does not have it now"}
-	errOther     = Finding{"warn", "sends something else"}
-	errNoBitswap = Finding{"warn", "answers, but not by Bitswap"}
+	errOther     = Finding{"warn", "sends the wrong data"}
+	errNoBitswap = Finding{"warn", "responds, but does not support Bitswap"}
 	errNoAddress = Finding{"idle", "no address"}
 )
 

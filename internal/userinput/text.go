@@ -15,7 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-var errUTF16 = errors.New("it is UTF-16, or no text: save it as UTF-8")
+var errUTF16 = errors.New("it is UTF-16 or binary: save it as UTF-8")
 
 // ReadFile reads a text file and normalizes it with [Clean]. It fails if the file is larger than limit bytes. Its
 // errors include the path.

@@ -181,7 +181,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	p := &Part{}
 	var n int
 	if p.n, n = binary.Uvarint(b); n <= 0 {
-		return nil, fmt.Errorf("%w: no number of values", ErrMalformed)
+		return nil, fmt.Errorf("%w: the number of values is missing", ErrMalformed)
 	}
 	b = b[n:]
 	if p.n == 0 {
@@ -205,7 +205,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	high := p.highWords()
 	p.high, p.lows = words[:high:high], words[high:]
 	if ones, zeros := p.index(); ones != p.n || zeros < p.steps() {
-		return nil, fmt.Errorf("%w: %d values, %d said", ErrMalformed, ones, p.n)
+		return nil, fmt.Errorf("%w: %d values, but %d declared", ErrMalformed, ones, p.n)
 	}
 	return p, nil
 }

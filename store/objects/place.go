@@ -45,7 +45,7 @@ func Parse(text string) (Place, error) {
 		return Place{}, errors.New("URL cannot be parsed")
 	}
 	if u.User != nil {
-		return Place{}, errors.New("URL with credentials; they belong in the environment or the shared files")
+		return Place{}, errors.New("the URL contains credentials; put them in the environment or in the shared AWS files")
 	}
 	if u.Fragment != "" {
 		return Place{}, fmt.Errorf("URL %q: a # must be written %%23", text)
@@ -53,7 +53,7 @@ func Parse(text string) (Place, error) {
 	switch u.Scheme {
 	case "file":
 		if (u.Host != "" && u.Host != "localhost") || u.RawQuery != "" || u.Path == "" {
-			return Place{}, fmt.Errorf("URL %q: a directory is file:///path", text)
+			return Place{}, fmt.Errorf("URL %q: write a directory as file:///path", text)
 		}
 		return ofDir(filepath.FromSlash(u.Path))
 	case "s3":
@@ -85,7 +85,7 @@ func ofBucket(u *url.URL) (Place, error) {
 	}
 	for key, values := range query {
 		if (key != "region" && key != "endpoint") || len(values) != 1 {
-			return Place{}, fmt.Errorf("URL %q: parameter %s; there are region and endpoint, each once", u, key)
+			return Place{}, fmt.Errorf("URL %q: invalid parameter %s; only region and endpoint are allowed, once each", u, key)
 		}
 	}
 	p.Region = cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
@@ -105,7 +105,7 @@ func (p Place) at(endpoint string) (Place, error) {
 		return Place{}, errors.New("endpoint is not a base URL without credentials")
 	}
 	if (e.Scheme != "http" && e.Scheme != "https") || e.Host == "" || strings.Trim(e.Path, "/") != "" || e.RawQuery != "" {
-		return Place{}, fmt.Errorf("endpoint %q: it is http[s]://host[:port]", endpoint)
+		return Place{}, fmt.Errorf("endpoint %q: want http[s]://host[:port]", endpoint)
 	}
 	p.Endpoint, p.Secure, p.PathStyle = e.Host, e.Scheme == "https", true
 	p.Region = cmp.Or(p.Region, "us-east-1") // the default region of S3-compatible servers

@@ -141,7 +141,8 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	}
 	if found = lost.found; len(found) > 0 {
 		x.metrics.salvages.Inc()
-		x.cfg.Logger.Error("damaged postings are taken away", "places", len(found), "first", found[0].Table, "err", found[0].Err, "lostShare", x.LostShare())
+		x.cfg.Logger.Error(
+			"dropping damaged postings", "places", len(found), "first", found[0].Table, "err", found[0].Err, "lostShare", x.LostShare())
 	}
 	if err != nil {
 		return found, fmt.Errorf("salvage postings: %w", err)
@@ -159,7 +160,7 @@ func (x *Index) noteLost(change func(lost *pieces)) error {
 	next := *x.meta.Load()
 	change(&next.lost)
 	if err := x.ingest(x.newTables(), &next); err != nil {
-		return fmt.Errorf("note which postings are lost: %w", err)
+		return fmt.Errorf("record which postings are lost: %w", err)
 	}
 	return nil
 }

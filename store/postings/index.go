@@ -393,7 +393,7 @@ func (x *Index) begin(pos uint64) error {
 	case pos < x.lastPos || pos <= x.sealed:
 		return fmt.Errorf("%w: put at %d after %d", ErrPosition, pos, max(x.lastPos, x.sealed))
 	case x.torn && pos != x.lastPos:
-		return fmt.Errorf("%w: put at %d while that at %d is to be repeated", ErrPosition, pos, x.lastPos)
+		return fmt.Errorf("%w: put at %d while the put at %d must be repeated", ErrPosition, pos, x.lastPos)
 	}
 	x.lastPos = pos
 	return nil

@@ -127,7 +127,7 @@ func decodeMeta(b []byte) (*meta, error) {
 		return nil, bad
 	}
 	if format > formatNumber {
-		return nil, fmt.Errorf("%w: %d, this program knows up to %d", ErrNewerFormat, format, formatNumber)
+		return nil, fmt.Errorf("%w: %d, but this binary supports up to %d", ErrNewerFormat, format, formatNumber)
 	}
 	if format < 1 || len(b) < 8 {
 		return nil, bad

@@ -10,11 +10,11 @@ import (
 // counts holds the metrics of an index.
 type counts struct {
 	flushed          prometheus.Counter `metric:"signpost_postings_flushed_total" help:"Postings written from memory to disk."`
-	flushErrors      prometheus.Counter `metric:"signpost_postings_flush_errors_total" help:"Failed writes of the index to disk, which are tried again. If it grows, the disk fails."`
-	splits           prometheus.Counter `metric:"signpost_postings_splits_total" help:"Files of sorted pages that the index has written. A lookup reads one page of what is there."`
+	flushErrors      prometheus.Counter `metric:"signpost_postings_flush_errors_total" help:"Failed writes of the index to disk, which are retried. If it grows, the disk is failing."`
+	splits           prometheus.Counter `metric:"signpost_postings_splits_total" help:"Files of sorted pages that the index has written. A lookup reads one page for the postings that are stored in such files."`
 	throttled        prometheus.Counter `metric:"signpost_postings_throttled_seconds_total" help:"Seconds that flushes of the index waited for compactions. If it grows fast, ingest is ahead of the disk and is slowed down."`
-	backgroundErrors prometheus.Counter `metric:"signpost_postings_background_errors_total" help:"Failed background work of the index's database. If it grows, the disk fails."`
-	salvages         prometheus.Counter `metric:"signpost_postings_salvages_total" help:"Times that damaged parts of the index were taken away. Above 0: damage on disk has cost postings, see signpost_postings_lost_ratio."`
+	backgroundErrors prometheus.Counter `metric:"signpost_postings_background_errors_total" help:"Failed background operations of the index's database. If it grows, the disk is failing."`
+	salvages         prometheus.Counter `metric:"signpost_postings_salvages_total" help:"Times that damaged parts of the index were dropped. Above 0, postings were lost to disk damage: see signpost_postings_lost_ratio."`
 
 	*prometheus.Registry // contains all metrics, so that they can be registered as one collector
 }
@@ -24,8 +24,11 @@ func newCounts(x *Index) *counts {
 	metrics.Fill(m, m)
 	m.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."}, func() float64 { return float64(x.DiskBytes()) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that ingest, flushes and compactions waited to give way to lookups, summed over workers. They keep half of the processors."}, x.pace.pausedSeconds),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_lost_ratio", Help: "Part of the index, 0 to 1, where damage on disk has cost postings. A lookup that finds nothing there fails. Replace a failing disk, then run signpost store reindex."}, x.LostShare))
+		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that ingest, " +
+			"flushes and compactions spent yielding to lookups, summed over workers. They always keep half of the CPUs."}, x.pace.pausedSeconds),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_lost_ratio", Help: "Fraction of the index, from 0 to 1, " +
+			"in which postings were lost to disk damage. A lookup that finds nothing in that part fails. Replace a failing disk, " +
+			"then run signpost store reindex."}, x.LostShare))
 	return m
 }
 

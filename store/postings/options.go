@@ -100,7 +100,7 @@ func (x *Index) eventListener() *pebble.EventListener {
 
 func (x *Index) sawDamage(err error) {
 	if x.metDamage() { // do not log for every lookup in a corrupt bucket
-		x.cfg.Logger.Error("postings file is damaged, all are read to find what is lost", "err", err)
+		x.cfg.Logger.Error("a postings file is damaged; scanning all files to determine what is lost", "err", err)
 	}
 }
 

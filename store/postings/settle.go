@@ -97,13 +97,13 @@ func (x *Index) settleWhere(worth func(region int, r *regionMeta) bool) {
 	_, err := x.settleEach(x.halted, nil, func(region int, r *regionMeta) (bool, error) { return worth(region, r), nil })
 	if err != nil && x.halted.Err() == nil && !errors.Is(err, errNoRoom) {
 		x.metrics.flushErrors.Inc()
-		x.cfg.Logger.Warn("buckets could not be settled, it is tried again", "err", err)
+		x.cfg.Logger.Warn("cannot compact buckets into pages; will retry", "err", err)
 	}
 }
 
 // errNoRoom postpones compaction into pages until there is enough disk space, because a failed write would stop the
 // store.
-var errNoRoom = fmt.Errorf("too little is free to write a part of the index anew: %w", syscall.ENOSPC)
+var errNoRoom = fmt.Errorf("not enough free space to rewrite a part of the index: %w", syscall.ENOSPC)
 
 // checkRoom returns errNoRoom if the output of settleFrom(region) might not fit on the disk.
 func (x *Index) checkRoom(region int) error {
@@ -172,7 +172,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	}
 	if err == nil {
 		x.metrics.splits.Inc()
-		x.cfg.Logger.Debug("buckets settled", "region", region, "end", end, "entries", entries)
+		x.cfg.Logger.Debug("buckets compacted into pages", "region", region, "end", end, "entries", entries)
 	}
 	x.retire(old, &next)
 	return end, err

@@ -23,7 +23,7 @@ var (
 	// ErrDamaged means that a manifest is invalid, or that one of its files is missing or corrupt.
 	ErrDamaged = errors.New("snapshot is damaged")
 	// ErrOtherNode means that the place holds snapshots of a different node. Nothing was written.
-	ErrOtherNode = errors.New("place has snapshots of another node")
+	ErrOtherNode = errors.New("the destination has snapshots of another indexer")
 	// ErrNotEmpty means that the target directory of a restore is not empty. The directory was not modified.
 	ErrNotEmpty = errors.New("directory is not empty")
 	// ErrNoSecret means that a restore needs the index secret, which is in neither the snapshot nor the
@@ -113,7 +113,8 @@ func decodeManifest(r io.Reader, id string) (m Manifest, err error) {
 		return m, fmt.Errorf("manifest: %w: %w", ErrDamaged, err)
 	}
 	if m.Version > manifestVersion {
-		return m, fmt.Errorf("manifest of version %d, this program knows up to %d: %w", m.Version, manifestVersion, store.ErrNewerFormat)
+		return m, fmt.Errorf(
+			"manifest version %d, but this binary supports up to %d: %w", m.Version, manifestVersion, store.ErrNewerFormat)
 	}
 	if m.ID != id {
 		return m, fmt.Errorf("manifest %s says it is %q: %w", id, m.ID, ErrDamaged)

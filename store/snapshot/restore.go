@@ -102,7 +102,7 @@ func choose(ctx context.Context, p *place, id string) (m Manifest, err error) {
 		id = ids[len(ids)-1]
 	}
 	if idOf(id+".json") == "" {
-		return m, fmt.Errorf("%w: %q is not the name of one", ErrNotFound, id)
+		return m, fmt.Errorf("%w: %q is not a snapshot ID", ErrNotFound, id)
 	}
 	return readManifest(ctx, p, id)
 }
@@ -192,7 +192,7 @@ func fetch(ctx context.Context, p *place, f File, to string) error {
 		// Read one extra byte to detect a file that is too long.
 		n, err := durable.Copy(to, io.TeeReader(io.LimitReader(r, f.Bytes+1), hash), fileMode)
 		if err == nil && (n != f.Bytes || hex.EncodeToString(hash.Sum(nil)) != f.SHA256) {
-			err = fmt.Errorf("%w: file %s has other bytes", ErrDamaged, f.SHA256)
+			err = fmt.Errorf("%w: file %s does not match the manifest", ErrDamaged, f.SHA256)
 		}
 		return err
 	})

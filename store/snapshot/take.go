@@ -81,7 +81,7 @@ func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
 		return t.taken, fmt.Errorf("take snapshot: %w", err)
 	}
 	if err := t.prune(ctx); err != nil {
-		return t.taken, fmt.Errorf("snapshot %s is taken; remove older ones: %w", t.taken.Manifest.ID, err)
+		return t.taken, fmt.Errorf("snapshot %s is complete; remove older ones: %w", t.taken.Manifest.ID, err)
 	}
 	t.taken.Elapsed = time.Since(start)
 	return t.taken, nil
@@ -136,7 +136,7 @@ func (t *taker) last(ctx context.Context) error {
 			return err
 		}
 		if m.Node != t.cfg.Head.Node {
-			return fmt.Errorf("%w: %s; give each node a place of its own", ErrOtherNode, m.Node)
+			return fmt.Errorf("%w: %s; give each indexer its own destination", ErrOtherNode, m.Node)
 		}
 		t.known = make(map[string]File, len(m.Files))
 		for _, f := range m.Files {

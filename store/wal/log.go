@@ -179,7 +179,7 @@ func (l *Log) state() error {
 func (l *Log) fail(op string, cause error) error {
 	if l.failed == nil {
 		l.failed = fmt.Errorf("%w: %s in %s: %w", ErrFailed, op, l.cfg.Dir, cause)
-		l.cfg.Logger.Error("log failed, nothing is written any more", "dir", l.cfg.Dir, "op", op, "err", cause)
+		l.cfg.Logger.Error("write-ahead log failed; no further writes are possible", "dir", l.cfg.Dir, "op", op, "err", cause)
 	}
 	return l.failed
 }

@@ -85,7 +85,7 @@ func (l *Log) findEnds() error {
 	for i := range l.segments[:last] {
 		s, next := &l.segments[i], &l.segments[i+1]
 		if next.first < s.first {
-			return corrupt(next.number, 16, fmt.Sprintf("position %d, below %d of the segment before", next.first, s.first))
+			return corrupt(next.number, 16, fmt.Sprintf("position %d is below %d of the previous segment", next.first, s.first))
 		}
 		s.end = next.first
 		if s.size < s.offset(s.end) {
@@ -112,7 +112,7 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 	s.end = scan.pos()
 	switch {
 	case err == nil:
-		l.cfg.Logger.Warn("end of the log is left out, it was never durable",
+		l.cfg.Logger.Warn("discarding the end of the log, which was never durable",
 			"dir", l.cfg.Dir, "file", segmentName(s.number), "offset", scan.off, "bytes", s.size-scan.off)
 		return file.Sync()
 	case before > s.end && (errors.Is(err, errTorn) || errors.Is(err, io.EOF)):
@@ -123,9 +123,9 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 			return err
 		}
 		if mark != 0 { // a later mark shows that the invalid frame was durable
-			return corrupt(s.number, scan.off, "bad frame, which was durable")
+			return corrupt(s.number, scan.off, "bad frame in the durable part of the log")
 		}
-		l.cfg.Logger.Warn("log ends in the middle of a write, this is left out",
+		l.cfg.Logger.Warn("log ends in an incomplete write, which is discarded",
 			"dir", l.cfg.Dir, "file", segmentName(s.number), "offset", scan.off, "bytes", s.size-scan.off)
 	case !errors.Is(err, io.EOF):
 		return err
@@ -167,7 +167,7 @@ func covers(segments []segment, from Pos) error {
 		first, end = segments[0].first, segments[len(segments)-1].end
 	}
 	if from != 0 && (from < first || from > end) {
-		return fmt.Errorf("replay log from %d: %w: it goes from %d to %d", from, ErrMissing, first, end)
+		return fmt.Errorf("replay log from %d: %w: it covers %d to %d", from, ErrMissing, first, end)
 	}
 	return nil
 }

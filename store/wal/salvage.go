@@ -27,7 +27,7 @@ func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) erro
 	var segments []segment // the segments with readable headers
 	err := l.headers(func(s segment, _ bool, err error) error {
 		if errors.Is(err, errTorn) || errors.Is(err, ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) || database.IsUnreadable(err) {
-			l.cfg.Logger.Warn("a log segment is passed over", "dir", cfg.Dir, "file", segmentName(s.number), "err", err)
+			l.cfg.Logger.Warn("skipping a log segment", "dir", cfg.Dir, "file", segmentName(s.number), "err", err)
 			return nil
 		}
 		segments = append(segments, s)

@@ -79,7 +79,7 @@ func (s *segment) readHeader(file vfs.File) error {
 		return corrupt(s.number, 0, "bad header")
 	}
 	if f := binary.BigEndian.Uint32(b[8:]); f != format {
-		return fmt.Errorf("%w: %s has format %d, known is %d", ErrNewerFormat, segmentName(s.number), f, format)
+		return fmt.Errorf("%w: %s has format %d, but this binary supports %d", ErrNewerFormat, segmentName(s.number), f, format)
 	}
 	if n := binary.BigEndian.Uint32(b[12:]); n != s.number {
 		return corrupt(s.number, 12, fmt.Sprintf("is segment %d", n))

@@ -63,7 +63,7 @@ func TestDenylistsOfIPFSAreTakenAsTheyAre(t *testing.T) {
 
 		{"path", []string{a + "/path", a + "/path*", "!" + a + "/other"}, "", "3 for paths below a CID"},
 		{"exception below a CID", []string{a, "!" + a + "/photo.jpg"}, "multihash", "1 for paths below a CID"},
-		{"names", []string{"/ipns/domain.example", "/mime/image/*", a, "+/mime/image/gif"}, "multihash", "3 for names and other things that an index does not have"},
+		{"names", []string{"/ipns/domain.example", "/mime/image/*", a, "+/mime/image/gif"}, "multihash", "3 for names and other things that an index does not store"},
 		{"not understood", []string{"//", "/ipfs/bafyoops", "//oops", "//" + mhOf("a").B58String()[:40], a, "//" + strings.Repeat("1", 3000)}, "multihash", "5 not understood, the first in line 1"},
 		{"short functions", []string{a, doubleRuleOf("a", multihash.MURMUR3X64_64), "//" + multihashText(multihash.IDENTITY, "0123456789abcdef")}, "multihash", "2 not understood, the first in line 2"},
 	} {
@@ -138,11 +138,11 @@ func TestAListThatShrinksLiftsNoTakedown(t *testing.T) {
 			b.write(next...)
 			pass(time.Minute)
 			is := min(n/2, 1) * 4
-			want := fmt.Sprintf("%s has %d entries, and 9 are in force: restore it, or add the line: # confirm %d entries", b.file, is, is)
+			want := fmt.Sprintf("%s has %d entries, but the active denylist has 9: restore the file, or add the line: # confirm %d entries", b.file, is, is)
 			if b.list.Shrunk() != want || b.list.Stale() != "" || !b.denies("8") {
 				t.Errorf("%d: shrunk %q, stale %q", n, b.list.Shrunk(), b.list.Stale())
 			}
-			if log := b.log.take(); n == 0 && (strings.Count(log, "\n") != 1 || !strings.Contains(log, "the one read before stays in force")) {
+			if log := b.log.take(); n == 0 && (strings.Count(log, "\n") != 1 || !strings.Contains(log, "the previous version remains in effect")) {
 				t.Errorf("log: %s", log)
 			}
 			if err := b.list.Reload(); err == nil || !strings.Contains(err.Error(), want) || !b.denies("8") {

@@ -135,7 +135,9 @@ func (l *List) reload() error {
 	}
 	before := l.now.Load()
 	if before.shrunk(next) {
-		what := fmt.Sprintf("%s has %d entries, and %d are in force: restore it, or add the line: # confirm %d entries", l.file, next.len(), before.len(), next.len())
+		what := fmt.Sprintf(
+			"%s has %d entries, but the active denylist has %d: restore the file, or add the line: # confirm %d entries",
+			l.file, next.len(), before.len(), next.len())
 		l.failed(what)
 		return fmt.Errorf("denylist %s", what)
 	}
@@ -146,13 +148,14 @@ func (l *List) reload() error {
 	l.now.Store(next)
 	if before.sum == next.sum {
 		if was != "" {
-			l.log.Info("denylist is read again, and is the one in force", "file", l.file, "sha256", next.sum)
+			l.log.Info("denylist is readable again and matches the active one", "file", l.file, "sha256", next.sum)
 		}
 		return nil
 	}
-	l.log.Info("denylist in force", "file", l.file, "sha256", next.sum, slog.Any("entries", next.counts()), slog.Any("before", before.counts()))
+	l.log.Info(
+		"denylist loaded", "file", l.file, "sha256", next.sum, slog.Any("entries", next.counts()), slog.Any("before", before.counts()))
 	if left := next.left.String(); left != "" {
-		l.log.Warn("denylist has rules that an index cannot apply; all others are in force", "file", l.file, "rules", left)
+		l.log.Warn("denylist has rules that an index cannot apply; all other rules are in effect", "file", l.file, "rules", left)
 	}
 	if l.taken != nil {
 		l.taken()
@@ -171,7 +174,9 @@ func (l *List) look() {
 		l.seen = now
 		if l.restless++; l.restless == restlessAfter {
 			l.failed("")
-			l.say(fmt.Errorf("denylist %s: it has changed at each of %d looks; change it once in some seconds at most", l.file, restlessAfter))
+			l.say(fmt.Errorf(
+				"denylist %s: the file changed between each of %d consecutive checks; leave a few seconds between changes",
+				l.file, restlessAfter))
 		}
 		return
 	}
@@ -201,7 +206,7 @@ func (l *List) Stale() string {
 	if shrunk := l.unlike.Load(); shrunk == nil || *shrunk != "" {
 		return ""
 	}
-	return "what was read of " + l.file + " before is in force"
+	return "the previous version of " + l.file + " remains in effect"
 }
 
 // Shrunk returns a message for operators if the previous list is still in effect because the file has lost most of
@@ -230,7 +235,7 @@ func (l *List) say(err error) {
 		return
 	}
 	l.problem = err.Error()
-	l.log.Error("denylist not taken; the one read before stays in force", "err", err, "sha256", cmp.Or(l.now.Load().sum, "none"))
+	l.log.Error("cannot load the denylist; the previous version remains in effect", "err", err, "sha256", cmp.Or(l.now.Load().sum, "none"))
 }
 
 // MemoryBytes returns the approximate memory used by the list. A reload temporarily needs twice as much.

@@ -156,11 +156,11 @@ const namedAtMost = 10
 // figures holds the metrics of a List. They are not registered with a daemon's registry here, because several
 // components of a process can share a list, and each registers it with its own.
 type figures struct {
-	entries  *prometheus.GaugeVec   `metric:"signpost_denylist_entries" labels:"kind" help:"Entries of the denylist in force, by kind: multihash, double-hash, provider or context."`
-	denied   *prometheus.CounterVec `metric:"signpost_denylist_denied_total" labels:"kind" help:"Lookups of keys and peers that this daemon's denylist denied, by kind of the entry."`
-	leftOut  *prometheus.CounterVec `metric:"signpost_denylist_left_out_results_total" labels:"kind" help:"Results that this daemon's denylist left out of answers, by kind of the entry: provider or context."`
-	failures prometheus.Counter     `metric:"signpost_denylist_reload_failures_total" help:"Times that the daemon could not take a changed denylist. The log names the line and the remedy."`
-	stale    prometheus.Gauge       `metric:"signpost_denylist_stale" help:"1 while the denylist in force is older than the file, which cannot be read, does not parse or has lost most of its entries. The log says what to correct."`
+	entries  *prometheus.GaugeVec   `metric:"signpost_denylist_entries" labels:"kind" help:"Entries in the active denylist, by kind: multihash, double-hash, provider or context."`
+	denied   *prometheus.CounterVec `metric:"signpost_denylist_denied_total" labels:"kind" help:"Lookups of keys and peers that this daemon's denylist denied, by kind of entry."`
+	leftOut  *prometheus.CounterVec `metric:"signpost_denylist_left_out_results_total" labels:"kind" help:"Results that this daemon's denylist removed from responses, by kind of entry: provider or context."`
+	failures prometheus.Counter     `metric:"signpost_denylist_reload_failures_total" help:"Times that the daemon could not load a changed denylist. The log names the line and the remedy."`
+	stale    prometheus.Gauge       `metric:"signpost_denylist_stale" help:"1 while the active denylist is out of date because the file cannot be read, does not parse or has lost most of its entries. The log says what to correct."`
 	all      *prometheus.Registry   // contains all metrics, so that they can be collected together
 }
 

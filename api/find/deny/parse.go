@@ -39,7 +39,7 @@ const (
 )
 
 // errChanging means that the file changed during the read, so the data may be inconsistent.
-var errChanging = errors.New("the file was changed while it was read; read it again")
+var errChanging = errors.New("the file changed while it was being read; try again")
 
 // readFile reads and parses a denylist file.
 func readFile(name string) (*set, error) {
@@ -47,7 +47,7 @@ func readFile(name string) (*set, error) {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("denylist: %w; put the file back, or make one: an empty one denies nothing", err)
+		return nil, fmt.Errorf("denylist: %w; restore the file or create it (an empty file denies nothing)", err)
 	case !info.Mode().IsRegular():
 		return nil, fmt.Errorf("denylist %s: not a regular file; name a text file", name)
 	case info.Size() > fileLimits.bytes:
@@ -141,7 +141,7 @@ func scanLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 }
 
 func tooMuch(l limits) error {
-	return fmt.Errorf(": more than %d bytes; keep fewer entries, or shorter reasons", l.bytes)
+	return fmt.Errorf(": more than %d bytes; remove entries or shorten their reasons", l.bytes)
 }
 
 // line parses line number n.
@@ -160,7 +160,7 @@ func (p *parser) line(n int, line string) error {
 	word, rest := cutWord(line)
 	key, rest := cutWord(rest)
 	if key == "" {
-		return fmt.Errorf("%s names nothing; %s", shown(word), wanted)
+		return fmt.Errorf("%s has no value; %s", shown(word), wanted)
 	}
 	switch named := find.DenyKind(strings.ToLower(word)); named {
 	case find.DenyMultihash, "cid":
@@ -178,7 +178,7 @@ func (p *parser) line(n int, line string) error {
 	case find.DenyProvider, find.DenyContext:
 		id, err := userinput.PeerID(key)
 		if err != nil {
-			return fmt.Errorf("%s is no peer ID; want one such as 12D3KooW..., Qm... or a CID of a libp2p key", shown(key))
+			return fmt.Errorf("%s is not a peer ID; want one such as 12D3KooW..., Qm... or a CID of a libp2p key", shown(key))
 		}
 		if named == find.DenyProvider {
 			return p.entry(ofProvider, ofPeer(id), rest)
@@ -190,10 +190,10 @@ func (p *parser) line(n int, line string) error {
 		}
 		return p.entry(ofContext, ofPeerContext(id, contextID), rest)
 	}
-	return fmt.Errorf("%s is no kind of entry; %s", shown(word), wanted)
+	return fmt.Errorf("%s is not a kind of entry; %s", shown(word), wanted)
 }
 
-const wanted = "want multihash KEY, double-hash KEY, provider PEERID or context PEERID BASE64, and a reason if there is one"
+const wanted = "want multihash KEY, double-hash KEY, provider PEERID or context PEERID BASE64, optionally followed by a reason"
 
 // confirmation records N if the comment has the form "# confirm N entries".
 func (p *parser) confirmation(line string) {
@@ -225,7 +225,7 @@ func (p *parser) add(k kind, d digest, e entry, reason string) error {
 		return nil
 	}
 	if !twice && p.set.len() == p.limits.entries {
-		return fmt.Errorf("more than %d entries; keep fewer", p.limits.entries)
+		return fmt.Errorf("more than %d entries; remove some", p.limits.entries)
 	}
 	if e.reason != excepted {
 		e.reason = p.place(reason)
@@ -255,7 +255,7 @@ func parseContextID(text string) ([]byte, error) {
 		b, err = base64.RawURLEncoding.DecodeString(raw)
 	}
 	if err != nil || text == "" || len(b) > maxContextID {
-		return nil, fmt.Errorf("%s is no context ID; want at most %d bytes in base64 after the peer ID", shown(text), maxContextID)
+		return nil, fmt.Errorf("%s is not a context ID; want at most %d bytes in base64 after the peer ID", shown(text), maxContextID)
 	}
 	return b, nil
 }
@@ -333,7 +333,7 @@ func (l leftRules) String() string {
 		}
 	}
 	say(l.paths, "for paths below a CID")
-	say(l.names, "for names and other things that an index does not have")
+	say(l.names, "for names and other things that an index does not store")
 	say(l.unclear, fmt.Sprintf("not understood, the first in line %d", l.line))
 	return strings.Join(parts, ", ")
 }
@@ -377,7 +377,7 @@ func (p *parser) rule(n int, line string) error {
 
 var (
 	errPath = errors.New("a path below a CID")
-	errName = errors.New("no CID")
+	errName = errors.New("not a CID")
 )
 
 // ruleCID returns the digest for a rule of the form /ipfs/CID or /ipld/CID. A trailing /* is allowed, because that
@@ -408,11 +408,12 @@ func (p *parser) doubleHash(text string) (d digest, err error) {
 	}
 	mh, err := find.ParseKey(text)
 	if err != nil {
-		return d, fmt.Errorf("%s is no double hash: want a multihash in base58 or hex, or 64 hex digits", shown(text))
+		return d, fmt.Errorf("%s is not a double hash: want a multihash in base58 or hex, or 64 hex digits", shown(text))
 	}
 	decoded, err := multihash.Decode(mh)
 	if err != nil || !wholeHash(decoded) {
-		return d, fmt.Errorf("%s is no double hash: want the whole digest of a hash function, of at least 16 bytes; use multihash if it is that of the content", shown(text))
+		return d, fmt.Errorf("%s is not a double hash: want a complete digest of at least 16 bytes; if it is the content's own hash, "+
+			"use a multihash entry", shown(text))
 	}
 	forms := &p.set.doubles
 	switch {
@@ -420,7 +421,9 @@ func (p *parser) doubleHash(text string) (d digest, err error) {
 		forms.salted = true
 	case slices.Contains(forms.functions, decoded.Code):
 	case len(forms.functions) == maxFunctions:
-		return d, fmt.Errorf("%s is of another hash function than %d before; use one for all", shown(text), maxFunctions)
+		return d, fmt.Errorf(
+			"%s exceeds the limit of %d different hash functions; use the same one for all entries",
+			shown(text), maxFunctions)
 	default:
 		forms.functions = append(forms.functions, decoded.Code)
 	}

@@ -122,22 +122,22 @@ func TestErrorsNameLineAndRemedy(t *testing.T) {
 	key, id := mhOf("a").B58String(), peerOf("P").String()
 	long := strings.Repeat("x", maxEntry)
 	for _, c := range []struct{ text, want string }{
-		{"multihash " + key + "\n\nmultihash", `:3: "multihash" names nothing; want multihash KEY`},
-		{"# ok\n" + key, `:2: "` + key + `" names nothing; want`},
-		{"deny " + key, `:1: "deny" is no kind of entry; want`},
+		{"multihash " + key + "\n\nmultihash", `:3: "multihash" has no value; want multihash KEY`},
+		{"# ok\n" + key, `:2: "` + key + `" has no value; want`},
+		{"deny " + key, `:1: "deny" is not a kind of entry; want`},
 		{"multihash zzz", `:1: "zzz" is neither a CID nor a multihash in base58 or hex; correct or remove it`},
 		{"multihash " + strings.Repeat("1", 3000), `:1: "111`},
-		{"double-hash " + mhOf("a").B58String() + "x", "is no double hash: want a multihash in base58 or hex, or 64 hex digits"},
-		{"double-hash 1214" + strings.Repeat("00", 20), "is no double hash: want the whole digest of a hash function"},
-		{"version: 1\nname: x\nmultihash " + key, `:1: "version:" is no kind of entry; want`},
-		{"multihahs " + key + "\n---", `:1: "multihahs" is no kind of entry; want`},
-		{"name: x\n" + strings.Repeat("#"+long+"\n", maxHeader/maxEntry) + "\n---", `:1: "name:" is no kind of entry; want`},
+		{"double-hash " + mhOf("a").B58String() + "x", "is not a double hash: want a multihash in base58 or hex, or 64 hex digits"},
+		{"double-hash 1214" + strings.Repeat("00", 20), "is not a double hash: want a complete digest"},
+		{"version: 1\nname: x\nmultihash " + key, `:1: "version:" is not a kind of entry; want`},
+		{"multihahs " + key + "\n---", `:1: "multihahs" is not a kind of entry; want`},
+		{"name: x\n" + strings.Repeat("#"+long+"\n", maxHeader/maxEntry) + "\n---", `:1: "name:" is not a kind of entry; want`},
 		{"name: x\nversion: \"2\"\n---", `:2: version "2" of IPFS's denylist format; want version 1`},
-		{"provider nobody", `:1: "nobody" is no peer ID; want one such as`},
-		{"provider " + strings.Repeat("1", 3000), "is no peer ID"},
-		{"context " + id, `:1: "" is no context ID; want at most 64 bytes in base64 after the peer ID`},
-		{"context " + id + " ***", `:1: "***" is no context ID`},
-		{"context " + id + " " + base64.StdEncoding.EncodeToString(make([]byte, 65)), "is no context ID"},
+		{"provider nobody", `:1: "nobody" is not a peer ID; want one such as`},
+		{"provider " + strings.Repeat("1", 3000), "is not a peer ID"},
+		{"context " + id, `:1: "" is not a context ID; want at most 64 bytes in base64 after the peer ID`},
+		{"context " + id + " ***", `:1: "***" is not a context ID`},
+		{"context " + id + " " + base64.StdEncoding.EncodeToString(make([]byte, 65)), "is not a context ID"},
 		{"multihash " + key + " " + strings.Repeat("é", 501), ":1: reason of 1002 bytes; shorten it to 1000"},
 		{"#\nprovider " + long, ":2: longer than 4096 bytes; shorten the reason"},
 		{"provider " + strings.Repeat(long, 40), ":1: longer than 4096 bytes"},
@@ -170,8 +170,8 @@ func TestFilesAreBounded(t *testing.T) {
 		want   string
 	}{
 		{limits{int64(text.Len()), 10}, ""},
-		{limits{int64(text.Len()), 9}, ":10: more than 9 entries; keep fewer"},
-		{limits{int64(text.Len()) - 1, 10}, fmt.Sprintf(": more than %d bytes; keep fewer entries, or shorter reasons", text.Len()-1)},
+		{limits{int64(text.Len()), 9}, ":10: more than 9 entries; remove some"},
+		{limits{int64(text.Len()) - 1, 10}, fmt.Sprintf(": more than %d bytes; remove entries or shorten their reasons", text.Len()-1)},
 		{limits{100, 10}, ": more than 100 bytes"},
 	} {
 		_, err := parse(bytes.NewReader(text.Bytes()), c.limits)

@@ -165,7 +165,7 @@ func TestABrokenListChangesNothing(t *testing.T) {
 				t.Errorf("%d: the list before is not in force", n)
 			}
 			log := b.log.take()
-			if strings.Count(log, "level=ERROR") != 1 || !strings.Contains(log, b.file) || !strings.Contains(log, ";") || !strings.Contains(log, "stays in force") {
+			if strings.Count(log, "level=ERROR") != 1 || !strings.Contains(log, b.file) || !strings.Contains(log, ";") || !strings.Contains(log, "remains in effect") {
 				t.Errorf("%d: log: %s", n, log)
 			}
 			if n == 0 && !strings.Contains(log, b.file+":2: ") {
@@ -176,7 +176,7 @@ func TestABrokenListChangesNothing(t *testing.T) {
 			}
 			b.write(multihashLine("a", ""))
 			within()
-			if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "is the one in force") {
+			if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "matches the active one") {
 				t.Errorf("%d: mended: %s", n, log)
 			}
 			if testutil.ToFloat64(b.list.metrics.stale) != 0 {
@@ -219,7 +219,7 @@ func TestAListThatNeverRestsIsToldOf(t *testing.T) {
 			b.write(multihashLine("b", ""), "# "+fmt.Sprint(n))
 			pass(lookEvery)
 		}
-		if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "it has changed at each of 60 looks; change it") || !b.denies("a") {
+		if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "the file changed between each of 60 consecutive checks; leave") || !b.denies("a") {
 			t.Errorf("log: %s", log)
 		}
 		if stale := testutil.ToFloat64(b.list.metrics.stale); stale != 1 {

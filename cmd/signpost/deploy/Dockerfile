@@ -1,6 +1,6 @@
-# The image: one static binary, certificate authorities, and nothing else, not even a
+# The image contains only the static binary and CA certificates, and has no
 # shell. make image builds it; docker buildx build --platform linux/amd64,linux/arm64
-# -f cmd/signpost/deploy/Dockerfile . does for both, without emulation.
+# -f cmd/signpost/deploy/Dockerfile . builds it for both platforms, without emulation.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETARCH=amd64
 ARG VERSION=dev
@@ -18,6 +18,6 @@ COPY --from=build --chown=65532:65532 /dist/data /var/lib/signpost
 COPY LICENSE /LICENSE
 USER 65532:65532
 VOLUME /var/lib/signpost
-# Lookups, announces, admin, libp2p, and admin of the assigner.
+# The ports for lookups, announces, the indexer's admin API, libp2p and the assigner's admin API.
 EXPOSE 3000 3001 3002 3003 3004
 ENTRYPOINT ["/signpost"]

@@ -1,6 +1,6 @@
 #!/bin/sh
-# image.sh BINARY ARCH NAME:TAG OUT: the image that the Dockerfile describes, of a binary that
-# is built, as an archive for docker load, podman load and ctr images import. It needs no
+# image.sh BINARY ARCH NAME:TAG OUT: builds the image that the Dockerfile describes from an existing
+# binary, as an archive for docker load, podman load and ctr images import. It needs no
 # container engine. CERTS is the file of certificate authorities.
 set -eu
 binary=$1 arch=$2 name=$3 out=$4
@@ -13,9 +13,9 @@ cp "$here/../../../LICENSE" "$work/root/LICENSE"
 cp "${CERTS:-/etc/ssl/certs/ca-certificates.crt}" "$work/root/etc/ssl/certs/ca-certificates.crt"
 chmod 755 "$work/root/signpost"
 
-# The same files give the same bytes.
+# Make the output reproducible.
 pack() { tar --create --format=ustar --sort=name --numeric-owner --mode=u+w,go-w,a+rX --mtime="@${SOURCE_DATE_EPOCH:-0}" "$@"; }
-# put FILE moves a file to the blobs of the image, and prints what refers to it.
+# put FILE moves a file to the blobs of the image, and prints its descriptor fields.
 put() {
 	digest=$(sha256sum "$1" | cut -d ' ' -f 1) size=$(wc -c <"$1")
 	mv "$1" "$work/image/blobs/sha256/$digest"

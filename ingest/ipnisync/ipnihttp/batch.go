@@ -92,7 +92,7 @@ func (h *handler) serveBlocks(w http.ResponseWriter, r *http.Request, list strin
 	for _, text := range texts {
 		c, err := cid.Decode(text)
 		if err != nil {
-			http.Error(w, "want CIDs with commas between them", http.StatusBadRequest)
+			http.Error(w, "want comma-separated CIDs", http.StatusBadRequest)
 			return
 		}
 		block, err := h.src.Block(r.Context(), c)

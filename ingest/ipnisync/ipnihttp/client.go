@@ -133,7 +133,7 @@ func dialTLS(dialer *net.Dialer, roots func() *x509.CertPool) func(ctx context.C
 }
 
 // errRedirects indicates too many redirects or a redirect to a forbidden target. The request is not retried.
-var errRedirects = errors.New("redirected too often or elsewhere")
+var errRedirects = errors.New("too many redirects, or a redirect to a forbidden target")
 
 func boundRedirects(_ *http.Request, via []*http.Request) error {
 	if len(via) > maxRedirects {

@@ -83,9 +83,8 @@ var (
 	// ErrPrivateAddress means that a connection was blocked because its IP address is not on the public Internet.
 	ErrPrivateAddress = errors.New("address is not on the public internet")
 	// ErrNoAddress means that none of a publisher's addresses is usable.
-	ErrNoAddress = errors.New("no usable publisher address: it takes an HTTP address such as" +
-		" /ip4/192.0.2.1/tcp/3104/http or /dns/example.com/tcp/443/https," +
-		" or one of libp2p such as /ip4/192.0.2.1/tcp/4001; relays and /unix are not supported")
+	ErrNoAddress = errors.New("no usable publisher address: want an HTTP address such as /ip4/192.0.2.1/tcp/3104/http or " +
+		"/dns/example.com/tcp/443/https, or a libp2p address such as /ip4/192.0.2.1/tcp/4001; relays and /unix are not supported")
 )
 
 // StatusError reports an unsuccessful HTTP response. If Code is 404, it matches [ErrNotFound].
@@ -99,7 +98,7 @@ type StatusError struct {
 func (e *StatusError) Error() string {
 	text := fmt.Sprintf("fetch %s: status %d %s", e.URL, e.Code, http.StatusText(e.Code))
 	if e.RetryAfter > 0 {
-		text += fmt.Sprintf(", to be asked again in %v", e.RetryAfter.Round(time.Second))
+		text += fmt.Sprintf(", retry after %v", e.RetryAfter.Round(time.Second))
 	}
 	return text
 }

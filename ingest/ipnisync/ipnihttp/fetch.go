@@ -223,12 +223,12 @@ func (e *endpoint) readBody(
 		switch {
 		case err == io.EOF:
 		case context.Cause(ctx) == ErrStalled:
-			return nil, fmt.Errorf("%w: %d bytes in the last %v, %d in all; at least %d are expected in %v",
+			return nil, fmt.Errorf("%w: %d bytes in the last %v, %d in total; at least %d are expected in %v",
 				ErrStalled, came, within.stall, len(buf), stallBytes, within.stall)
 		case err != nil:
 			return nil, err
 		case all >= within.body:
-			return nil, fmt.Errorf("%w: not complete after %v, %d bytes came", ErrStalled, within.body, len(buf))
+			return nil, fmt.Errorf("%w: incomplete after %v, with %d bytes received", ErrStalled, within.body, len(buf))
 		case came >= stallBytes:
 			came, took = 0, 0
 		}

@@ -95,7 +95,7 @@ func (v *Verdict) summarise(more int) {
 		}
 		good++
 		if v.Head = cmp.Or(v.Head, a.Head); a.Head != v.Head && bad == nil {
-			bad = &AddressVerdict{Address: a.Address, Text: "it has another head, " + a.Head}
+			bad = &AddressVerdict{Address: a.Address, Text: "it serves a different head, " + a.Head}
 		}
 	}
 	v.OK = good > 0
@@ -108,7 +108,7 @@ func (v *Verdict) summarise(more int) {
 		v.Summary = fmt.Sprintf("%d of %d addresses serve the chain; %s: %s", good, usable, bad.Address, bad.Text)
 	}
 	if more > 0 {
-		v.Summary += fmt.Sprintf("; indexers ask no more than %d addresses, %d were left out", maxAddresses, more)
+		v.Summary += fmt.Sprintf("; indexers try at most %d addresses, so %d were ignored", maxAddresses, more)
 	}
 }
 
@@ -162,7 +162,7 @@ func (p *probe) endpoint(c *Client, a multiaddr.Multiaddr) *endpoint {
 		return e
 	}
 	if _, named := peer.SplitAddr(a); named != "" && named != p.id {
-		p.fail(ProblemAddress, "the address is that of peer %s, not of %s", named, p.id)
+		p.fail(ProblemAddress, "the address belongs to peer %s, not to %s", named, p.id)
 		return nil
 	}
 	e, err := c.streamEndpoint(peer.AddrInfo{ID: p.id, Addrs: []multiaddr.Multiaddr{a}})
@@ -183,15 +183,19 @@ func (p *probe) head(e *endpoint, err error) {
 	var signer *signerError
 	switch {
 	case errors.Is(err, ErrNoHead):
-		p.fail(ProblemEmpty, "the publisher answers and its chain is empty: publish something first")
+		p.fail(ProblemEmpty, "the publisher responds, but its chain is empty: publish something first")
 	case errors.As(err, &signer):
-		p.fail(ProblemOtherKey, "the head is signed by %s, but %s was announced: the address is another publisher's, or the peer ID is wrong", signer.signer, p.id)
+		p.fail(ProblemOtherKey,
+			"the head is signed by %s, but %s was announced: the address belongs to another publisher, or the peer ID is wrong",
+			signer.signer, p.id)
 	case errors.Is(err, schema.ErrBadSignature):
-		p.fail(ProblemHeadSignature, "the signature of the head is wrong: %v", err)
+		p.fail(ProblemHeadSignature, "the signature of the head is invalid: %v", err)
 	case errors.Is(err, ErrBadHead):
-		p.fail(ProblemHead, "what is served as head is not a signed head: %v", err)
+		p.fail(ProblemHead, "the response to the head request is not a signed head: %v", err)
 	case hasStatus(err, 404, 403):
-		p.fail(ProblemNotFound, "status %d: nothing is served at %s, nor without %s; is the path part of the address right?", statusOf(err), cmp.Or(p.v.URL, p.v.Address), Path)
+		p.fail(ProblemNotFound,
+			"status %d: nothing is served at %s, with or without %s; is the path in the address correct?",
+			statusOf(err), cmp.Or(p.v.URL, p.v.Address), Path)
 	default:
 		p.failed("the head", e, err)
 	}
@@ -202,7 +206,7 @@ func (p *probe) block(ctx context.Context, pub *Publisher, what string, c cid.Ci
 	block, err := pub.Block(ctx, c, hint)
 	switch {
 	case errors.Is(err, ErrNotFound):
-		p.fail(missing, "the chain names %s %s, but it is not served (404)", what, c)
+		p.fail(missing, "the chain links to %s %s, but it is not served (404)", what, c)
 	case errors.Is(err, ErrTimeout), errors.Is(err, ErrStalled):
 		p.fail(ProblemStalled,
 			"the publisher serves its head, but is too slow with the %s: %v; indexers retry with longer timeouts, up to %v",
@@ -229,17 +233,17 @@ func (p *probe) advertisement(ctx context.Context, pub *Publisher, c cid.Cid) *s
 	}
 	switch {
 	case errors.Is(err, schema.ErrHashMismatch):
-		p.fail(ProblemAdHash, "what is served as advertisement %s does not match that CID: are its bytes sent as they were hashed?", c)
+		p.fail(ProblemAdHash, "the bytes served for advertisement %s do not match that CID: are they sent exactly as they were hashed?", c)
 	case errors.Is(err, schema.ErrBadSignature):
-		p.fail(ProblemAdSignature, "the signature of advertisement %s is wrong: %v", c, err)
+		p.fail(ProblemAdSignature, "the signature of advertisement %s is invalid: %v", c, err)
 	case err != nil:
 		p.fail(ProblemAd, "advertisement %s is not valid: %v", c, err)
 	default:
 		if provider, err := peer.Decode(ad.Provider); err == nil && signer == provider && p.id == provider {
 			return ad
 		}
-		p.fail(ProblemNotProvider, "advertisement %s is for provider %s, signed by %s and published by %s:"+
-			" indexers take it only if all three are the same, unless they allow any publisher", c, ad.Provider, signer, p.id)
+		p.fail(ProblemNotProvider, "advertisement %s is for provider %s, signed by %s and published by %s: "+
+			"indexers accept it only if all three are the same, unless they allow any publisher", c, ad.Provider, signer, p.id)
 	}
 	return nil
 }

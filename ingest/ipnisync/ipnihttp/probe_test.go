@@ -108,7 +108,7 @@ func TestProbeSaysWhatIsWrongWithTheChain(t *testing.T) {
 			putAd(t, m, m.key, func(a *schema.Advertisement) { a.IsRm, a.Entries = true, schema.NoEntries })
 		}), "", nil},
 		"HAMT":        {chainWith(entries(`{"hamt":{"map":{"/":{"bytes":""}},"data":[]},"bucketSize":3,"hashAlg":18}`)), "", nil},
-		"not found":   {status(404), ProblemNotFound, []string{"nothing is served at http://", Path, "is the path part of the address right?"}},
+		"not found":   {status(404), ProblemNotFound, []string{"nothing is served at http://", Path, "is the path in the address correct?"}},
 		"forbidden":   {status(403), ProblemNotFound, []string{"403"}},
 		"bad request": {status(400), ProblemStatus, []string{"400 Bad Request"}},
 		"broken":      {status(500), ProblemStatus, []string{"500"}},
@@ -133,7 +133,7 @@ func TestProbeSaysWhatIsWrongWithTheChain(t *testing.T) {
 		}, ProblemHeadSignature, []string{"signature of the head"}},
 		"no ad": {chainWith(func(t *testing.T, m *Memory) { m.Delete(putAd(t, m, m.key, nil)) }), ProblemAdMissing, []string{"404"}},
 		"other bytes": {chainWith(func(t *testing.T, m *Memory) { m.PutCID(putAd(t, m, m.key, nil), []byte("{}")) }), ProblemAdHash,
-			[]string{"does not match"}},
+			[]string{"do not match"}},
 		"no ad at all": {chainWith(func(t *testing.T, m *Memory) { m.SetHead(m.Put([]byte(`{"a":1}`), schema.DagJSON)) }), ProblemAd, nil},
 		"ad signature": {chainWith(func(t *testing.T, m *Memory) {
 			c := putAd(t, m, m.key, nil)
@@ -213,7 +213,7 @@ func TestProbeSaysWhatIsWrongWithTheAddress(t *testing.T) {
 		"not an address": {text("/ip4/192.0.2.1/udp/1"), ProblemAddress, []string{"no usable publisher address"}},
 		"libp2p":         {text("/ip4/192.0.2.1/tcp/1"), ProblemAddress, []string{"libp2p"}},
 		"relay":          {text("/ip4/192.0.2.1/tcp/1/p2p/" + m.ID().String() + "/p2p-circuit"), ProblemAddress, []string{"relays"}},
-		"another peer":   {text("/ip4/192.0.2.1/tcp/1/p2p/" + newMemory(t).ID().String()), ProblemAddress, []string{"is that of peer"}},
+		"another peer":   {text("/ip4/192.0.2.1/tcp/1/p2p/" + newMemory(t).ID().String()), ProblemAddress, []string{"belongs to peer"}},
 		"refused": {func(t *testing.T) (multiaddr.Multiaddr, *Client) {
 			return maddr(t, deadURL(t)), newTestClient(t, ClientConfig{AllowPrivate: true})
 		}, ProblemRefused, []string{"/ip4/127.0.0.1/tcp/", "refuses connections", "is the publisher running"}},
@@ -263,10 +263,10 @@ func TestProbeOfSlowPublishersEnds(t *testing.T) {
 		problem Problem
 		words   string
 	}{
-		"hangs":    {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, ProblemTimeout, "the connection stands"},
+		"hangs":    {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, ProblemTimeout, "the connection was established"},
 		"trickles": {func(w http.ResponseWriter, r *http.Request) { send(w, r, 1<<10, 1, time.Second) }, ProblemStalled, "too slowly"},
 		"is slow": {func(w http.ResponseWriter, r *http.Request) { send(w, r, 60<<10, 1900, time.Second) }, ProblemTimeout,
-			"before the end of the probe's 30s"},
+			"within the probe's limit of 30s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -278,7 +278,7 @@ func TestProbeOfSlowPublishersEnds(t *testing.T) {
 					addrs = append(addrs, maddr(t, fmt.Sprintf("%s:%d", pipeURL, 3000+i)))
 				}
 				v := c.Probe(t.Context(), peer.AddrInfo{ID: newMemory(t).ID(), Addrs: addrs})
-				if took := time.Since(start); took > probeTimeout || v.OK || len(v.Addresses) != maxAddresses || !strings.Contains(v.Summary, "4 were left out") {
+				if took := time.Since(start); took > probeTimeout || v.OK || len(v.Addresses) != maxAddresses || !strings.Contains(v.Summary, "4 were ignored") {
 					t.Errorf("after %v: %+v", took, v)
 				}
 				for _, a := range v.Addresses {
@@ -313,7 +313,7 @@ func TestProbeSumsUp(t *testing.T) {
 		{at(), false, "", "no address: announce where"},
 		{at(good.URL), true, head.String(), "all is well: head "},
 		{at(deadURL(t), good.URL), true, head.String(), "1 of 2 addresses serve the chain; /ip4/127.0.0.1/tcp/"},
-		{at(good.URL, behind.URL), true, head.String(), "it has another head"},
+		{at(good.URL, behind.URL), true, head.String(), "it serves a different head"},
 		{at(deadURL(t), deadURL(t)), false, "", "0 of 2 addresses serve the chain; /ip4/127.0.0.1/tcp/"},
 		{c.Probe(t.Context(), peer.AddrInfo{}), false, "", "no peer ID"},
 	} {

@@ -61,40 +61,46 @@ func (p *probe) failed(what string, e *endpoint, err error) {
 	dial, at := dialProblem(err), e.address()
 	switch {
 	case statusOf(err) != 0:
-		p.fail(ProblemStatus, "asked for %s the server answers %d %s", what, statusOf(err), http.StatusText(statusOf(err)))
+		p.fail(ProblemStatus, "the request for %s returned %d %s", what, statusOf(err), http.StatusText(statusOf(err)))
 	case errors.Is(err, errNoStreamHTTP):
-		p.fail(ProblemNoStreamHTTP, "the peer is there, but: %v; let the publisher serve HTTP", err)
+		p.fail(ProblemNoStreamHTTP, "the peer is reachable, but: %v; make the publisher serve HTTP", err)
 	case errors.Is(err, ErrPrivateAddress):
-		p.fail(ProblemPrivate, "the address, or where its name or a redirect leads, is not on the public Internet: announce a public one, or start the indexer with --allow-private if it is on the same machine or private network")
+		p.fail(ProblemPrivate, "the address, or the target of its DNS name or redirect, is not on the public Internet: "+
+			"announce a public one, or start the indexer with --allow-private if it is on the same machine or private network")
 	case dial.Problem == ProblemOtherKey:
-		p.fail(ProblemOtherKey, "peer %s answers there, but %s was announced: the address is another's, or the peer ID is wrong", dial.Peer, p.id)
+		p.fail(ProblemOtherKey,
+			"peer %s responds there, but %s was announced: the address belongs to another peer, or the peer ID is wrong", dial.Peer, p.id)
 	case isNoSuchHost(err), dial.Problem == ProblemUnknownHost && !startsWithIP(at):
-		p.fail(ProblemUnknownHost, "the name in %s does not resolve; is it spelt right, and in the public DNS?", at)
+		p.fail(ProblemUnknownHost, "the name in %s does not resolve; is it spelled correctly, and in the public DNS?", at)
 	case errors.Is(err, http.ErrSchemeMismatch):
-		p.fail(ProblemTLS, "the address says https, but plain HTTP is spoken on that port")
+		p.fail(ProblemTLS, "the address says https, but that port serves plain HTTP")
 	case isTLS(err):
-		p.fail(ProblemTLS, "no TLS connection: %v; does the server send its whole chain of certificates? Indexers take a private authority with --tls-ca", err)
+		p.fail(ProblemTLS, "no TLS connection: %v; does the server send its complete certificate chain? Indexers trust a private "+
+			"certificate authority only with --tls-ca", err)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		p.fail(ProblemRefused, "%s refuses connections: is the publisher running, and does it listen on that address?", at)
 	case errors.Is(err, ErrStalled):
-		p.fail(ProblemStalled, "%s came too slowly: %v", what, err)
+		p.fail(ProblemStalled, "%s arrived too slowly: %v", what, err)
 	case errors.Is(err, ErrTooLarge):
 		p.fail(ProblemTooLarge, "%s is too large: %v", what, err)
 	case errors.Is(err, ErrTimeout):
-		p.fail(ProblemTimeout, "the connection stands, but no answer came for %s: %v;"+
-			" indexers retry with longer timeouts, up to %v", what, err, e.peer.headTimeout.limit)
+		p.fail(ProblemTimeout,
+			"the connection was established, but the request for %s got no response: %v; indexers retry with longer timeouts, up to %v",
+			what, err, e.peer.headTimeout.limit)
 	case errors.Is(err, errRedirects):
 		p.fail(ProblemRedirects, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded) && e.rtt.Load() > 0:
-		p.fail(ProblemTimeout, "%s did not come before the end of the probe's %v", what, probeTimeout)
+		p.fail(ProblemTimeout, "%s did not arrive within the probe's limit of %v", what, probeTimeout)
 	case isTimeout(err), errors.Is(err, context.DeadlineExceeded):
 		p.fail(ProblemTimeout, "%s does not answer: is its port open in the firewall and forwarded to the publisher?", at)
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
-		p.fail(ProblemUnreachable, "there is no way to %s: %v", at, err)
+		p.fail(ProblemUnreachable, "%s is unreachable: %v", at, err)
 	case strings.Contains(err.Error(), "malformed HTTP"), strings.Contains(err.Error(), spokeFirst):
-		p.fail(ProblemNotHTTP, "what is spoken on that port is not HTTP: %v; if it is libp2p, announce the address without /http, if it is HTTPS, with /https", err)
+		p.fail(ProblemNotHTTP,
+			"that port does not serve HTTP: %v; if it serves libp2p, announce the address without /http; if it serves HTTPS, with /https",
+			err)
 	case errors.Is(err, errImplausible):
-		p.fail(ProblemHead, "what is served as %s is something else: %v", what, err)
+		p.fail(ProblemHead, "the response to the request for %s has unexpected content: %v", what, err)
 	default:
 		p.fail(ProblemOther, "%s could not be fetched: %v", what, err)
 	}

@@ -251,4 +251,4 @@ func hasStatus(err error, codes ...int) bool {
 }
 
 // errImplausible indicates a 200 response whose body is not the requested resource.
-var errImplausible = errors.New("not what was asked for")
+var errImplausible = errors.New("unexpected response body")

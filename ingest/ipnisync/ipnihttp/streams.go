@@ -138,7 +138,7 @@ func startsWithIP(a multiaddr.Multiaddr) bool {
 // usable.
 func (c *Client) streamEndpoint(info peer.AddrInfo) (*endpoint, error) {
 	if c.streams == nil {
-		return nil, fmt.Errorf("%w (libp2p streams are not open here)", ErrNoAddress)
+		return nil, fmt.Errorf("%w (libp2p streams are not enabled)", ErrNoAddress)
 	}
 	t := &streamTarget{id: info.ID}
 	for _, addr := range info.Addrs {
@@ -226,7 +226,7 @@ func streamBases(root *url.URL, body []byte) (long, short *url.URL, err error) {
 	}
 	p, ok := protocols[Path]
 	if !ok {
-		return nil, nil, fmt.Errorf("%w: it names no %s", errImplausible, Path)
+		return nil, nil, fmt.Errorf("%w: it does not list %s", errImplausible, Path)
 	}
 	base := root.JoinPath(p.Path)
 	if strings.HasSuffix(strings.TrimSuffix(base.Path, "/"), Path) {

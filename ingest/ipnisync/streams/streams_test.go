@@ -227,7 +227,7 @@ func TestStreamAddressesNeedStreams(t *testing.T) {
 	m := newMemory(t)
 	a := multiaddr.StringCast("/ip4/192.0.2.1/tcp/4001")
 	_, err := ipnihttp.NewClient(ipnihttp.ClientConfig{}).Publisher(peer.AddrInfo{ID: m.ID(), Addrs: []multiaddr.Multiaddr{a}})
-	if !errors.Is(err, ipnihttp.ErrNoAddress) || !strings.Contains(err.Error(), "streams are not open here") {
+	if !errors.Is(err, ipnihttp.ErrNoAddress) || !strings.Contains(err.Error(), "streams are not enabled") {
 		t.Errorf("got %v", err)
 	}
 	c := newStreamClient(t, true)
@@ -467,7 +467,7 @@ func TestStreamRedirectElsewhereIsNotFollowed(t *testing.T) {
 	h := listenStreams(t, m)
 	serveStreamsTest(t, h, http.RedirectHandler(secret.URL, http.StatusFound))
 	p := atStreams(t, newStreamClient(t, true), m.ID(), h.Addrs()...)
-	if _, err := p.Block(t.Context(), cid.NewCidV1(cid.Raw, schema.LinkOf(schema.DagJSON, nil).Hash()), ""); !strings.Contains(err.Error(), "redirected") || asked.Load() > 0 {
+	if _, err := p.Block(t.Context(), cid.NewCidV1(cid.Raw, schema.LinkOf(schema.DagJSON, nil).Hash()), ""); !strings.Contains(err.Error(), "forbidden target") || asked.Load() > 0 {
 		t.Errorf("%d requests: %v", asked.Load(), err)
 	}
 }
@@ -497,7 +497,7 @@ func TestProbeOverStreams(t *testing.T) {
 		return c.Probe(t.Context(), peer.AddrInfo{ID: id, Addrs: h.Addrs()})
 	}
 	wantProblem(t, ask(m.ID()), ipnihttp.ProblemNoStreamHTTP, "data-transfer")
-	wantProblem(t, ask(newMemory(t).ID()), ipnihttp.ProblemOtherKey, "peer "+m.ID().String()+" answers there")
+	wantProblem(t, ask(newMemory(t).ID()), ipnihttp.ProblemOtherKey, "peer "+m.ID().String()+" responds there")
 	wantProblem(t, newStreamClient(t, false).Probe(t.Context(), peer.AddrInfo{ID: m.ID(), Addrs: h.Addrs()}), ipnihttp.ProblemPrivate, "public")
 	serveStreamsTest(t, h, ipnihttp.NewHandler(m))
 	v := newStreamClient(t, true).Probe(t.Context(), peer.AddrInfo{ID: m.ID(), Addrs: h.Addrs()})

@@ -271,7 +271,7 @@ func (w *AdWriter) enter() error {
 	}
 	if w.life != w.s.Lives {
 		w.s.Exit()
-		return fmt.Errorf("ad %s was begun before the store recovered, begin it again: %w", w.ad.Ad, engine.ErrFailed)
+		return fmt.Errorf("ad %s was started before the store recovered, start it again: %w", w.ad.Ad, engine.ErrFailed)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("remember how far ad %s is put: %w", w.ad.Ad, err)
+		return fmt.Errorf("save the progress of ad %s: %w", w.ad.Ad, err)
 	}
 	w.resumable = true
 	return nil

@@ -31,7 +31,7 @@ func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 	if err != nil {
 		return 0, err
 	}
-	return c.s.ChangeSeq("keep head announced for", a.Publisher, func(t *state.Tx) error {
+	return c.s.ChangeSeq("save announced head of", a.Publisher, func(t *state.Tx) error {
 		known, err := t.Has(rows.Key(&a, a.Publisher))
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func (c *Store) Announced() (all []rows.Announced, err error) {
 // DropAnnounced deletes a publisher's announced head if it equals head. If head is undefined, it deletes the
 // announced head unconditionally.
 func (c *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
-	return c.s.Change("forget head announced for", publisher, func(t *state.Tx) error {
+	return c.s.Change("delete announced head of", publisher, func(t *state.Tx) error {
 		a, ok, err := engine.Get[rows.Announced](t.Batch, publisher)
 		if err != nil || !ok || (head.Defined() && !a.Head.Equals(head)) {
 			return err

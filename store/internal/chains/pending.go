@@ -71,7 +71,8 @@ func (c *Store) AddAgain(publisher peer.ID, ads []rows.AdRef, setPending bool) e
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
 	}
-	return c.s.Change("note to apply again ads of", publisher, func(t *state.Tx) error { return addAgain(t, publisher, ads, setPending) })
+	return c.s.Change(
+		"queue for reprocessing ads of", publisher, func(t *state.Tx) error { return addAgain(t, publisher, ads, setPending) })
 }
 
 func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error {
@@ -168,7 +169,7 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 	if err := rows.CheckRef(ad); err != nil {
 		return err
 	}
-	return c.s.Change("note trouble of an ad of", publisher, func(t *state.Tx) error {
+	return c.s.Change("record failure of an ad of", publisher, func(t *state.Tx) error {
 		for _, prefix := range []byte{rows.PrefixPending, rows.PrefixAgain} {
 			row, err := waiting(t, prefix, publisher, ad.Pos)
 			if err != nil {
@@ -194,7 +195,7 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 //
 // Deprecated: use GiveUpAgain, which removes a single ad from the queue.
 func (c *Store) DropAgain(publisher peer.ID) error {
-	return c.s.Change("forget ads to be applied again of", publisher, func(t *state.Tx) error {
+	return c.s.Change("dequeue reprocessed ads of", publisher, func(t *state.Tx) error {
 		w := t.ChangeProgress(publisher)
 		w.Sub(rows.PrefixAgain, w.Again)
 		return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, publisher)), settleRevisit(t, publisher))
@@ -263,7 +264,7 @@ func isAbove(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 // CheckEpoch returns ErrInvalid if an ad's position was assigned before its publisher's progress was reset.
 func CheckEpoch(t *state.Tx, ad records.Ad) error {
 	if ad.Pos <= t.Progress(ad.Publisher).Epoch {
-		return fmt.Errorf("publisher was released or begun anew meanwhile: %w", rows.ErrInvalid)
+		return fmt.Errorf("publisher was released or reset concurrently: %w", rows.ErrInvalid)
 	}
 	return nil
 }

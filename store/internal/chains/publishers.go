@@ -46,7 +46,7 @@ func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	if text == "" {
 		at = time.Time{}
 	}
-	return c.changeInfo("note error of", publisher, func(info *rows.Publisher) {
+	return c.changeInfo("record error of", publisher, func(info *rows.Publisher) {
 		info.LastError, info.LastErrorTime = rows.CutReason(text), at
 	})
 }
@@ -62,7 +62,7 @@ func (c *Store) SetPublisherAddrs(publisher peer.ID, addrs []string) error {
 	if err := rows.CheckAddrs(addrs); err != nil {
 		return err
 	}
-	return c.changeInfo("note addresses of", publisher, func(info *rows.Publisher) { info.Addrs = append([]string(nil), addrs...) })
+	return c.changeInfo("record addresses of", publisher, func(info *rows.Publisher) { info.Addrs = append([]string(nil), addrs...) })
 }
 
 func (c *Store) changeInfo(what string, publisher peer.ID, change func(*rows.Publisher)) error {

@@ -62,7 +62,7 @@ func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 	if err := rows.CheckRevisit(request); err != nil {
 		return err
 	}
-	return c.s.Change("note what is to be looked at again of", publisher, func(t *state.Tx) error { return NoteRevisit(t, publisher, request) })
+	return c.s.Change("save reprocessing request for", publisher, func(t *state.Tx) error { return NoteRevisit(t, publisher, request) })
 }
 
 // NoteRevisit is like AddRevisit, but runs within a transaction.
@@ -167,7 +167,7 @@ func (c *Store) DropRevisit(publisher peer.ID, number uint64) error {
 }
 
 func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.Revisit)) error {
-	return c.s.Change("end looking again at", publisher, func(t *state.Tx) error {
+	return c.s.Change("finish reprocessing of", publisher, func(t *state.Tx) error {
 		w := t.Revisit(publisher)
 		if w.Number != number || rows.EmptyRevisit(w) {
 			return nil
@@ -261,7 +261,7 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 // existing content is kept. If the store does not have that content, GiveUpAgain changes nothing and returns
 // false.
 func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err error) {
-	err = c.s.Change("give up applying an ad again of", publisher, func(t *state.Tx) error {
+	err = c.s.Change("abandon reprocessing an ad of", publisher, func(t *state.Tx) error {
 		kept, err = MissAgain(t, publisher, ad, true)
 		return err
 	})
@@ -273,7 +273,8 @@ func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err er
 //
 // Deprecated: use Plan, after which Commit records the dependency.
 func (c *Store) LeansOn(publisher, other peer.ID) error {
-	return c.s.Change("note what leans on another publisher of", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })
+	return c.s.Change(
+		"record dependency on another publisher for", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })
 }
 
 // NoteLeaning records that publisher depends on other: an ad of publisher was not stored, because the store

@@ -81,7 +81,7 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 		return fmt.Errorf("scan of depth %d: %w", next.Depth, rows.ErrInvalid)
 	}
 	if n := len(ads); n > 0 && next.Pos >= ads[n-1].Pos {
-		return fmt.Errorf("scan goes on at %d after an ad at %d: %w", next.Pos, ads[n-1].Pos, rows.ErrInvalid)
+		return fmt.Errorf("scan continues at %d after an ad at %d: %w", next.Pos, ads[n-1].Pos, rows.ErrInvalid)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (l Logger) Errorf(format string, args ...any) {
 
 func (l Logger) Fatalf(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	l.Log.Error("database cannot go on", "err", text)
+	l.Log.Error("fatal database error", "err", text)
 	panic("store: " + text)
 }
 

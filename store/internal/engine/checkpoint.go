@@ -24,7 +24,7 @@ func (c *Store) Checkpoint(dir string) error {
 func (s *DB) checkpoint(dir string) error {
 	disk := s.Disk
 	if _, err := disk.Stat(dir); err == nil {
-		return fmt.Errorf("%w: exists already", rows.ErrInvalid)
+		return fmt.Errorf("%w: already exists", rows.ErrInvalid)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -397,7 +397,8 @@ func Named(what string, of fmt.Stringer, err error) error {
 
 func (s *DB) onFailure(err error) {
 	s.Metrics.failed.Set(1)
-	s.Config.Logger.Error("write to disk failed: lookups go on, writes when the disk is well again", "dir", s.Config.Dir, "err", err)
+	s.Config.Logger.Error(
+		"write to disk failed: lookups continue, and writes resume when the disk recovers", "dir", s.Config.Dir, "err", err)
 }
 
 // DiskUsage returns the size of the store on disk in bytes, including the write-ahead log. It returns 0 if the

@@ -63,7 +63,7 @@ func (f *Disk) pause() { close(f.paused) }
 func (f *Disk) endPause() { f.free.Do(func() { close(f.pauseEnded) }) }
 
 // errReleased aborts a compaction in a failed store.
-var errReleased = fmt.Errorf("%w: compaction was given up", ErrFailed)
+var errReleased = fmt.Errorf("%w: compaction was abandoned", ErrFailed)
 
 // waitOut returns nil if pause has not been called. Otherwise it blocks until endPause and returns errReleased.
 // It sleeps briefly before returning, because Pebble retries a failed compaction immediately and would spin.

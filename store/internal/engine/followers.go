@@ -15,7 +15,7 @@ import (
 
 // ErrKeysGone means that the store has discarded keys that a follower still needs. The follower must start over
 // with OpenKeys.
-var ErrKeysGone = errors.New("keys are not kept any more")
+var ErrKeysGone = errors.New("fingerprints are no longer retained")
 
 // KeysLease is how long a follower may rely on its set of keys after a FollowKeys call that brought it fully up
 // to date.
@@ -69,7 +69,7 @@ func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 	}
 	defer c.s.Exit()
 	if epoch != c.s.tail.epoch {
-		return Keys{}, fmt.Errorf("the store was opened anew: %w", ErrKeysGone)
+		return Keys{}, fmt.Errorf("the store was reopened: %w", ErrKeysGone)
 	}
 	if err := c.s.tail.resume(follower, from); err != nil {
 		return Keys{}, err
@@ -113,7 +113,7 @@ func (s *DB) AwaitFollowers() { s.tail.room(s.Disk.failed) }
 // If FollowKeys returns ErrKeysGone, the follower must start over with OpenKeys.
 func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
 	if epoch != c.s.tail.epoch {
-		return nil, 0, fmt.Errorf("the store was opened anew: %w", ErrKeysGone)
+		return nil, 0, fmt.Errorf("the store was reopened: %w", ErrKeysGone)
 	}
 	return c.s.tail.follow(ctx, follower, from)
 }
@@ -224,19 +224,19 @@ func (t *tail) resume(name string, from uint64) error {
 }
 
 func (t *tail) gone(from uint64) error {
-	return fmt.Errorf("keys from %d are wanted, there are those from %d to %d: %w", from, t.first, t.next, ErrKeysGone)
+	return fmt.Errorf("fingerprints from %d were requested, but only %d to %d are available: %w", from, t.first, t.next, ErrKeysGone)
 }
 
 // join registers a follower at the given offset. The caller must hold t.mu.
 func (t *tail) join(name string, at uint64) error {
 	if name == "" || len(name) > maxFollower {
-		return fmt.Errorf("a follower's name has 1 to %d bytes: %w", maxFollower, rows.ErrInvalid)
+		return fmt.Errorf("a follower's name must have 1 to %d bytes: %w", maxFollower, rows.ErrInvalid)
 	}
 	t.tidy(time.Now())
 	f := t.followers[name]
 	if f == nil {
 		if len(t.followers) == maxFollowers {
-			return fmt.Errorf("%d follow the keys already: %w", maxFollowers, rows.ErrFull)
+			return fmt.Errorf("there are already %d followers: %w", maxFollowers, rows.ErrFull)
 		}
 		f = &follower{}
 		t.followers[name] = f

@@ -57,9 +57,11 @@ func FindFormat(fsys vfs.FS, dir string) (exists bool, err error) {
 func CheckFormat(number int) error {
 	switch {
 	case number < OldestFormat:
-		return fmt.Errorf("format %d of a development version: remove the directory, publishers' chains are fetched again: %w", number, ErrOldFormat)
+		return fmt.Errorf(
+			"format %d of a development version: remove the directory, and the publishers' chains will be fetched again: %w",
+			number, ErrOldFormat)
 	case number > FormatNumber:
-		return fmt.Errorf("format %d, this program knows up to %d: %w", number, FormatNumber, ErrNewerFormat)
+		return fmt.Errorf("format %d, but this binary supports up to %d: %w", number, FormatNumber, ErrNewerFormat)
 	}
 	return nil
 }

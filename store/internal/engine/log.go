@@ -34,7 +34,7 @@ const (
 
 // errLogLacks means that the log does not connect to the state in the sstables: it starts too late or ends too
 // early.
-var errLogLacks = fmt.Errorf("files are missing or cut: %w", rows.ErrCorrupt)
+var errLogLacks = fmt.Errorf("files are missing or truncated: %w", rows.ErrCorrupt)
 
 func (s *DB) logConfig() wal.Config {
 	cfg := wal.Config{FS: s.Disk, Dir: s.Disk.PathJoin(s.Config.Dir, logDir), Before: wal.Pos(s.safe.Load()),

@@ -60,8 +60,8 @@ func (s *DB) eventListener() *pebble.EventListener {
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			s.Metrics.stalls.Inc()
-			log.Debug("writes wait for the database to catch up", "reason", info.Reason)
+			log.Debug("writes are stalled until the database catches up", "reason", info.Reason)
 		},
-		WriteStallEnd: func() { log.Debug("writes go on") },
+		WriteStallEnd: func() { log.Debug("write stall ended") },
 	}
 }

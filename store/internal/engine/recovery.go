@@ -71,7 +71,8 @@ func (s *DB) watch(ctx context.Context) {
 			}
 			delay = min(2*delay, s.Config.HealMax)
 		}
-		s.Config.Logger.Info("recovered: the store takes writes again", "dir", s.Config.Dir, "cause", cause, "elapsed", time.Since(start))
+		s.Config.Logger.Info(
+			"recovered: the store accepts writes again", "dir", s.Config.Dir, "cause", cause, "elapsed", time.Since(start))
 		delay, last = min(2*delay, s.Config.HealMax), time.Now()
 	}
 }
@@ -113,7 +114,7 @@ func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Co
 // tryRecovery makes one recovery attempt and reports whether it succeeded.
 func (s *DB) tryRecovery(cause error, reopens *wait.Streak) bool {
 	if err := s.probe(cause); err != nil {
-		s.Config.Logger.Debug("disk is not well yet", "dir", s.Config.Dir, "err", err)
+		s.Config.Logger.Debug("the disk is still failing", "dir", s.Config.Dir, "err", err)
 		return false
 	}
 	if err := s.reopen(cause); err != nil {

@@ -48,7 +48,7 @@ func TestNoContentBelowTheReserve(t *testing.T) {
 		t.Fatalf("put: %v, want %v", err, want)
 	}
 	until(engine.ErrNoSpace)
-	for _, part := range []string{"data", "0 MiB free", "make room"} {
+	for _, part := range []string{"data", "0 MiB free", "free space there"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("error %q does not say %q", err, part)
 		}

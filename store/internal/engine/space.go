@@ -108,15 +108,17 @@ func (w *space) note(free uint64) {
 	was := w.err() != nil
 	switch {
 	case free < w.reserve || was && free < w.enough():
-		w.low.Store(new(fmt.Errorf("%w: %d MiB free where %s is, %d MiB wanted: make room there, or give the store a larger disk; "+
-			"content is taken again by itself", ErrNoSpace, free>>20, w.dir, w.enough()>>20)))
+		w.low.Store(new(fmt.Errorf("%w: %d MiB free on the disk of %s, %d MiB required: free space there, "+
+			"or give the store a larger disk; ingest then resumes automatically", ErrNoSpace, free>>20, w.dir, w.enough()>>20)))
 		if w.gauge.Set(1); !was {
-			w.log.Warn("disk nearly full: no content is taken, everything else goes on", "dir", w.dir, "free", free, "reserve", w.reserve)
+			w.log.Warn(
+				"disk nearly full: no new content is ingested; everything else continues",
+				"dir", w.dir, "free", free, "reserve", w.reserve)
 		}
 	case was:
 		w.low.Store(nil)
 		w.gauge.Set(0)
-		w.log.Info("disk has room again: content is taken", "dir", w.dir, "free", free, "reserve", w.reserve)
+		w.log.Info("disk has free space again: ingest resumes", "dir", w.dir, "free", free, "reserve", w.reserve)
 	}
 }
 

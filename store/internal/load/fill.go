@@ -37,7 +37,7 @@ func (c Store) FillLeft(publisher peer.ID) error {
 
 // LeftElsewhere implements bulk.Store.
 func (c Store) LeftElsewhere(publisher peer.ID, to uint64) error {
-	return c.s.AdministerPeer("note another copy of", publisher, func(t *state.Tx) error {
+	return c.s.AdministerPeer("record another replica of", publisher, func(t *state.Tx) error {
 		if t.Publisher(publisher).Runs.LeftTo() == 0 {
 			return engine.ErrStop
 		}
@@ -91,7 +91,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 
 // FillByCopy implements bulk.Store.
 func (c Store) FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error {
-	return c.s.Change("choose what fills the chain of", publisher, func(t *state.Tx) error {
+	return c.s.Change("choose backfill source for the chain of", publisher, func(t *state.Tx) error {
 		w := t.Revisit(publisher)
 		if !w.Fill || !w.Top.Ad.Equals(top) || w.Copied == copied {
 			return nil

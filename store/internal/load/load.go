@@ -92,7 +92,7 @@ func (l *loader) drop(t *state.Tx, id uint64) error {
 func (l *loader) do(what string, fn func() error) error {
 	return l.s.Write(what+" load "+l.name, nil, func() error {
 		if l.life != l.s.Lives {
-			return fmt.Errorf("begin it again, the store has recovered since: %w", engine.ErrFailed)
+			return fmt.Errorf("the store has recovered since it started, start it again: %w", engine.ErrFailed)
 		}
 		if err := fn(); err != nil {
 			return cmp.Or(l.s.Disk.Err(), err)

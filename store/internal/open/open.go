@@ -16,9 +16,9 @@ import (
 func Store(cfg engine.Config) (*state.State, error) {
 	start := time.Now()
 	s := state.New(engine.New(cfg))
-	s.Reclaims = engine.NewTask("space of what was removed could not be reclaimed, it is tried again",
+	s.Reclaims = engine.NewTask("cannot reclaim the space of removed records; will retry",
 		func(ctx context.Context) error { return records.ReclaimRemoved(ctx, s) })
-	s.Moves = engine.NewTask("mark could not be moved on, it is tried again",
+	s.Moves = engine.NewTask("cannot advance the progress mark; will retry",
 		func(ctx context.Context) error { return chains.MoveMarks(ctx, s) })
 	load := func() error { return errors.Join(s.Load(), chains.ResumeMoves(s)) }
 	if err := s.Open(load, s.Reclaims, s.Moves); err != nil {

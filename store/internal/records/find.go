@@ -78,7 +78,7 @@ type UndecidedError struct {
 }
 
 func (e *UndecidedError) Error() string {
-	return fmt.Sprintf("%d of the batch could not be looked up: %v", len(e.Keys), e.Err)
+	return fmt.Sprintf("%d multihashes of the batch could not be looked up: %v", len(e.Keys), e.Err)
 }
 
 // Unwrap returns Err.
@@ -307,7 +307,7 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 	}
 	row, ok, err = ReadRecord(r, recID)
 	if err == nil && !ok {
-		err = fmt.Errorf("record %d, that of ID %d, is missing: %w", recID, id, rows.ErrCorrupt)
+		err = fmt.Errorf("record %d, for ID %d, is missing: %w", recID, id, rows.ErrCorrupt)
 	}
 	return recID, row, ok, err
 }

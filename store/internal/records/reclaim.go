@@ -91,7 +91,7 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 		_, err := s.Update(func(t *state.Tx) error {
 			for _, row := range list {
 				if err := fn(t, row[0], row[1]); err != nil {
-					return fmt.Errorf("tidy up row %q: %w", row[0], err)
+					return fmt.Errorf("clean up row %q: %w", row[0], err)
 				}
 			}
 			return nil

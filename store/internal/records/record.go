@@ -52,7 +52,7 @@ func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, err
 	}
 	rec, ok, err := recordOf(t, id)
 	if err == nil && (!ok || !bytes.Equal(rec.ContextID, ctx)) {
-		err = fmt.Errorf("record %d of %s is not that of its context: %w", id, provider, rows.ErrCorrupt)
+		err = fmt.Errorf("record %d of %s does not match its context: %w", id, provider, rows.ErrCorrupt)
 	}
 	return id, rec, err
 }

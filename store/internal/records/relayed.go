@@ -46,7 +46,7 @@ func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, e
 	if err := CheckRecord(ad); err != nil {
 		return 0, err
 	}
-	return c.s.ChangeSeq("remove what was relayed of", provider, func(t *state.Tx) error {
+	return c.s.ChangeSeq("remove relayed records of", provider, func(t *state.Tx) error {
 		id, rec, err := Record(t, ad.Provider, ad.ContextID)
 		if err != nil || id == 0 {
 			return err

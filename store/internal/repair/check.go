@@ -74,7 +74,7 @@ func Repair(ctx context.Context, s *state.State) (taken []Damage, err error) {
 
 // MarkWhole clears the store's record of lost postings.
 func MarkWhole(s *state.State) error {
-	return s.Write("mark store as whole", nil, func() error { return cmp.Or(s.Index.MarkWhole(), s.Disk.Err()) })
+	return s.Write("mark store as complete", nil, func() error { return cmp.Or(s.Index.MarkWhole(), s.Disk.Err()) })
 }
 
 func checkLog(s *state.State) []Damage {

@@ -69,11 +69,11 @@ func readRemains(c engine.Config) (remains, error) {
 			continue
 		}
 		if err := readTable(s, c.FS.PathJoin(dir, name), left); err != nil {
-			c.Logger.Warn("a table is passed over, in part or as a whole", "table", name, "err", err)
+			c.Logger.Warn("skipping all or part of a table", "table", name, "err", err)
 		}
 	}
 	if err := readLog(c, left); err != nil {
-		c.Logger.Warn("the log is passed over, in part or as a whole", "err", err)
+		c.Logger.Warn("skipping all or part of the log", "err", err)
 	}
 	return left, nil
 }

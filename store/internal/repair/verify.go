@@ -146,7 +146,7 @@ func (v *verifier) check(prefix byte) func(k, value []byte) error {
 // peer checks that a peer number has been allocated.
 func (v *verifier) peer(_ []byte, n uint32, _ peer.ID) error {
 	if n > v.lastPeer {
-		return wrong("number %d was not given out", n)
+		return wrong("number %d was never allocated", n)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (v *verifier) counts(_ []byte, pub peer.ID, w rows.Progress) error {
 			return err
 		}
 		if n == 0 && want > 0 {
-			return wrong("counts %d rows %q, there are none", want, prefix)
+			return wrong("counts %d rows %q, but there are none", want, prefix)
 		}
 	}
 	return nil
@@ -202,7 +202,7 @@ func (v *verifier) waits(k, value []byte) error {
 	}
 	pending, err := engine.Has(v.r, rows.PeerPosKey(rows.PrefixPending, pub, pos))
 	if err == nil && pending {
-		err = wrong("is pending too")
+		err = wrong("is also pending")
 	}
 	return err
 }
@@ -211,7 +211,7 @@ func (v *verifier) waits(k, value []byte) error {
 func (v *verifier) context(k []byte, n uint32, id uint64) error {
 	rec, ok, err := records.ReadRecord(v.r, id)
 	if err == nil && (!ok || rec.Provider != n || !bytes.Equal(v.s.KeySecret.RecordIDKey(n, rec.ContextID), k)) {
-		err = wrong("leads to record %d, which is another or missing", id)
+		err = wrong("points to record %d, which is missing or different", id)
 	}
 	return err
 }
@@ -224,7 +224,7 @@ func (v *verifier) record(k, value []byte) error {
 		return err
 	}
 	if reserved, _, err := engine.GetRow(v.r, []byte(rows.KeyNextID), rows.DecodeSeq); err != nil || id >= reserved {
-		return errors.Join(err, wrong("ID is not given out"))
+		return errors.Join(err, wrong("ID was never allocated"))
 	}
 	if rows.IsForward(value) { // the generation method checks the target of each forward
 		v.forwards++
@@ -236,7 +236,7 @@ func (v *verifier) record(k, value []byte) error {
 		return err
 	}
 	if back, _, err := engine.GetRow(v.r, v.s.KeySecret.RecordIDKey(rec.Provider, rec.ContextID), rows.DecodeID); err != nil || back != id {
-		return errors.Join(err, wrong("its context leads to record %d", back))
+		return errors.Join(err, wrong("its context points to record %d", back))
 	}
 	others := uint64(0)
 	err = engine.ScanPrefix(v.r, rows.IDKey(rows.PrefixGeneration, id), func(_, _ []byte) error { others++; return nil })
@@ -244,7 +244,7 @@ func (v *verifier) record(k, value []byte) error {
 		return err
 	}
 	if others != rec.Others || rec.Empty() || rec.Own.First > rec.Own.Last {
-		return wrong("%d other generations, it counts %d; empty %v", others, rec.Others, rec.Empty())
+		return wrong("%d other generations, but its count is %d; empty %v", others, rec.Others, rec.Empty())
 	}
 	if rec.Own.ID != 0 {
 		if err := v.lives(id); err != nil {
@@ -279,7 +279,7 @@ func (v *verifier) generation(k, value []byte) error {
 	}
 	back, _, err := engine.GetRow(v.r, rows.IDKey(rows.PrefixRecord, gen.ID), rows.DecodeForward)
 	if err == nil && back != recID {
-		err = wrong("its ID %d leads to record %d", gen.ID, back)
+		err = wrong("its ID %d points to record %d", gen.ID, back)
 	}
 	return errors.Join(err, v.lives(gen.ID))
 }
@@ -312,7 +312,7 @@ func (v *verifier) ledger(_ []byte, _ uint32, w rows.Ledger) error {
 func (v *verifier) number(_ []byte, p peer.ID, n rows.Number) error {
 	name, ok, err := engine.GetRow(v.r, rows.NumberKey(rows.PrefixPeer, uint32(n)), rows.DecodePeer)
 	if err == nil && (!ok || name != p) {
-		err = wrong("number %d is that of %q", n, string(name))
+		err = wrong("number %d belongs to %q", n, string(name))
 	}
 	return err
 }
@@ -324,7 +324,7 @@ func (v *verifier) totals() error {
 		return v.report([]byte(rows.KeyTotals), err)
 	}
 	if v.forwards != v.generations {
-		return v.report([]byte{rows.PrefixGeneration}, wrong("%d generations, %d IDs lead to them", v.generations, v.forwards))
+		return v.report([]byte{rows.PrefixGeneration}, wrong("%d generations, but %d IDs point to them", v.generations, v.forwards))
 	}
 	t.LastPeer = 0
 	if t != v.counted {

@@ -126,7 +126,7 @@ func (c *Store) Backfill(publisher peer.ID) error {
 		if top.Pos == 0 {
 			entry, known, err := chains.LedgerEntry(t, publisher, top.Ad)
 			if err != nil || !known {
-				return errors.Join(err, fmt.Errorf("where the last range begins is not known: %w", rows.ErrInvalid))
+				return errors.Join(err, fmt.Errorf("the start of the last range is unknown: %w", rows.ErrInvalid))
 			}
 			top.Pos = entry.Pos
 		}

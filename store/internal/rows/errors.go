@@ -6,5 +6,5 @@ import "errors"
 var (
 	ErrCorrupt = errors.New("store is corrupt")
 	ErrInvalid = errors.New("invalid argument")
-	ErrFull    = errors.New("store holds no more of these")
+	ErrFull    = errors.New("store limit reached")
 )

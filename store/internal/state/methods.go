@@ -89,7 +89,7 @@ func (s *State) Probe() error {
 		}
 		got, _, err := engine.GetRow(t.Batch, key, func(b []byte) ([]byte, error) { return bytes.Clone(b), nil })
 		if err == nil && !bytes.Equal(got, key) {
-			err = errors.New("what was written is not what is read")
+			err = errors.New("the data read back differs from what was written")
 		}
 		return errors.Join(err, t.Delete(key))
 	})

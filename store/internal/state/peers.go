@@ -76,7 +76,7 @@ func (t *PeerTable) Name(r engine.Reader, n uint32) (peer.ID, error) {
 	}
 	p, ok, err := engine.GetRow(r, rows.NumberKey(rows.PrefixPeer, n), rows.DecodePeer)
 	if err == nil && !ok {
-		err = fmt.Errorf("peer number %d is not given out: %w", n, rows.ErrCorrupt)
+		err = fmt.Errorf("peer number %d was never allocated: %w", n, rows.ErrCorrupt)
 	}
 	if err != nil {
 		return "", err

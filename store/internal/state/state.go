@@ -80,7 +80,7 @@ const (
 func New(e *engine.DB) *State {
 	s := &State{DB: e, KeySecret: rows.NewKeySecret(e.Config.Secret)}
 	e.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_store_frozen",
-		Help: "1 while the indexer is frozen and takes no new content."}, func() float64 {
+		Help: "1 while the indexer is frozen and ingests no new content."}, func() float64 {
 		if s.Frozen.Load() {
 			return 1
 		}

@@ -78,7 +78,7 @@ func Open(cfg Config) (*Map, []byte, error) {
 	}
 	lock, err := durable.Lock(filepath.Join(cfg.Dir, "lock"))
 	if errors.Is(err, durable.ErrLocked) {
-		err = fmt.Errorf("%w: give each frontend a directory of its own", err)
+		err = fmt.Errorf("%w: give each frontend its own directory", err)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", cfg.Dir, err)
@@ -87,7 +87,7 @@ func Open(cfg Config) (*Map, []byte, error) {
 	m.runs.Store(new([]*run))
 	m.table.Store(m.newTable())
 	if err := m.load(); err != nil {
-		cfg.Logger.Warn("keys are read from the indexers again: those on disk cannot be used", "err", err)
+		cfg.Logger.Warn("the filters on disk cannot be used; reloading them from the indexers", "err", err)
 	}
 	m.sweep()
 	m.warm()

@@ -52,7 +52,7 @@ func (m *Map) merge() {
 		if errors.Is(err, ErrDamaged) {
 			_ = m.fail(err)
 		}
-		m.cfg.Logger.Warn("runs of keys cannot be merged: lookups become slower", "dir", m.cfg.Dir, "err", err)
+		m.cfg.Logger.Warn("cannot merge the filter files; lookups will become slower", "dir", m.cfg.Dir, "err", err)
 		m.mu.Lock()
 		m.merging = false // the next new run triggers a retry
 		m.mu.Unlock()

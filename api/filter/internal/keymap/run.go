@@ -16,7 +16,7 @@ import (
 )
 
 // ErrDamaged means that a run file is corrupt or unreadable.
-var ErrDamaged = errors.New("file of keys is damaged")
+var ErrDamaged = errors.New("filter file is corrupt")
 
 // perBlock is the minimum average number of entries per block. The average is less than twice that. A lookup
 // decodes half a block, and the in-memory index takes 0.009 to 0.018 bytes per entry.
@@ -141,12 +141,12 @@ func (r *run) readIndex(valueBits uint8) error {
 	}
 	body := index[:len(index)-4]
 	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(index[len(body):]) {
-		return fmt.Errorf("%w: wrong checksum of the index", ErrDamaged)
+		return fmt.Errorf("%w: index checksum mismatch", ErrDamaged)
 	}
 	// The index is intact, but may belong to a map with different parameters.
 	n, read := binary.Uvarint(body)
 	if body = body[max(read, 0):]; len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
-		return fmt.Errorf("%w: index of another map", ErrDamaged)
+		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
 	}
 	r.n, r.shift, r.wide, body = n, body[0], body[1], body[2:]
 	blocks := uint64(1) << (valueBits - r.shift)
@@ -157,7 +157,7 @@ func (r *run) readIndex(valueBits uint8) error {
 		r.index.add(length)
 	}
 	if len(body) > 0 || r.index.size != begin {
-		return fmt.Errorf("%w: index of another map", ErrDamaged)
+		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func (r *run) read(buf []byte, begin, end uint64) ([]byte, error) {
 
 func check(block []byte) error {
 	if len(block) < 4 || crc32.Checksum(block[4:], castagnoli) != binary.LittleEndian.Uint32(block) {
-		return fmt.Errorf("%w: wrong checksum", ErrDamaged)
+		return fmt.Errorf("%w: checksum mismatch", ErrDamaged)
 	}
 	return nil
 }
@@ -232,7 +232,7 @@ func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 			if len(block) > 1 && block[1] < 0x80 { // fast path: most deltas take two bytes
 				d, n = d&0x7f|uint64(block[1])<<7, 2
 			} else if d, n = binary.Uvarint(block); n <= 0 {
-				return dst, fmt.Errorf("%w: no number", ErrDamaged)
+				return dst, fmt.Errorf("%w: invalid varint", ErrDamaged)
 			}
 		}
 		at += d
@@ -270,7 +270,7 @@ func (r *run) entries(from, to uint64) ([]uint64, error) {
 		for block = block[4:]; len(block) > 0; {
 			d, n := binary.Uvarint(block)
 			if n <= 0 {
-				return nil, fmt.Errorf("%w: no number", ErrDamaged)
+				return nil, fmt.Errorf("%w: invalid varint", ErrDamaged)
 			}
 			block = block[n:]
 			at += d

@@ -1,7 +1,7 @@
 #!/bin/sh
-# build.sh BINARY ARCH VERSION OUT: a Debian package of a static binary, with the
-# systemd units, in the directory OUT. Needs dpkg-deb. make deb calls it. The same files
-# and SOURCE_DATE_EPOCH give the same bytes.
+# build.sh BINARY ARCH VERSION OUT: builds a Debian package of a static binary, with the
+# systemd units, in the directory OUT. Needs dpkg-deb. make deb calls it. The output is
+# reproducible for the same files and SOURCE_DATE_EPOCH.
 set -eu
 binary=$1 arch=$2 out=$4
 here=$(cd "$(dirname "$0")" && pwd)

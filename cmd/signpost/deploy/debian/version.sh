@@ -1,7 +1,7 @@
 #!/bin/sh
-# version.sh VERSION: VERSION as Debian orders it. A release is itself, and a candidate is
-# below it: v1.2.3-rc4 is 1.2.3~rc4. Any other build is above the release before it, by the
-# time of its commit: 1.2.3+20261224141030.a604df0.
+# version.sh VERSION: prints VERSION as a Debian version. A release candidate sorts before
+# its release: v1.2.3-rc4 becomes 1.2.3~rc4. Any other build sorts after the preceding release,
+# by the time of its commit: 1.2.3+20261224141030.a604df0.
 set -eu
 case $1 in
 v[0-9]*) version=${1#v} ;;

@@ -1,5 +1,5 @@
 #!/bin/sh
-# package.sh VERSION OUT: the chart of a release, which starts its image, in the directory OUT.
+# package.sh VERSION OUT: packages the chart of a release, which uses that release's image, into the directory OUT.
 set -eu
 version=$1 out=$2
 work=$(mktemp -d)

@@ -1,4 +1,4 @@
-# kubectl apply -k . ; the secret comes first, see doc/manual/kubernetes.md.
+# Create the Secret first, then run "kubectl apply -k ." in this directory. See doc/manual/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: signpost

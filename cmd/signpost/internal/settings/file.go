@@ -32,7 +32,8 @@ func Env(name string) []string {
 
 // ConfigFlag returns the --config flag, which names the settings file.
 func ConfigFlag() cli.Flag {
-	return &cli.StringFlag{Name: FlagConfig, EnvVars: Env(FlagConfig), Usage: "YAML `FILE` with settings; flags and environment variables win; read again on SIGHUP"}
+	return &cli.StringFlag{Name: FlagConfig, EnvVars: Env(FlagConfig), Usage: "YAML `FILE` with settings; flags and environment " +
+		"variables take precedence; reloaded on SIGHUP"}
 }
 
 // JSONFlag returns the --json flag, which makes a command print JSON.
@@ -133,7 +134,7 @@ func (f *File) readSections(root *yaml.Node) (errs []error) {
 		case !known:
 			errs = append(errs, fmt.Errorf("%s: unknown section %q; did you mean %q? Sections are %s", f.at(key.Line), key.Value, Nearest(f.roles.Names(), key.Value), strings.Join(f.roles.Names(), ", ")))
 		case f.sections[r.Name] != nil:
-			errs = append(errs, fmt.Errorf("%s: section %s is there twice; put its settings into one", f.at(key.Line), r.Name))
+			errs = append(errs, fmt.Errorf("%s: section %s appears twice; merge the two", f.at(key.Line), r.Name))
 		default:
 			section := make(map[string]fileValue)
 			f.sections[r.Name] = section
@@ -161,7 +162,7 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 		case flags[name] == nil:
 			err = f.unknownKey(r, name)
 		case twice:
-			err = fmt.Errorf("%s.%s is there twice, first in line %d; remove one", r.Name, name, into[name].line)
+			err = fmt.Errorf("%s.%s appears twice, first in line %d; remove one", r.Name, name, into[name].line)
 		case err != nil:
 			err = fmt.Errorf("%s.%s: %w", r.Name, name, err)
 		case !isList && f.continues(value):
@@ -181,7 +182,8 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 // section that has the key, if there is one.
 func (f *File) unknownKey(r Role, name string) error {
 	if name == FlagConfig {
-		return fmt.Errorf("%s.%s: a file names no other file; give --%s or %s", r.Name, name, FlagConfig, Env(FlagConfig)[0])
+		return fmt.Errorf(
+			"%s.%s: a settings file cannot include another one; use --%s or %s", r.Name, name, FlagConfig, Env(FlagConfig)[0])
 	}
 	text := fmt.Sprintf("unknown key %q in section %s; did you mean %q?", name, r.Name, Nearest(slices.Sorted(maps.Keys(r.Flags())), name))
 	for _, other := range f.roles {
@@ -204,17 +206,17 @@ func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 		var v fileValue
 		for _, item := range n.Content {
 			if item.Kind != yaml.ScalarNode || item.Tag == "!!null" {
-				return v, errors.New("give a list of texts")
+				return v, errors.New("give a list of strings")
 			}
 			v.texts = append(v.texts, item.Value)
 		}
 		return v, nil
 	case n.Kind == yaml.AliasNode:
-		return fileValue{}, errors.New("aliases are not taken; write the value, in quotes if it begins with *")
+		return fileValue{}, errors.New("YAML aliases are not supported; write the value itself, in quotes if it begins with *")
 	case n.Kind == yaml.ScalarNode && n.Value == "~":
 		return fileValue{}, errors.New("has no value, because ~ means null in YAML; write ~/ for the home directory")
 	case n.Kind == yaml.ScalarNode:
-		return fileValue{}, errors.New(`has no value; give one, or "" for an empty text, or remove the line`)
+		return fileValue{}, errors.New(`has no value; give one, or "" for an empty string, or remove the line`)
 	}
 	return fileValue{}, fmt.Errorf("give %s", ValueKind(f))
 }
@@ -243,9 +245,9 @@ func ValueKind(f cli.Flag) string {
 	case *cli.Float64Flag:
 		return "a number"
 	case *cli.DurationFlag:
-		return "a time with its unit, such as 500ms, 10s or 1h30m"
+		return "a duration with a unit, such as 500ms, 10s or 1h30m"
 	case *List:
-		return "a list of texts"
+		return "a list of strings"
 	}
 	return "a text"
 }

@@ -76,10 +76,10 @@ func TestFilesAreReadAsPeopleWriteThem(t *testing.T) {
 
 func TestNoPartOfAFileIsIgnored(t *testing.T) {
 	for name, test := range map[string]struct{ text, want string }{
-		"section in two documents":  {"indexer:\n  data: a\n---\nindexer:\n  data: b\n", `f.yaml:4: section indexer is there twice`},
+		"section in two documents":  {"indexer:\n  data: a\n---\nindexer:\n  data: b\n", `f.yaml:4: section indexer appears twice`},
 		"typo in a second document": {"indexer:\n  data: a\n---\nfrontnd:\n  pool: p\n", `f.yaml:4: unknown section "frontnd"`},
 		"broken second document":    {"indexer:\n  data: a\n---\nfrontend:\n  pool: a: b\n", `near line 5: `},
-		"duplicate key":             {"indexer:\n  data: a\n  Data: b\n", `f.yaml:3: indexer.data is there twice`},
+		"duplicate key":             {"indexer:\n  data: a\n  Data: b\n", `f.yaml:3: indexer.data appears twice`},
 		"empty value":               {"indexer:\n  data:\n", `f.yaml:2: indexer.data: has no value`},
 		"bare tilde":                {"indexer:\n  data: ~\n", `f.yaml:2: indexer.data: has no value.*~/`},
 		"tag":                       {"indexer:\n  data: !env DATA\n", `f.yaml:2: .*!env`},

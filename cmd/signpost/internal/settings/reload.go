@@ -32,12 +32,13 @@ func NewReloader(s *Settings, log *slog.Logger, live Live) *Reloader {
 // restart. If any part of the file is invalid, nothing is changed.
 func (r *Reloader) Reload() {
 	if r.settings.File == nil {
-		r.log.Info("no settings read again: there is no --" + FlagConfig + "; flags and variables change with a restart")
+		r.log.Info(
+			"no settings to reload: the daemon was started without --" + FlagConfig + "; changing flags or environment variables requires a restart")
 		return
 	}
 	next, err := r.read()
 	if err != nil {
-		r.log.Error("settings not read again; the running ones stay", "err", err)
+		r.log.Error("cannot reload the settings; the current ones remain in effect", "err", err)
 		return
 	}
 	changed := 0
@@ -48,10 +49,12 @@ func (r *Reloader) Reload() {
 		switch {
 		case slices.Equal(running.Texts(f), next.Texts(f)):
 			if (from == "flag" || strings.HasPrefix(from, "env ")) && r.fileDiffers(next, name) {
-				r.log.Info("setting changed in the file only: it is given before that", "setting", name, "running", old, "from", from)
+				r.log.Info(
+					"setting changed in the file, but a flag or environment variable overrides it",
+					"setting", name, "running", old, "from", from)
 			}
 		case change == nil:
-			r.log.Warn("setting differs: it needs a restart", "setting", name, "running", old, "new", new, "from", from)
+			r.log.Warn("setting changed in the file, but requires a restart", "setting", name, "running", old, "new", new, "from", from)
 		default:
 			tell := func() { r.log.Info("setting changed", "setting", name, "old", old, "new", new, "from", from) }
 			// Log before the change if Info is enabled, and otherwise after it. A change of the log level is then
@@ -67,7 +70,7 @@ func (r *Reloader) Reload() {
 			changed++
 		}
 	}
-	r.log.Info("settings read again", "file", next.File.path, "changed", changed)
+	r.log.Info("settings reloaded", "file", next.File.path, "changed", changed)
 	r.settings = next
 }
 

@@ -216,7 +216,9 @@ func Misused(format string, args ...any) error { return cli.Exit(fmt.Sprintf(for
 // UsageError is the OnUsageError handler of all commands.
 func UsageError(c *cli.Context, err error, _ bool) error {
 	if _, name, unknown := strings.Cut(err.Error(), "not defined: -"); unknown {
-		return Misused("unknown flag --%s; did you mean %s? %s --help lists all", name, cmp.Or(cli.SuggestFlag(c.Command.Flags, name, false), "--help"), c.Command.HelpName)
+		return Misused(
+			"unknown flag --%s; did you mean %s? %s --help lists all flags",
+			name, cmp.Or(cli.SuggestFlag(c.Command.Flags, name, false), "--help"), c.Command.HelpName)
 	}
 	return Misused("%v%s; see %s --help", err, remedy(c, err), c.Command.HelpName)
 }

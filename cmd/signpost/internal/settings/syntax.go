@@ -86,6 +86,7 @@ func syntaxError(path string, raw, text []byte) error {
 	if causedByTabs(raw, line) {
 		return fmt.Errorf("%s, near line %d: the indentation mixes tabs and spaces; indent with spaces only", path, line)
 	}
-	return fmt.Errorf("%s, near line %d: %s; check the indentation, and quote texts that begin with [ { * & ! | > %% @ or contain \": \"",
+	return fmt.Errorf(
+		"%s, near line %d: %s; check the indentation, and quote strings that begin with [ { * & ! | > %% @ or contain \": \"",
 		path, line, problem)
 }

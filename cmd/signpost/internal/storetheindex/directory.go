@@ -37,7 +37,7 @@ func Open(path, relayx string) (*Dir, error) {
 	text, err := userinput.ReadFile(file, MaxConfigBytes)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%w: give the directory that STORETHEINDEX_PATH names, or else ~/.storetheindex; "+
-			"if the stores are on a volume of their own, copy the configuration file next to them", err)
+			"if the stores are on a separate volume, copy the configuration file next to them", err)
 	}
 	if err != nil {
 		return nil, err
@@ -104,13 +104,15 @@ func (d *Dir) Close() error { return errors.Join(d.index.Close(), d.rows.Close()
 func checkIndexType(kind, relayx string) error {
 	switch {
 	case kind == "dhstore":
-		return errors.New("this storetheindex keeps its index in a dhstore, with hashed keys, which cannot be imported: have Signpost fetch the chains")
+		return errors.New("this storetheindex keeps its index in a dhstore, whose hashed keys cannot be imported: " +
+			"let Signpost fetch the chains instead")
 	case kind == "relayx" && relayx == "":
 		return errors.New("this storetheindex keeps its index in a relayx server: stop that too, and give the directory of its --pebblePath with --relayx")
 	case kind != "relayx" && relayx != "":
-		return errors.New("this storetheindex keeps its index itself: leave --relayx out")
+		return errors.New("this storetheindex stores its index locally: omit --relayx")
 	case kind != "pebble" && kind != "relayx":
-		return fmt.Errorf("this storetheindex keeps its index in %q, which cannot be imported: have Signpost fetch the chains", kind)
+		return fmt.Errorf(
+			"this storetheindex keeps its index in %q, which cannot be imported: let Signpost fetch the chains instead", kind)
 	}
 	return nil
 }
@@ -121,11 +123,12 @@ func explain(path string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.EAGAIN):
-		return fmt.Errorf("%s is in use, as storetheindex is running: stop it, or stop it for as long as it takes to copy its directory, and import the copy", path)
+		return fmt.Errorf("%s is in use because storetheindex is running: stop it, or stop it just long enough to copy its directory "+
+			"and import the copy", path)
 	case errors.Is(err, os.ErrPermission):
 		return err
 	}
-	return fmt.Errorf("read %s: %w; if this is a copy, make it anew while storetheindex is stopped", path, err)
+	return fmt.Errorf("read %s: %w; if this is a copy, make it again while storetheindex is stopped", path, err)
 }
 
 // Stamp returns a fingerprint of the stores' manifest and log files. It changes if the daemon has run again.

@@ -259,7 +259,7 @@ func TestACopyThatIsNotWholeIsRefused(t *testing.T) {
 			err = d.Multihashes(Key{keyMultihash}, Key{keyMultihash + 1}, func(Key, []ID) error { return nil })
 			_ = d.Close()
 		}
-		if err == nil || !strings.Contains(err.Error(), "make it anew") {
+		if err == nil || !strings.Contains(err.Error(), "make it again") {
 			t.Errorf("without %s: %v", missing, err)
 		}
 	}
@@ -384,14 +384,14 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 		{filepath.Join(home, "missing"), "", "no such file"},
 		{with(`"ValueStoreType":"dhstore"`), "", "fetch the chains"},
 		{with(`"ValueStoreType":"none","DHStoreURL":"http://dhstore"`), "", "fetch the chains"},
-		{with(`"DHStoreURL":"http://dhstore"`), "", "make it anew"}, // Without a type the index is in Pebble.
+		{with(`"DHStoreURL":"http://dhstore"`), "", "make it again"}, // Without a type the index is in Pebble.
 		{with(`"ValueStoreDir":"~other/valuestore"`), "", "other users"},
 		{with(`"ValueStoreType":"memory"`), "", "memory"},
 		{with(`"ValueStoreType":"sth"`), "", "fetch the chains"},
 		{with(`"ValueStoreType":"relayx"`), "", "--relayx"},
 		{with(`"ValueStoreType":"new"`), "", `"new"`},
-		{with(``), "", "make it anew"},
-		{good, home, "leave --relayx out"},
+		{with(``), "", "make it again"},
+		{good, home, "omit --relayx"},
 	} {
 		d, err := Open(c.dir, c.relayx)
 		if err == nil {

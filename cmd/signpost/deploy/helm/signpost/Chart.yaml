@@ -1,5 +1,5 @@
 apiVersion: v2
 name: signpost
-description: A pool of Signpost, a content index that speaks IPNI - indexers, two assigners, frontends
+description: A pool of Signpost, an IPNI-compatible content index, with indexers, two assigners and frontends
 type: application
 version: 0.1.0

@@ -1,30 +1,30 @@
-# What you can choose. Give a file with your values to --values, or single ones to --set.
+# Default values. Override them in a file with --values, or individually with --set.
 
 image:
-  repository: signpost # where you pushed what make image builds
-  tag: "" # empty: that of the release that the chart is of; of the chart in a clone, latest
-  pullPolicy: "" # empty: what Kubernetes does by itself
+  repository: signpost # the repository to which you pushed the image from make image
+  tag: "" # if empty, the chart's release, or latest for a chart in a source checkout
+  pullPolicy: "" # if empty, the Kubernetes default
 imagePullSecrets: [] # such as {name: registry}
 
-# The Secret with the files index-secret and admin-token. You make it first: doc/manual/kubernetes.md.
+# The Secret with the files index-secret and admin-token. Create it before installing: see doc/manual/kubernetes.md.
 secret: signpost
 
 indexer:
-  replicas: 3 # if you lower it, those that go are drained first
+  replicas: 3 # if you lower it, the surplus indexers are drained before they are removed
   storage:
-    size: 500Gi # to change it takes some steps, which helm get notes has
-    className: "" # empty: the cluster's default
+    size: 500Gi # changing it later takes extra steps: see helm get notes
+    className: "" # if empty, the cluster's default
   resources:
     requests: {cpu: "1", memory: 2Gi}
-    limits: {memory: 4Gi} # beyond 1.7 GiB it is file cache, which lookups live on
-  # Flags after those of the chart, over which they win, such as --store-memory=4GiB.
+    limits: {memory: 4Gi} # memory beyond 1.7 GiB serves as page cache, which speeds up lookups
+  # Additional flags, such as --store-memory=4GiB. They override the chart's flags.
   extraArgs: []
-  # Variables, such as the credentials for --mirror=s3://BUCKET from a Secret.
+  # Additional environment variables, such as the credentials for --mirror=s3://BUCKET from a Secret.
   extraEnv: []
-  # Fields of the pods' spec, such as nodeSelector, tolerations, priorityClassName.
+  # Additional fields of the pod spec, such as nodeSelector, tolerations or priorityClassName.
   extraPodSpec: {}
 
-# There are always two: one acts, and the other stands by.
+# There are always two assigners: a primary and a standby.
 assigner:
   storage:
     size: 1Gi
@@ -35,14 +35,14 @@ assigner:
   extraArgs: [] # such as --replication=2
   extraEnv: []
   extraPodSpec: {}
-  # Where publishers announce.
+  # The Service to which publishers send announces.
   service:
     type: ClusterIP # or LoadBalancer, NodePort
     annotations: {}
 
 frontend:
   replicas: 2
-  autoscaling: # instead of replicas
+  autoscaling: # if enabled, replicas is ignored
     enabled: false
     minReplicas: 2
     maxReplicas: 10
@@ -57,17 +57,17 @@ frontend:
   extraArgs: []
   extraEnv: []
   extraPodSpec: {}
-  # Where clients look things up.
+  # The Service to which clients send lookups.
   service:
     type: ClusterIP
     annotations: {}
   ingress:
-    host: "" # empty: there is no Ingress
+    host: "" # if empty, no Ingress is created
     className: ""
     annotations: {}
     tlsSecret: "" # the Secret with the certificate for the host
 
-# Objects of the Prometheus operator.
+# Resources for the Prometheus operator.
 monitoring:
   enabled: false
-  labels: {} # by which your Prometheus selects them, such as release: prometheus
+  labels: {} # the labels by which your Prometheus selects them, such as release: prometheus

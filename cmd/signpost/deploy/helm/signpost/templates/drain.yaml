@@ -2,19 +2,19 @@
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace "signpost-indexer" }}
 {{- if $old }}{{ if lt $replicas (int $old.spec.replicas) }}
 {{- if lt $replicas 1 }}
-{{- fail "indexer.replicas: one indexer has to stay, to take what the others have. To end the pool, run helm uninstall" }}
+{{- fail "indexer.replicas: at least one indexer must remain to take over the others' content. To delete the pool, run helm uninstall" }}
 {{- end }}
 {{- $leaving := list }}
 {{- range untilStep $replicas (int $old.spec.replicas) 1 }}
 {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "signpost-indexer-%d" .) }}
 {{- if not ($pod.status).podIP }}
-{{- fail (printf "signpost-indexer-%d does not run, so the others cannot take what only it has. Have it run, or give that up: kubectl -n %s scale statefulset signpost-indexer --replicas=%d" . $.Release.Namespace $replicas) }}
+{{- fail (printf "signpost-indexer-%d is not running, so the others cannot take over its content. Start it, or accept losing the content that only it has: kubectl -n %s scale statefulset signpost-indexer --replicas=%d" . $.Release.Namespace $replicas) }}
 {{- end }}
 {{- $leaving = append $leaving $pod }}
 {{- end }}
 {{- $running := index $old.spec.template.spec.containers 0 -}}
-# Before indexers go, the others take what only they have. Helm waits for that. If it
-# gives up, the drain goes on, and the next helm upgrade waits again.
+# This Job drains indexers before they are removed, and Helm waits for it. If Helm
+# times out, the drain continues, and the next helm upgrade waits again.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -26,13 +26,13 @@ metadata:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
 spec:
-  backoffLimit: 1000000 # the command that waits fails until they may go
+  backoffLimit: 1000000 # the waiting command fails until the indexers can be removed
   template:
     metadata:
       labels: *labels
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # its variables, SIGNPOST_..., are not ours
+      enableServiceLinks: false # its SIGNPOST_* variables would be mistaken for settings
       restartPolicy: OnFailure
       securityContext:
         runAsNonRoot: true
@@ -51,7 +51,7 @@ spec:
       initContainers:
         {{- range $leaving }}
         - name: drain-{{ .metadata.name }}
-          image: &image {{ $running.image }} # of the release that runs, as its assigner is asked
+          image: &image {{ $running.image }} # the running release's image, to match its assigner
           imagePullPolicy: &pull {{ $running.imagePullPolicy }}
           args: [pool, drain, "http://{{ .status.podIP }}:3002"]
           env: &env

@@ -1,5 +1,5 @@
-# The frontends: they keep nothing, so any number will do. Lookups are asked of the
-# service signpost-frontend.
+# The frontends keep only caches, so you can run any number of them. Clients send lookups
+# to the Service signpost-frontend.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -11,7 +11,7 @@ spec:
   {{- if not (.Values.frontend.autoscaling).enabled }}
   replicas: {{ .Values.frontend.replicas }}
   {{- else }}{{ with lookup "apps/v1" "Deployment" .Release.Namespace "signpost-frontend" }}
-  replicas: {{ .spec.replicas }} # without it Kubernetes would go to one frontend, until the autoscaler acts
+  replicas: {{ .spec.replicas }} # without it, Kubernetes would scale down to one frontend until the autoscaler acts
   {{- end }}{{ end }}
   strategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
@@ -26,8 +26,8 @@ spec:
         prometheus.io/path: /metrics
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # its variables, SIGNPOST_..., are not ours
-      terminationGracePeriodSeconds: 45 # --drain-for, and the requests under way
+      enableServiceLinks: false # its SIGNPOST_* variables would be mistaken for settings
+      terminationGracePeriodSeconds: 45 # --drain-for, plus time for in-flight requests
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -102,7 +102,7 @@ spec:
             httpGet: {path: /health, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Not /health: that is about the indexers, for which nobody is restarted here.
+          # Do not use /health: it reflects the indexers, whose failure must not restart the frontend.
           livenessProbe:
             tcpSocket: {port: http}
             periodSeconds: 20
@@ -119,7 +119,7 @@ spec:
             - {name: secret, mountPath: /etc/signpost/secret, readOnly: true}
             - {name: cache, mountPath: /var/cache/signpost}
       volumes:
-        # What indexers have, about 2 bytes a multihash. It can be read from them again.
+        # The filters, at about 2 bytes per multihash. They can be reloaded from the indexers.
         - name: cache
           emptyDir: {}
         - name: pool
