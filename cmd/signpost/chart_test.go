@@ -359,11 +359,11 @@ func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 	if all, err := jobs(5); err != nil || len(all) != 0 || len(pod.Containers) != 2 {
 		t.Errorf("pods that stay are drained: %v", err)
 	}
-	if _, err := jobs(0); err == nil || !strings.Contains(err.Error(), "one indexer has to stay") {
+	if _, err := jobs(0); err == nil || !strings.Contains(err.Error(), "at least one indexer must remain") {
 		t.Errorf("no indexer: %v", err)
 	}
 	missing = "signpost-indexer-4"
-	if _, err := jobs(3); err == nil || !strings.Contains(err.Error(), missing+" does not run") {
+	if _, err := jobs(3); err == nil || !strings.Contains(err.Error(), missing+" is not running") {
 		t.Errorf("without %s: %v", missing, err)
 	}
 }

@@ -67,7 +67,8 @@ func poolCommand() *cli.Command {
 				boolFlag(flagDryRun, "only report whether the assigner would remove it")),
 			wishCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
 				"drain 12D3KooW... --reason 'disk is dying'\n\n"+
-					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.", about((*assigner.Client).Drain)),
+					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.",
+				about((*assigner.Client).Drain)),
 			wishCommand("undrain",
 				"cancel a drain; publishers that have already moved do not move back",
 				"INDEXER", "undrain 12D3KooW...", about((*assigner.Client).Undrain)),

@@ -42,11 +42,14 @@ func adCommand() *cli.Command {
 					"Remove the cause of the rejection first: doc/manual/troubleshooting.md says how to find it.", tellIndexer(runRequeue)),
 			nodeCommand("skip", "skip a waiting advertisement, or a gap in the chain", "CID",
 				"ad skip --publisher 12D3KooW... --reason 'history lost' baguqeera...\n\n"+
-					"If you skip a gap, the chain is treated as starting after it.", tellIndexer(runSkip), stringFlag(flagPublisher, "", "`PEERID` of the chain's publisher (required)"),
+					"If you skip a gap, the chain is treated as starting after it.", tellIndexer(runSkip),
+				stringFlag(flagPublisher, "", "`PEERID` of the chain's publisher (required)"),
 				stringFlag(flagReason, "", "`TEXT` that gives the reason; the indexer stores it with the advertisement")),
 			nodeCommand("resync", "reprocess a publisher's advertisements", "PEERID",
 				"ad resync --depth 100 12D3KooW...\n\n"+
-					"Use it after a policy change, for example.", tellIndexer(runResync), &cli.IntFlag{Name: flagDepth, EnvVars: settings.Env(flagDepth), Usage: "`NUMBER` of advertisements, counted from the newest; 0 for all"}),
+					"Use it after a policy change, for example.", tellIndexer(runResync),
+				&cli.IntFlag{Name: flagDepth, EnvVars: settings.Env(flagDepth),
+					Usage: "`NUMBER` of advertisements, counted from the newest; 0 for all"}),
 		},
 	}
 }

@@ -50,7 +50,8 @@ func storeCommand() *cli.Command {
 					"The indexer reclaims it automatically once a fifth of the index is garbage.", storeJob(admin.JobCompact), detach),
 			nodeCommand("check", "read the entire store and list any damage", "",
 				"store check\n\n"+
-					"The exit code is 1 if anything is damaged. doc/manual/recovery.md says what to do then.", storeJob(admin.JobCheck), detach),
+					"The exit code is 1 if anything is damaged. doc/manual/recovery.md says what to do then.",
+				storeJob(admin.JobCheck), detach),
 			nodeCommand("repair", "remove the damaged parts of the index", "",
 				"store repair\n\n"+
 					"Afterwards, restore the lost postings: doc/manual/recovery.md has the steps.", storeJob(admin.JobRepair), detach),

@@ -25,7 +25,8 @@ func newCounts(x *Index) *counts {
 	m.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."}, func() float64 { return float64(x.DiskBytes()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that ingest, " +
-			"flushes and compactions spent yielding to lookups, summed over workers. They always keep half of the CPUs."}, x.pace.pausedSeconds),
+			"flushes and compactions spent yielding to lookups, summed over workers. They always keep half of the CPUs."},
+			x.pace.pausedSeconds),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_lost_ratio", Help: "Fraction of the index, from 0 to 1, " +
 			"in which postings were lost to disk damage. A lookup that finds nothing in that part fails. Replace a failing disk, " +
 			"then run signpost store reindex."}, x.LostShare))

@@ -20,7 +20,7 @@ import (
 type reclaimLog chan struct{}
 
 func (l reclaimLog) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("reclaimed")) {
+	if bytes.Contains(line, []byte("the space of removed records")) {
 		l <- struct{}{}
 	}
 	return len(line), nil

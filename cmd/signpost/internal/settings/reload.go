@@ -33,7 +33,8 @@ func NewReloader(s *Settings, log *slog.Logger, live Live) *Reloader {
 func (r *Reloader) Reload() {
 	if r.settings.File == nil {
 		r.log.Info(
-			"no settings to reload: the daemon was started without --" + FlagConfig + "; changing flags or environment variables requires a restart")
+			"no settings to reload: the daemon was started without --" + FlagConfig +
+				"; changing flags or environment variables requires a restart")
 		return
 	}
 	next, err := r.read()
