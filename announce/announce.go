@@ -59,7 +59,9 @@ func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 }
 
 // NewProbingHandler calls [message.NewProbingHandler].
-func NewProbingHandler(fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error)) http.Handler {
+func NewProbingHandler(
+	fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error),
+) http.Handler {
 	return message.NewProbingHandler(fn, probe)
 }
 

@@ -35,7 +35,8 @@ type quickListener struct {
 }
 
 func newQuickListener(ctx context.Context, g *gate, h http.Handler) *quickListener {
-	l := &quickListener{gate: g, handler: h, ctx: ctx, others: make(chan net.Conn), failed: make(chan error), ending: make(chan struct{}), conns: make(map[net.Conn]struct{})}
+	l := &quickListener{gate: g, handler: h, ctx: ctx, others: make(chan net.Conn), failed: make(chan error),
+		ending: make(chan struct{}), conns: make(map[net.Conn]struct{})}
 	go l.accept()
 	return l
 }

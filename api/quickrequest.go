@@ -28,7 +28,8 @@ type quickRequest struct {
 }
 
 func newQuickRequest(ctx context.Context, remote string) quickRequest {
-	return quickRequest{plain: *(&http.Request{Method: http.MethodGet, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody, RemoteAddr: remote}).WithContext(ctx)}
+	return quickRequest{plain: *(&http.Request{Method: http.MethodGet, Proto: "HTTP/1.1", ProtoMajor: 1,
+		ProtoMinor: 1, Body: http.NoBody, RemoteAddr: remote}).WithContext(ctx)}
 }
 
 // parse parses a simple lookup at the start of b: an HTTP/1.1 GET of a path in quickPaths, with no body, upgrade or
@@ -109,7 +110,8 @@ func (q *quickRequest) read(lines []byte) bool {
 				return false
 			}
 		case "Host":
-			if host != "" || text == "" || strings.ContainsFunc(text, func(r rune) bool { return !alphanumeric(byte(r)) && !strings.ContainsRune(".:-[]", r) }) {
+			if host != "" || text == "" ||
+				strings.ContainsFunc(text, func(r rune) bool { return !alphanumeric(byte(r)) && !strings.ContainsRune(".:-[]", r) }) {
 				return false
 			}
 			host = text

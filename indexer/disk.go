@@ -95,7 +95,8 @@ func (r *diskReport) frozenWhy() string {
 
 func newDiskWatch(ix *Indexer) (*diskWatch, error) {
 	minFree := uint64(ix.store.MinFree())
-	written := []*fileSystem{{dirs: []string{ix.cfg.DataDir}, minFree: minFree}, {dirs: []string{filepath.Join(ix.cfg.DataDir, "store")}, minFree: minFree}}
+	written := []*fileSystem{{dirs: []string{ix.cfg.DataDir}, minFree: minFree},
+		{dirs: []string{filepath.Join(ix.cfg.DataDir, "store")}, minFree: minFree}}
 	if dir := mirror.Dir(ix.cfg.MirrorTo); dir != "" {
 		written = append(written, &fileSystem{dirs: []string{dir}, minFree: mirrorMinFree})
 	}
@@ -106,7 +107,8 @@ func newDiskWatch(ix *Indexer) (*diskWatch, error) {
 	if q := ix.cfg.DiskQuotaBytes; q > 0 {
 		volumes = append(volumes, &fileSystem{dirs: []string{ix.cfg.DataDir}, quota: true, usage: disk.UsageStat{Total: uint64(q)}})
 	}
-	d := &diskWatch{latch: ix.store, limit: ix.cfg.FreezePercent, log: ix.log, stat: disk.Usage, volumes: volumes, metrics: newDiskMetrics(ix.registry)}
+	d := &diskWatch{latch: ix.store, limit: ix.cfg.FreezePercent, log: ix.log, stat: disk.Usage,
+		volumes: volumes, metrics: newDiskMetrics(ix.registry)}
 	if d.hold, err = readHold(filepath.Join(ix.cfg.DataDir, holdFile), ix.log); err != nil {
 		return nil, err
 	}

@@ -143,14 +143,17 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 
 // offered converts another indexer's provider records for a publisher to store entries. It also returns the publisher's
 // addresses and the mark from which to resume, which is zero if the whole chain must be ingested.
-func (ix *Indexer) offered(publisher peer.ID, infos []find.ProviderInfo) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
+func (ix *Indexer) offered(
+	publisher peer.ID, infos []find.ProviderInfo,
+) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
 	for _, info := range infos {
 		if info.Publisher == nil || info.Publisher.ID != publisher {
 			return nil, mark, nil, fmt.Errorf(
 				"%w: provider %s does not belong to publisher %s", admin.ErrBadRequest, info.AddrInfo.ID, publisher)
 		}
 		if !ix.policy.Load().mayPublish(publisher, info.AddrInfo.ID) {
-			return nil, mark, nil, fmt.Errorf("%w: publisher %s may not publish for provider %s", admin.ErrNotAllowed, publisher, info.AddrInfo.ID)
+			return nil, mark, nil,
+				fmt.Errorf("%w: publisher %s may not publish for provider %s", admin.ErrNotAllowed, publisher, info.AddrInfo.ID)
 		}
 		p := store.Provider{
 			ID: info.AddrInfo.ID, Addrs: text.All(info.AddrInfo.Addrs),

@@ -366,12 +366,14 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
-		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload, Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(),
+		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload,
+		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(),
 		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))
 	relayMetering := http.StripPrefix(relay.Path, ix.meter.handler(http.NotFoundHandler()))
-	serve(ix.cfg.Relay, api.Below(relay.Path+metering.Path, relayMetering, relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
+	serve(ix.cfg.Relay, api.Below(relay.Path+metering.Path, relayMetering,
+		relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
 	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })
@@ -427,7 +429,8 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 		h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
 	}
 	if token != "" {
-		h = api.Below(filter.Prefix, filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log}), h)
+		h = api.Below(filter.Prefix,
+			filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log}), h)
 	}
 	return ix.clients.Handler(h)
 }

@@ -113,7 +113,8 @@ func (v lagReport) lagging() string {
 		return ""
 	}
 	b := v.behind[0]
-	return fmt.Sprintf("%s; longest %s, for %s, with %s waiting", text.Count(n, "publisher"), b.publisher, b.lag.Round(time.Minute), text.Count(b.pending, "advertisement"))
+	return fmt.Sprintf("%s; longest %s, for %s, with %s waiting", text.Count(n, "publisher"), b.publisher,
+		b.lag.Round(time.Minute), text.Count(b.pending, "advertisement"))
 }
 
 // broken describes the publishers whose chains have a gap. It returns "" if there are none.

@@ -88,7 +88,8 @@ func (b *publisherBook) decide(l *look, id peer.ID) (action pollAction, addrs []
 	action, when := nextPoll(e.st, c, l.now)
 	// Poll instead of hiding or removing the publisher while most publishers are unreachable. Also postpone a removal
 	// while the indexer is frozen, because it could not ingest the content again.
-	if (action == pollDeactivate || action == pollRemove) && b.well.IsZero() || action == pollRemove && (l.frozen || len(l.remove) >= removalsAtOnce) {
+	if (action == pollDeactivate || action == pollRemove) && b.well.IsZero() ||
+		action == pollRemove && (l.frozen || len(l.remove) >= removalsAtOnce) {
 		action, when = askAt(e.st.Tried.Add(c.Retry), l.now)
 	}
 	switch action {

@@ -12,7 +12,8 @@ import (
 func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	st, frozen, r := n.ix.store, n.ix.disk.frozen(), n.ix.disk.last.Load()
 	s := admin.NodeStatus{
-		ID: n.ix.id, Version: n.ix.cfg.Version, Started: n.ix.since, Frozen: frozen.Frozen, FrozenSince: frozen.Since, FrozenBy: frozen.By, FrozenWhy: frozen.Why, HeldSeconds: frozen.Held.Seconds(), FreezePercent: r.limit, NearFreeze: r.near, Usage: r.percent,
+		ID: n.ix.id, Version: n.ix.cfg.Version, Started: n.ix.since, Frozen: frozen.Frozen, FrozenSince: frozen.Since, FrozenBy: frozen.By,
+		FrozenWhy: frozen.Why, HeldSeconds: frozen.Held.Seconds(), FreezePercent: r.limit, NearFreeze: r.near, Usage: r.percent,
 		StoredBytes: st.DiskUsage(), QuotaBytes: n.ix.cfg.DiskQuotaBytes, MultihashesPerSecond: math.Float64frombits(n.ix.taken.Load()),
 	}
 	s.Lookups = (*admin.Lookups)(n.ix.lookups.Look(time.Now()))

@@ -91,7 +91,9 @@ type publisherEntry struct {
 }
 
 // openBook loads the publisher states from the store. The caller must set syncs. now is time.Now, except in tests.
-func openBook(st *store.Store, allow func(peer.ID) error, cfg PollConfig, log *slog.Logger, reg prometheus.Registerer, now func() time.Time) (*publisherBook, error) {
+func openBook(
+	st *store.Store, allow func(peer.ID) error, cfg PollConfig, log *slog.Logger, reg prometheus.Registerer, now func() time.Time,
+) (*publisherBook, error) {
 	b := &publisherBook{
 		store: st, allow: allow, cfg: cfg.withDefaults(), log: log, now: now,
 		metrics: metrics.New[pollMetrics](reg), wake: make(chan struct{}, 1), changed: make(map[peer.ID]bool),

@@ -139,7 +139,8 @@ func (h *checkpointHistory) earlier(publisher peer.ID, below uint64, now time.Ti
 		if c.Height >= below || age < wanted {
 			continue
 		}
-		found = append(found, find.Checkpoint{Ad: c.Ad, Height: c.Height, Time: c.since.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()})
+		found = append(found,
+			find.Checkpoint{Ad: c.Ad, Height: c.Height, Time: c.since.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()})
 		if age >= holdings.RelayedAfter {
 			break
 		}

@@ -47,7 +47,8 @@ func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 		Publisher: st.Publisher, Role: roleOf(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
 		Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
 		LeftOut: int(st.LeftOut), Passed: cidText(st.Passed.Ad), PassedHeight: st.Passed.Height,
-		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps, Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
+		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
+		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
 		Awaited: ix.ingester.Awaited(st.Publisher), Above: st.AppliedAbove,
 	}
 	if len(st.Addrs) > 0 {

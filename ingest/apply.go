@@ -55,7 +55,8 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 func (l *lane) later(j job, err error, k kind) time.Time {
 	now := time.Now()
 	if hopeless(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
-		no := &rejection{fmt.Errorf("given up after %d attempts since %s: %w", j.Trouble.Attempts+1, j.Trouble.Since.UTC().Format(time.RFC3339), err)}
+		no := &rejection{fmt.Errorf("given up after %d attempts since %s: %w", j.Trouble.Attempts+1,
+			j.Trouble.Since.UTC().Format(time.RFC3339), err)}
 		if err := l.giveUp(j, no); err != nil {
 			l.stop(err)
 			return now

@@ -93,7 +93,8 @@ func (p *pass) stays(due time.Time) {
 
 // drop removes an ad from the page if a lane finished it after the page was read.
 func (p *pass) drop(done store.PendingAd) {
-	n, found := slices.BinarySearchFunc(p.page, done.Pos, func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
+	n, found := slices.BinarySearchFunc(p.page, done.Pos,
+		func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
 	if found && p.page[n].Again == done.Again {
 		p.page = slices.Delete(p.page, n, n+1)
 	}

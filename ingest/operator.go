@@ -48,7 +48,8 @@ func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 		return err
 	}
 	defer w.Abort()
-	if _, err := w.Commit(store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: "skipped on request: " + reason}); err != nil {
+	if _, err := w.Commit(store.Effect{Kind: store.EffectNone, Verdict: store.Rejected,
+		Reason: "skipped on request: " + reason}); err != nil {
 		return err
 	}
 	i.log.Warn("ad skipped on request", "publisher", publisher, "ad", ad, "gap", gap, "reason", reason)

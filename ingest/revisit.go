@@ -91,7 +91,9 @@ func (s *session) dueRevisit() (*revisit, error) {
 		if !ok { // the indexer may not know any ad yet
 			newest.Pos = 0
 		}
-		rv = &revisit{wish: wish, pending: wish.Fill || wish.Skipped || wish.Follow, whole: wish.Fill || wish.All && wish.Depth == 0, began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool), removed: make(map[[16]byte]bool)}
+		rv = &revisit{wish: wish, pending: wish.Fill || wish.Skipped || wish.Follow, whole: wish.Fill || wish.All && wish.Depth == 0,
+			began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
+			removed: make(map[[16]byte]bool)}
 		for _, ad := range wish.Ads {
 			rv.wanted[ad] = true
 		}
@@ -185,7 +187,8 @@ func (rv *revisit) wants(at visited, publisher peer.ID) bool {
 	settled := verdict == store.Applied || verdict == store.Superseded || verdict == store.Rejected
 	return w.All ||
 		w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen ||
-		w.Follow && at.pos <= w.Since.Pos && (elsewhere || at.bare && w.Copied || verdict == store.MarkedDone || verdict == store.Pending) ||
+		w.Follow && at.pos <= w.Since.Pos &&
+			(elsewhere || at.bare && w.Copied || verdict == store.MarkedDone || verdict == store.Pending) ||
 		w.Fill && at.pos <= w.Top.Pos && (elsewhere || !settled)
 }
 

@@ -181,7 +181,8 @@ type statusEntry struct {
 }
 
 func (e *statusEntry) refuse(ad cid.Cid, reason string) {
-	refused := RefusedAd{ad.String(), strings.ToValidUTF8(reason[:min(len(reason), maxRefusal)], ""), time.Now().UTC().Truncate(time.Second)}
+	refused := RefusedAd{ad.String(), strings.ToValidUTF8(reason[:min(len(reason), maxRefusal)], ""),
+		time.Now().UTC().Truncate(time.Second)}
 	e.with(func(s *SyncStatus) { s.Refused = pushRun(s.Refused, refused) })
 }
 

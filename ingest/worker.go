@@ -81,7 +81,8 @@ type worker struct {
 func newWorker(i *Ingester, publisher peer.ID) *worker {
 	ctx, cancel := context.WithCancel(i.ctx)
 	hurry := rate.NewLimiter(rate.Every(i.cfg.AdRetryMin/maxHurried), maxHurried)
-	return &worker{i: i, publisher: publisher, ctx: ctx, stop: cancel, wake: make(chan struct{}, 1), ended: make(chan struct{}), hurry: hurry}
+	return &worker{i: i, publisher: publisher, ctx: ctx, stop: cancel, wake: make(chan struct{}, 1),
+		ended: make(chan struct{}), hurry: hurry}
 }
 
 // put merges t into the waiting target, and returns the announces that did not fit. The caller must hold Ingester.mu.

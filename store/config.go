@@ -47,6 +47,7 @@ type Config struct {
 
 // internal converts c to the engine's configuration type.
 func (c Config) internal() engine.Config {
-	return engine.Config{Dir: c.Dir, FS: c.FS, Secret: c.Secret, MemoryBytes: c.MemoryBytes, ReserveBytes: c.ReserveBytes, SyncEvery: c.SyncEvery,
+	return engine.Config{Dir: c.Dir, FS: c.FS, Secret: c.Secret, MemoryBytes: c.MemoryBytes,
+		ReserveBytes: c.ReserveBytes, SyncEvery: c.SyncEvery,
 		SyncBytes: c.SyncBytes, Processors: c.Processors, Logger: c.Logger, Registerer: c.Registerer, Passed: c.Passed, Tuning: c.tuning}
 }

@@ -35,7 +35,8 @@ func (m *Message) EncodeCBOR() ([]byte, error) {
 		elements = maxElements
 	}
 	var b bytes.Buffer
-	err := errors.Join(cbg.CborWriteHeader(&b, cbg.MajArray, elements), cbg.WriteCid(&b, m.Cid), cbg.CborWriteHeader(&b, cbg.MajArray, uint64(len(m.Addrs))))
+	err := errors.Join(cbg.CborWriteHeader(&b, cbg.MajArray, elements), cbg.WriteCid(&b, m.Cid),
+		cbg.CborWriteHeader(&b, cbg.MajArray, uint64(len(m.Addrs))))
 	for _, addr := range m.Addrs {
 		err = errors.Join(err, cbg.WriteByteArray(&b, addr.Bytes()))
 	}

@@ -50,7 +50,9 @@ func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 // NewProbingHandler is like [NewHandler], but also supports the query parameter probe=true. For such a request, it
 // calls probe after fn has accepted the announce, and responds with 200 and the result as JSON. If probe fails, it
 // responds with 503.
-func NewProbingHandler(fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error)) http.Handler {
+func NewProbingHandler(
+	fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error),
+) http.Handler {
 	h := &handler{fn: fn, probe: probe}
 	mux := http.NewServeMux()
 	mux.Handle("/announce", h)

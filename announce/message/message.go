@@ -140,7 +140,8 @@ func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 func directMessage(a Announce) (*Message, error) {
 	// Build the component from bytes. peer.AddrInfoToP2pAddrs would need two more base58 conversions.
 	publisher, addrs := a.Publisher.ID, []multiaddr.Multiaddr(nil)
-	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))), publisher...))
+	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))),
+		publisher...))
 	if err = cmp.Or(publisher.Validate(), err); err != nil {
 		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
 	}

@@ -95,7 +95,9 @@ func (s *Sender) SendJSON(ctx context.Context, baseURL string, a Announce) error
 const cborType = "application/octet-stream"
 
 // send sends an announce and returns the response body if the status is 200.
-func (s *Sender) send(ctx context.Context, baseURL string, a Announce, probe bool, contentType string, encode func(*Message) ([]byte, error)) ([]byte, error) {
+func (s *Sender) send(
+	ctx context.Context, baseURL string, a Announce, probe bool, contentType string, encode func(*Message) ([]byte, error),
+) ([]byte, error) {
 	m, err := directMessage(a)
 	if err != nil {
 		return nil, err

@@ -72,7 +72,9 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 }
 
 // askParts queries each link for its keys concurrently. answers[i] belongs to asked[i], and is nil if that link failed.
-func (f *Finder) askParts(ctx context.Context, parts map[*link][]multihash.Multihash, within time.Duration) (asked []*link, answers []*find.Batch, missing []string) {
+func (f *Finder) askParts(
+	ctx context.Context, parts map[*link][]multihash.Multihash, within time.Duration,
+) (asked []*link, answers []*find.Batch, missing []string) {
 	asked = slices.Collect(maps.Keys(parts))
 	answers, missing = scatter(ctx, f, asked, within, func(ctx context.Context, l *link) (*find.Batch, error) {
 		b, err := find.FindBatch(ctx, l.Finder, parts[l])

@@ -79,7 +79,9 @@ var errLate = fmt.Errorf("%w: no answer in time", find.ErrUnavailable)
 // scatter runs call for all links concurrently, with the timeout within. It returns the values in the order of links,
 // and the names of the backends that failed or timed out. Those have the zero value, except that a value returned with
 // a *find.PartialError is kept. Outcomes are not reported to the circuit breakers.
-func scatter[T any](ctx context.Context, f *Finder, links []*link, within time.Duration, call func(context.Context, *link) (T, error)) (values []T, missing []string) {
+func scatter[T any](
+	ctx context.Context, f *Finder, links []*link, within time.Duration, call func(context.Context, *link) (T, error),
+) (values []T, missing []string) {
 	if len(links) == 0 {
 		return nil, []string{noBackends}
 	}

@@ -64,7 +64,8 @@ func NewPool(cfg Config) *Pool {
 		cfg.HTTP = api.NewHTTPClient()
 	}
 	cfg.MemoryBytes, cfg.Logger = cmp.Or(cfg.MemoryBytes, DefaultMemory), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	p := &Pool{cfg: cfg, secret: keyset.SecretOf(cfg.Secret), token: keyset.Token(cfg.Secret), nodes: make(map[string]*Filter), kept: allRegions}
+	p := &Pool{cfg: cfg, secret: keyset.SecretOf(cfg.Secret), token: keyset.Token(cfg.Secret),
+		nodes: make(map[string]*Filter), kept: allRegions}
 	if cfg.Dir != "" {
 		p.dir = newDirectory(cfg.Dir, cfg.MemoryBytes, cfg.Logger)
 	}

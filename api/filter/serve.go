@@ -30,7 +30,8 @@ type HandlerConfig struct {
 func NewHandler(src Source, cfg HandlerConfig) http.Handler { return newHandler(src, cfg, pageValues) }
 
 func newHandler(src Source, cfg HandlerConfig, pageValues int) http.Handler {
-	h := &handler{src: src, pageValues: pageValues, token: []byte("Bearer " + cfg.Token), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	h := &handler{src: src, pageValues: pageValues, token: []byte("Bearer " + cfg.Token),
+		log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
 	mux := http.NewServeMux()
 	mux.HandleFunc(openPath, h.guard(http.MethodPost, h.open))
 	mux.HandleFunc(regionPath, h.guard(http.MethodGet, h.region))
@@ -181,7 +182,8 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 		q.Set("epoch", at.Epoch)
 		q.Set("from", strconv.FormatUint(at.From, 10))
 	}
-	if _, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o); err == nil && o.Epoch == "" {
+	if _, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o); err == nil &&
+		o.Epoch == "" {
 		err = fmt.Errorf("open keys at %s: malformed response", c)
 	}
 	return o, err
@@ -192,7 +194,8 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 func (c client) page(ctx context.Context, space keyset.Space, region int, from uint64) (p *keyset.Part, next uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, regionWithin)
 	defer cancel()
-	q := url.Values{"region": {strconv.Itoa(region)}, "values": {strconv.FormatUint(uint64(space), 10)}, "from": {strconv.FormatUint(from, 10)}}
+	q := url.Values{"region": {strconv.Itoa(region)}, "values": {strconv.FormatUint(uint64(space), 10)},
+		"from": {strconv.FormatUint(from, 10)}}
 	b, h, err := c.body(ctx, regionPath, q, maxPageBytes)
 	if err != nil {
 		return nil, 0, err
@@ -210,7 +213,9 @@ func (c client) page(ctx context.Context, space keyset.Space, region int, from u
 // tail fetches new fingerprints in the given regions, and returns them with the next sequence number and a lease.
 // For the duration of the lease, measured from the start of the call, the indexer does not report content as
 // indexed unless this follower has received its fingerprints.
-func (c client) tail(ctx context.Context, o Opened, follower string, from uint64, of regions) (keys []uint64, next uint64, lease time.Duration, err error) {
+func (c client) tail(
+	ctx context.Context, o Opened, follower string, from uint64, of regions,
+) (keys []uint64, next uint64, lease time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, tailWithin)
 	defer cancel()
 	q := url.Values{"epoch": {o.Epoch}, "follower": {follower}, "from": {strconv.FormatUint(from, 10)}}

@@ -254,7 +254,8 @@ func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, q any) bool 
 		api.Error(w, http.StatusBadRequest, "cannot read the request body: "+err.Error())
 	default:
 		if err = json.Unmarshal(body, q); err != nil {
-			api.Error(w, http.StatusBadRequest, `want {"Multihashes":["<base64>",...]} at /multihash, {"Cids":["<text>",...]} at /cid: `+err.Error())
+			api.Error(w, http.StatusBadRequest,
+				`want {"Multihashes":["<base64>",...]} at /multihash, {"Cids":["<text>",...]} at /cid: `+err.Error())
 		}
 	}
 	return err == nil
@@ -411,7 +412,8 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 		all.Truncated = append(all.Truncated, mh)
 	}
 	for _, d := range answer.Denied {
-		all.Denied = append(all.Denied, Denied{d.Key, &DeniedError{Kind: cmp.Or(d.Kind, DenyMultihash), Reason: api.PlainText(d.Reason, maxReason)}})
+		all.Denied = append(all.Denied,
+			Denied{d.Key, &DeniedError{Kind: cmp.Or(d.Kind, DenyMultihash), Reason: api.PlainText(d.Reason, maxReason)}})
 	}
 	if errors.As(partialOf(resp), &partial) {
 		all.Missing = partial.Missing

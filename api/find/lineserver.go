@@ -248,7 +248,8 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 	}
 	answer, results := lineAnswer(before, id, kindResults), 0
 	fits := true
-	omitted, err := selection.From(ctx, h.finder, mh, selection.Query{Limit: maxLineResults, AllOrNothing: true}, func(r ProviderResult) bool {
+	query := selection.Query{Limit: maxLineResults, AllOrNothing: true}
+	omitted, err := selection.From(ctx, h.finder, mh, query, func(r ProviderResult) bool {
 		results++
 		answer = r.appendBinary(answer)
 		fits = results <= maxLineAnswer/64 && len(answer)-len(before) <= maxLineAnswer

@@ -183,7 +183,8 @@ func Unite(results []ProviderResult) []ProviderResult {
 	for _, r := range results {
 		if n := len(united); n > 0 {
 			last := &united[n-1]
-			if last.Provider.ID == r.Provider.ID && bytes.Equal(last.ContextID, r.ContextID) && compareChains(last.Position, r.Position) == 0 {
+			if last.Provider.ID == r.Provider.ID && bytes.Equal(last.ContextID, r.ContextID) &&
+				compareChains(last.Position, r.Position) == 0 {
 				if last.Position.Height > r.Position.Height {
 					continue // r is outdated
 				}

@@ -82,7 +82,8 @@ type pageAnswer struct {
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	p := searchPage{
 		Frontend: h.cfg.Frontend, Version: h.cfg.Version, URL: "http://" + r.Host, Query: strings.TrimSpace(r.URL.Query().Get("q")),
-		Top: look.Top("/"), Script: look.CopyJS + template.JS(checkJS), CID: exampleCID, Size: h.size.Get(struct{}{}, func(time.Time) *pageSize { return askSize(context.WithoutCancel(r.Context()), h.finder) }),
+		Top: look.Top("/"), Script: look.CopyJS + template.JS(checkJS), CID: exampleCID,
+		Size: h.size.Get(struct{}{}, func(time.Time) *pageSize { return askSize(context.WithoutCancel(r.Context()), h.finder) }),
 	}
 	if r.TLS != nil {
 		p.URL = "https://" + r.Host
@@ -209,9 +210,11 @@ func offers(rows []pageRow) string {
 
 // describe returns a description of the version, codec and hash function of c.
 func describe(c cid.Cid) string {
-	codec := map[uint64]string{cid.Raw: "raw block", cid.DagProtobuf: "file or directory (DAG-PB)", cid.DagCBOR: "DAG-CBOR", cid.DagJSON: "DAG-JSON"}[c.Type()]
+	codec := map[uint64]string{cid.Raw: "raw block", cid.DagProtobuf: "file or directory (DAG-PB)",
+		cid.DagCBOR: "DAG-CBOR", cid.DagJSON: "DAG-JSON"}[c.Type()]
 	hash := multihash.Codes[c.Prefix().MhType]
-	return fmt.Sprintf("CID version %d, %s, %s", c.Version(), cmp.Or(codec, fmt.Sprintf("codec %#x", c.Type())), cmp.Or(hash, fmt.Sprintf("hash %#x", c.Prefix().MhType)))
+	return fmt.Sprintf("CID version %d, %s, %s", c.Version(), cmp.Or(codec, fmt.Sprintf("codec %#x", c.Type())),
+		cmp.Or(hash, fmt.Sprintf("hash %#x", c.Prefix().MhType)))
 }
 
 // The maximum number of providers, and of addresses per provider, that the search page shows.

@@ -134,7 +134,8 @@ func (p *ProviderInfo) UnmarshalJSON(b []byte) error {
 		return errors.New("provider record without peer ID")
 	}
 	info.AddrInfo = *provider
-	info.LastAdvertisementTime, info.FrozenAtTime, info.LastErrorTime = textTime(wire.LastAdvertisementTime), textTime(wire.FrozenAtTime), textTime(wire.LastErrorTime)
+	info.LastAdvertisementTime, info.FrozenAtTime, info.LastErrorTime = textTime(wire.LastAdvertisementTime),
+		textTime(wire.FrozenAtTime), textTime(wire.LastErrorTime)
 	if wire.FrozenAtTime != "" && info.FrozenAtTime.IsZero() {
 		return fmt.Errorf("provider %s: FrozenAtTime %q is not a time", provider.ID, wire.FrozenAtTime)
 	}

@@ -216,7 +216,8 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	}
 	asking := fanout.Config{CacheFor: cfg.CacheFor, Logger: f.log, Registerer: f.registry}
 	if len(cfg.IndexSecret) > 0 && cfg.FilterMemory >= 0 {
-		f.filters = filter.NewPool(filter.Config{Secret: cfg.IndexSecret, HTTP: hc, MemoryBytes: cfg.FilterMemory, Dir: cfg.FilterDir, Logger: f.log, Registerer: f.registry})
+		f.filters = filter.NewPool(filter.Config{Secret: cfg.IndexSecret, HTTP: hc, MemoryBytes: cfg.FilterMemory,
+			Dir: cfg.FilterDir, Logger: f.log, Registerer: f.registry})
 		asking.Filters = poolFilters{f.filters}
 	}
 	f.finder = fanout.New(asking)
@@ -307,13 +308,15 @@ func (f *Frontend) handler() http.Handler {
 	})
 	h = follow.NewFeed(answers.Providers).Handler(h)
 	h = metering.Handler(metering.NewPool(f.indexerURLs, f.http).Report, h)
-	h = api.Below("/routing/", routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
+	h = api.Below("/routing/",
+		routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
 	h = api.Below(reach.Path, f.visitors.Handler(reach.NewHandler(answers, f.cfg.AllowPrivate)), h)
 	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)
 	h = api.Below(adstatus.ProbePath, status, h)
 	h = api.Below(adstatus.Path, status, h)
 	if f.others != nil {
-		alone := find.NewHandler(f.cfg.Denylist.Finder(f.finder, true), find.Config{Frontend: true, LineToken: keyset.Token(f.cfg.IndexSecret), Logger: f.log, Version: f.cfg.Version})
+		alone := find.NewHandler(f.cfg.Denylist.Finder(f.finder, true),
+			find.Config{Frontend: true, LineToken: keyset.Token(f.cfg.IndexSecret), Logger: f.log, Version: f.cfg.Version})
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}

@@ -64,7 +64,8 @@ func (f *Frontend) newBoard() *health.Board {
 	}
 	if f.assigners != nil {
 		checks = append(checks,
-			health.Check{Code: health.AssignerSilent, Look: func(time.Time) string { return f.assigners.describe((*assignerLink).trouble) }},
+			health.Check{Code: health.AssignerSilent,
+				Look: func(time.Time) string { return f.assigners.describe((*assignerLink).trouble) }},
 			health.Check{Code: health.ClockSkew, Look: func(time.Time) string { return f.assigners.describe((*assignerLink).skewed) }})
 	}
 	if list := f.cfg.Denylist; list != nil {

@@ -144,7 +144,8 @@ func method(w http.ResponseWriter, r *http.Request) bool {
 		w.WriteHeader(http.StatusOK)
 		return false
 	case http.MethodPut:
-		api.Error(w, http.StatusNotImplemented, "providing over HTTP is not supported: publish advertisements and announce them to the indexer")
+		api.Error(w, http.StatusNotImplemented,
+			"providing over HTTP is not supported: publish advertisements and announce them to the indexer")
 		return false
 	}
 	return api.Method(w, r, http.MethodGet, http.MethodOptions)

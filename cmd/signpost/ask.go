@@ -40,7 +40,9 @@ func tokenFlag() cli.Flag {
 
 // asking returns an action that connects to the server at --admin and calls ask. role names the kind of server in error
 // messages.
-func asking[C any](role string, connect func(url string, hc *http.Client, token string) (C, error), ask func(*cli.Context, C) error) cli.ActionFunc {
+func asking[C any](
+	role string, connect func(url string, hc *http.Client, token string) (C, error), ask func(*cli.Context, C) error,
+) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		client, err := connected(c, connect)
 		if err != nil {
@@ -117,7 +119,8 @@ func readToken(file string) (string, error) {
 // asked adds a hint to err if no server responds at --admin, or if it is the wrong kind of server.
 func asked(c *cli.Context, role string, err error) error {
 	var status *api.StatusError
-	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound && slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
+	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
+		slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
 	if elsewhere || errors.Is(err, admin.ErrUnavailable) && status == nil {
 		return fmt.Errorf("ask %s: %w; is an %s running with its --%s at --%s?", c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin)
 	}

@@ -40,7 +40,8 @@ func assignerCommand() *cli.Command {
 		Name:  "assigner",
 		Usage: "run the assigner, which receives announces and assigns publishers to indexers",
 		Description: "For operators of a pool. Example:\n" +
-			"  echo 'find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002 token-file=/etc/signpost/admin-token' > pool.txt\n" +
+			"  echo 'find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002 " +
+			"token-file=/etc/signpost/admin-token' > pool.txt\n" +
 			"  signpost assigner --pool pool.txt --intents intents.txt --journal journal\n\n" +
 			"token-file contains the token for the indexer's admin API. doc/manual/install.md shows how to\n" +
 			"create it, and how to start the whole pool. The assigner reloads the pool file when it changes.\n\n" +
@@ -86,7 +87,8 @@ func assignerCommand() *cli.Command {
 // assignerValues parses and validates the assigner's flags without side effects. An invalid pool file is a usage error.
 func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	cfg = assigner.Config{
-		Replication: c.Int(flagReplication), PollInterval: c.Duration(flagPollInterval), Grace: c.Duration(flagGrace), Moves: c.Int(flagMoves), ReadToken: admin.ReadTokenFile,
+		Replication: c.Int(flagReplication), PollInterval: c.Duration(flagPollInterval), Grace: c.Duration(flagGrace),
+		Moves: c.Int(flagMoves), ReadToken: admin.ReadTokenFile,
 		Operating: assigner.Operating{
 			PoolFile: c.String(flagPool), Resolver: c.String(flagResolver),
 			IntentsFile: c.String(flagIntents), EventsFile: c.String(flagEvents), SecondApproval: c.Bool(flagSecondApproval),

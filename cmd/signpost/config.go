@@ -102,7 +102,8 @@ func configRoles(name, usage string, do func(*cli.Context, []*settings.Settings)
 		Flags: append([]cli.Flag{settings.ConfigFlag()}, extra...),
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
-				return misused("unknown role %q; did you mean %q? Roles are %s", c.Args().First(), settings.Nearest(roles().Names(), c.Args().First()), strings.Join(roles().Names(), ", "))
+				return misused("unknown role %q; did you mean %q? Roles are %s", c.Args().First(),
+					settings.Nearest(roles().Names(), c.Args().First()), strings.Join(roles().Names(), ", "))
 			}
 			all, err := sectionSettings(c)
 			if err != nil {
@@ -146,7 +147,8 @@ func sectionSettings(c *cli.Context) ([]*settings.Settings, error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return nil, misused("%s: name a role (%s), or a --%s FILE with a section for one", c.Command.HelpName, strings.Join(roles().Names(), ", "), settings.FlagConfig)
+		return nil, misused("%s: name a role (%s), or a --%s FILE with a section for one", c.Command.HelpName,
+			strings.Join(roles().Names(), ", "), settings.FlagConfig)
 	}
 	return all, nil
 }

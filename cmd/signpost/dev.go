@@ -102,7 +102,8 @@ func devValues(c *cli.Context) (p devPool, err error) {
 	if n := c.Int(flagIndexers); n < 1 || n > maxDevIndexers {
 		errs[2] = misused("--%s %d: give a number from 1 to %d", flagIndexers, n, maxDevIndexers)
 	}
-	p.indexers = indexer.Config{AssignedOnly: true, AllowPrivate: true, StoreMemory: devStoreMemory, IngestMemory: devIngestMemory, Version: version}
+	p.indexers = indexer.Config{AssignedOnly: true, AllowPrivate: true, StoreMemory: devStoreMemory,
+		IngestMemory: devIngestMemory, Version: version}
 	p.indexers.FreezePercent, errs[3] = freezePercent(c)
 	p.caching, errs[4] = cachePolicy(c)
 	p.follow, p.followInterval, errs[5] = followConfig(c)
@@ -142,7 +143,8 @@ func runDev(s *service) error {
 		if err := p.openDemo(c.String(flagDemo)); err != nil {
 			return err
 		}
-		if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) { // on a terminal, the summary from tell is enough
+		// On a terminal, the summary from tell is enough.
+		if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) {
 			p.ready.print(c)
 		}
 		p.tell()
@@ -258,8 +260,10 @@ func (p *devPool) tell() {
 	find := unlessDefault(flagFind, p.ready.Frontend.HTTP, defaultFindURL)
 	fmt.Fprintf(out, "\nsignpost dev: a pool of %s, data in %s\n", text.Count(len(p.ready.Indexers), "indexer"), p.dir)
 	fmt.Fprintf(out, "  lookups    %s   (signpost find CID%s)\n", p.ready.Frontend.HTTP, find)
-	fmt.Fprintf(out, "  announces  %s   (signpost publish PATH%s%s)\n", p.ready.Assigner.HTTP, unlessDefault(flagAnnounce, p.ready.Assigner.HTTP, defaultAnnounceURL), find)
-	fmt.Fprintf(out, "  pool       %s   (signpost pool list%s)\n", p.ready.Assigner.Admin, unlessDefault(flagAdmin, p.ready.Assigner.Admin, "http://127.0.0.1:"+preferredAdmin))
+	fmt.Fprintf(out, "  announces  %s   (signpost publish PATH%s%s)\n", p.ready.Assigner.HTTP,
+		unlessDefault(flagAnnounce, p.ready.Assigner.HTTP, defaultAnnounceURL), find)
+	fmt.Fprintf(out, "  pool       %s   (signpost pool list%s)\n", p.ready.Assigner.Admin,
+		unlessDefault(flagAdmin, p.ready.Assigner.Admin, "http://127.0.0.1:"+preferredAdmin))
 	fmt.Fprintf(out, "  pool page  %s   (in a browser)\n", p.ready.Assigner.Page)
 	for n, ix := range p.ready.Indexers {
 		fmt.Fprintf(out, "  indexer-%d  find %s  ingest %s  admin %s\n", n+1, ix.Find, ix.Ingest, ix.Admin)

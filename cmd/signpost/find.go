@@ -120,7 +120,8 @@ func runFind(c *cli.Context) error {
 		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %v\n", &find.PartialError{Missing: b.Missing})
 	}
 	for _, mh := range b.Truncated {
-		fmt.Fprintf(c.App.ErrWriter, "%s has more records than are shown; --%s shows those of one provider\n", asked[string(mh)], flagFindProvider)
+		fmt.Fprintf(c.App.ErrWriter, "%s has more records than are shown; --%s shows those of one provider\n",
+			asked[string(mh)], flagFindProvider)
 	}
 	if err := errors.Join(notFound(b, keys, asked), bad); err != nil || !c.Bool(flagFetch) {
 		return err
@@ -268,8 +269,9 @@ func notFound(b find.Batch, keys []multihash.Multihash, asked map[string]string)
 func resultTable(s screen.Layout, results []find.ProviderResult) string {
 	var rows [][]any
 	for _, r := range results {
-		rows = append(rows, []any{r.Provider.ID, strings.Join(text.All(r.Provider.Addrs), "\n"), strings.Join(metadata.Protocols(r.Metadata), "\n"),
-			s.Cut(base64.StdEncoding.EncodeToString(r.ContextID), maxShownContext)})
+		rows = append(rows,
+			[]any{r.Provider.ID, strings.Join(text.All(r.Provider.Addrs), "\n"), strings.Join(metadata.Protocols(r.Metadata), "\n"),
+				s.Cut(base64.StdEncoding.EncodeToString(r.ContextID), maxShownContext)})
 	}
 	return s.Table([]string{"provider", screen.Below + "addresses", screen.Below + "protocols", "context ID"}, rows)
 }

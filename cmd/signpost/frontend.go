@@ -77,7 +77,8 @@ func cacheFor(c *cli.Context) (time.Duration, error) {
 func frontendValues(c *cli.Context) (frontend.Config, error) {
 	cfg := frontend.Config{
 		PoolFile: c.String(flagPool), Assigners: settings.ListOf(c, flagAssigner), Resolver: c.String(flagResolver),
-		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends), AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
+		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends),
+		AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
 	}
 	errs := [6]error{checkResolver(cfg.Resolver)}
 	cfg.CacheFor, errs[1] = cacheFor(c)
@@ -134,8 +135,9 @@ func runFrontend(s *service) error {
 	s.tasks = append(s.tasks, fe.Run, boundGarbage)
 	s.reloads = append(s.reloads, fe.Reload)
 	return s.serve(readyLine{ID: fe.ID().String(), HTTP: baseURL(cfg.Listener), Metrics: baseURL(cfg.Metrics)}, settings.Live{
-		flagCacheFor: changeCache(fe.SetCacheFor), flagClientRate: changeLimit(fe.SetClientLimit), flagTrustedProxies: changeLimit(fe.SetClientLimit),
-		flagHitMaxAge: changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
+		flagCacheFor: changeCache(fe.SetCacheFor), flagClientRate: changeLimit(fe.SetClientLimit),
+		flagTrustedProxies: changeLimit(fe.SetClientLimit),
+		flagHitMaxAge:      changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
 	})
 }
 

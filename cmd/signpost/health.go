@@ -94,7 +94,8 @@ func runHealth(c *cli.Context) error {
 	}
 	r, err := health.Ask(c.Context, hc, at, token)
 	if err != nil {
-		return cli.Exit(fmt.Errorf("ask for health: %w; give the admin URL of an indexer or assigner, or the metrics URL of a frontend", err), exitUnknown)
+		return cli.Exit(fmt.Errorf("ask for health: %w; give the admin URL of an indexer or assigner, or the metrics URL of a frontend",
+			err), exitUnknown)
 	}
 	return showHealth(c, r, []daemon{{Report: r}})
 }

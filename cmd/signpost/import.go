@@ -167,7 +167,8 @@ func (im *indexImport) begin() (whole bool, err error) {
 }
 
 func (im *indexImport) startedEarly() error {
-	return fmt.Errorf("an indexer was started with %s before the import was complete: stop it, remove %s, and run this command again", im.data, im.place())
+	return fmt.Errorf("an indexer was started with %s before the import was complete: stop it, remove %s, and run this command again",
+		im.data, im.place())
 }
 
 func exists(path string) bool {
@@ -177,9 +178,11 @@ func exists(path string) bool {
 
 func printImported(c *cli.Context, data string, r *imported) error {
 	err := show(c, r, func(screen.Layout) string {
-		return fmt.Sprintf("imported %s multihashes in %s of %s, in %s\n", humanize.Comma(int64(r.Multihashes)), text.Count(int(r.Records), "context"),
+		return fmt.Sprintf("imported %s multihashes in %s of %s, in %s\n", humanize.Comma(int64(r.Multihashes)),
+			text.Count(int(r.Records), "context"),
 			text.Count(r.Providers, "provider"), time.Duration(r.Seconds*float64(time.Second)).Round(time.Second/10)) +
-			fmt.Sprintf("looked up %s in both: %s equal answers\n- %s\n", text.Count(r.Sampled, "multihash"), humanize.Comma(int64(r.Equal)), strings.Join(r.Notes, "\n- "))
+			fmt.Sprintf("looked up %s in both: %s equal answers\n- %s\n", text.Count(r.Sampled, "multihash"),
+				humanize.Comma(int64(r.Equal)), strings.Join(r.Notes, "\n- "))
 	})
 	if err != nil {
 		return err

@@ -131,7 +131,8 @@ func (im *indexImport) checkSpace(*imported) error {
 	}
 	need := int64(im.from.Left(storetheindex.Places()))/importShrinks/int64(im.part.of) - im.to.DiskUsage() + im.to.MinFree()
 	if int64(usage.Free) < need {
-		return fmt.Errorf("the disk of %s has %s free, and the import needs about %s: give a larger one, or import a part with --%s", im.data, bytesText(int64(usage.Free)), bytesText(need), flagPart)
+		return fmt.Errorf("the disk of %s has %s free, and the import needs about %s: give a larger one, or import a part with --%s",
+			im.data, bytesText(int64(usage.Free)), bytesText(need), flagPart)
 	}
 	return nil
 }
@@ -219,7 +220,8 @@ func (im *indexImport) records(*imported) error {
 		if publisher == "" || len(r.ContextID) > store.MaxContextIDBytes || len(r.Metadata) > store.MaxMetadataBytes {
 			return nil // storetheindex also omits unregistered providers from lookups
 		}
-		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider, ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
+		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider,
+			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
 		if keys = append(keys, maphash.Bytes(im.seed, r.ID[:])); len(keys) < importBatch {
 			return nil
 		}
@@ -344,5 +346,6 @@ func (im *indexImport) progress() string {
 	}
 	rest := time.Duration(float64(elapsed) / float64(max(before, left+1)-left) * float64(left))
 	return fmt.Sprintf("%d %%, %s multihashes, %s per second, %s left", 100*(all-left)/all, humanize.Comma(int64(put)),
-		humanize.SIWithDigits(float64(put)/elapsed.Seconds(), 1, ""), rest.Round(cmp.Or(min(time.Minute, rest/100).Truncate(time.Second), time.Second)))
+		humanize.SIWithDigits(float64(put)/elapsed.Seconds(), 1, ""),
+		rest.Round(cmp.Or(min(time.Minute, rest/100).Truncate(time.Second), time.Second)))
 }

@@ -74,7 +74,8 @@ func indexerCommand() *cli.Command {
 			boolFlag(flagAssignedOnly, "ingest only publishers that an assigner has assigned"),
 			boolFlag(flagAllowPrivate,
 				"fetch from publishers at private and loopback addresses, and return such provider addresses to clients"),
-			boolFlag(flagAnyPublisher, "let every publisher publish for every provider, except where the policy forbids it (doc/manual/policy.md)"),
+			boolFlag(flagAnyPublisher,
+				"let every publisher publish for every provider, except where the policy forbids it (doc/manual/policy.md)"),
 			stringFlag(flagPublisherRate, "0", "fetch at most `BYTES` per second from each publisher; 0 for no limit"),
 			&cli.Int64Flag{Name: flagPublisherAds, EnvVars: settings.Env(flagPublisherAds),
 				Usage: "ingest an average of at most `COUNT` new advertisements per hour from each publisher; 0 for no limit"},
@@ -82,7 +83,9 @@ func indexerCommand() *cli.Command {
 			durationFlag(flagFetchTimeout, ipnisync.DefaultMaxTimeout,
 				"longest `TIME` to wait for a slow publisher's response; "+
 					"the timeout starts at 20s and triples with each retry up to this limit"),
-			stringFlag(flagMirror, "", "`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each applied advertisement with its entries"),
+			stringFlag(flagMirror, "",
+				"`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each "+
+					"applied advertisement with its entries"),
 			stringFlag(flagMirrorFrom, "", "`URL` of a mirror, or of another indexer's --listen-mirror, "+
 				"which the indexer tries before it fetches from the publisher"),
 			stringFlag(flagListenMirror, none,
@@ -122,7 +125,8 @@ func indexerCommand() *cli.Command {
 // indexerValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	cfg = indexer.Config{
-		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate), AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
+		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate),
+		AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
 	}
 	errs := [6]error{dataGiven(c)}
 	cfg.Polling, errs[1] = pollConfig(c)
@@ -252,7 +256,8 @@ func runIndexer(s *service) error {
 		return err
 	}
 	return s.serve(ready, settings.Live{
-		flagFreezeAt: func(c *cli.Context) { ix.SetFreezePercent(c.Float64(flagFreezeAt)) }, flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
+		flagFreezeAt:   func(c *cli.Context) { ix.SetFreezePercent(c.Float64(flagFreezeAt)) },
+		flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
 	})
 }
 

@@ -118,7 +118,8 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			"manual begins with doc/manual/quickstart.md.",
 		Commands: completed(
 			configurable("dev"), configurable("indexer"), configurable("assigner"), configurable("frontend"), configurable("publish"),
-			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(), policyCommand(), poolCommand(),
+			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(),
+			policyCommand(), poolCommand(),
 			snapshotCommand(), restoreCommand(), importCommand(), checkCommand(), healthCommand(),
 			freezeCommand(), unfreezeCommand(), configCommand(), completionCommand(), versionCommand(),
 		),
@@ -291,7 +292,8 @@ func versionCommand() *cli.Command {
 		Name: "version", Usage: "print the version",
 		Description: "For bug reports. Example:\n  signpost version",
 		Action: func(c *cli.Context) error {
-			return show(c, struct{ Version string }{c.App.Version}, func(screen.Layout) string { return "signpost " + c.App.Version + "\n" })
+			return show(c, struct{ Version string }{c.App.Version},
+				func(screen.Layout) string { return "signpost " + c.App.Version + "\n" })
 		},
 	}
 }

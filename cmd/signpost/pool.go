@@ -135,7 +135,8 @@ type wish struct {
 
 // askCommand returns a command that calls the assigner. example is appended to forPool.
 func askCommand(name, usage, args, example string, ask func(*cli.Context, *assigner.Client) error, flags ...cli.Flag) *cli.Command {
-	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAssignerAdmin, "admin `URL` of the assigner"), tokenFlag(), wideFlag()}, flags...)
+	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAssignerAdmin, "admin `URL` of the assigner"), tokenFlag(), wideFlag()},
+		flags...)
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forPool + example, Flags: flags, Action: askAssigner(ask)}
 }
 

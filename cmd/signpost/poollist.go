@@ -40,13 +40,15 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 	}
 	return show(c, l, func(s screen.Layout) string {
 		l.Wishes.Intents.Drains = slices.DeleteFunc(l.Wishes.Intents.Drains, func(d assigner.Drain) bool {
-			return slices.ContainsFunc(l.Pool.Members, func(m assigner.Member) bool { return m.ID == d.Indexer && m.State == assigner.StateDrained })
+			return slices.ContainsFunc(l.Pool.Members,
+				func(m assigner.Member) bool { return m.ID == d.Indexer && m.State == assigner.StateDrained })
 		})
 		verdict, problems := "not known: run signpost health", []health.Problem(nil)
 		token, _ := readToken(c.String(flagAdminToken)) // already validated when the client was created
 		if r, err := health.Ask(c.Context, askingClient(c), c.String(flagAdmin), token); err == nil {
 			verdict = summary([]daemon{{Report: r}})
-			problems = slices.DeleteFunc(health.Problems(r.Conditions), func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
+			problems = slices.DeleteFunc(health.Problems(r.Conditions),
+				func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
 		}
 		return memberTable(s, l.Pool, verdict) + wishLines(l.Wishes, time.Now()) + problemLines(s, problems)
 	})
@@ -201,7 +203,8 @@ func copyLines(copies []admin.Copy) (lines string) {
 		if c.SecondsLeft > 0 {
 			left = ", " + fullIn(&c.SecondsLeft) + " left"
 		}
-		lines += fmt.Sprintf("copying    %s from %s to %s: %.0f %%%s\n", text.Count(c.Publishers, "publisher"), c.From, c.To, 100*c.Done, left)
+		lines += fmt.Sprintf("copying    %s from %s to %s: %.0f %%%s\n", text.Count(c.Publishers, "publisher"),
+			c.From, c.To, 100*c.Done, left)
 	}
 	return lines
 }
@@ -276,7 +279,8 @@ func askEvents(states bool, text func(screen.Layout, []assigner.Event) string) f
 		if q.Limit < 0 {
 			return misused("--%s %d: give a number, or 0 for all", flagLimit, q.Limit)
 		}
-		for about, given := range map[*peer.ID]string{&q.Publisher: c.String(flagPublisher), &q.Indexer: cmp.Or(c.Args().First(), c.String(flagIndexerID))} {
+		for about, given := range map[*peer.ID]string{&q.Publisher: c.String(flagPublisher),
+			&q.Indexer: cmp.Or(c.Args().First(), c.String(flagIndexerID))} {
 			if given != "" {
 				if *about, err = poolPeer(c, client, given); err != nil {
 					return err
@@ -300,7 +304,8 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 		for _, id := range []peer.ID{e.Publisher, e.Indexer, e.From} {
 			whole.Called[id] = id.String()
 		}
-		all = append(all, page.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error})
+		all = append(all,
+			page.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error})
 	}
 	lines := whole.Tell(all, len(all))
 	if s.Width == 0 { // scripts need one line per event

@@ -88,8 +88,11 @@ type follower struct {
 
 // followTask starts a task for the indexers in the arguments or, with --resume, resumes the latest one. It then follows
 // the task.
-func followTask(c *cli.Context, client *assigner.Client, kind assigner.TaskKind, words []string, begin func(indexers []string) (assigner.Done, error)) error {
-	f := &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, said: make(map[peer.ID]assigner.StepState), words: words, ran: make(map[peer.ID]bool)}
+func followTask(
+	c *cli.Context, client *assigner.Client, kind assigner.TaskKind, words []string, begin func(indexers []string) (assigner.Done, error),
+) error {
+	f := &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, said: make(map[peer.ID]assigner.StepState),
+		words: words, ran: make(map[peer.ID]bool)}
 	if c.Bool(flagResume) {
 		return f.resume(c)
 	}
@@ -314,7 +317,8 @@ func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep
 	if err != nil {
 		return err
 	}
-	about := [][2]string{{"id", s.Indexer.String()}, {"host", at.Hostname()}, {"find", s.Find}, {"ingest", s.Ingest}, {"admin", s.Admin}, {"task", t.ID}}
+	about := [][2]string{{"id", s.Indexer.String()}, {"host", at.Hostname()}, {"find", s.Find},
+		{"ingest", s.Ingest}, {"admin", s.Admin}, {"task", t.ID}}
 	var places []string
 	env := os.Environ()
 	for _, a := range about {

@@ -86,7 +86,8 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 	if depth < 0 {
 		return "", misused("--%s %d: give a number of advertisements, or 0 for all", flagDepth, depth)
 	}
-	return fmt.Sprintf("resync of %s started; signpost status --publisher %[1]s --admin %[2]s shows the progress", ids[0], c.String(flagAdmin)),
+	return fmt.Sprintf("resync of %s started; signpost status --publisher %[1]s --admin %[2]s shows the progress",
+			ids[0], c.String(flagAdmin)),
 		client.Sync(c.Context, ids[0], admin.SyncOptions{Depth: depth, Resync: true})
 }
 

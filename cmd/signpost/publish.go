@@ -67,13 +67,16 @@ func publishCommand() *cli.Command {
 			&cli.StringFlag{Name: flagData, Value: homeDir("publish"), DefaultText: "~/.signpost/publish", EnvVars: settings.Env(flagData),
 				Usage: "`DIR` with the identity, the chain and the CARs"},
 			stringFlag(flagListen, ":3104", "`ADDR` that serves the chain and the content"),
-			settings.ListFlag(flagAnnounce, "`URL` of an assigner or indexer to announce to, or none; repeatable (default: "+defaultAnnounceURL+")"),
+			settings.ListFlag(flagAnnounce,
+				"`URL` of an assigner or indexer to announce to, or none; repeatable (default: "+defaultAnnounceURL+")"),
 			stringFlag(flagFind, defaultFindURL,
 				"`URL` of a frontend or indexer at which to check that everything is indexed, or none; separate several with commas"),
-			settings.ListFlag(flagPublisherAddr, "`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (default: guessed from --listen)"),
+			settings.ListFlag(flagPublisherAddr,
+				"`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (default: guessed from --listen)"),
 			settings.ListFlag(flagProviderAddr,
 				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: same as --publisher-addr)"),
-			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, or metadata as base64:... (default: ipfs-gateway-http)"),
+			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, "+
+				"or metadata as base64:... (default: ipfs-gateway-http)"),
 			stringFlag(flagUpdateMetadata, "", "`NAMES` of protocols, as for --metadata, to advertise for everything that is published"),
 			settings.NameListFlag(flagRemove, "`PATH`, context ID (base64) or root CID of content to remove from the index; repeatable"),
 			boolFlag(flagList, "list what is published, and which --find has indexed it"),
@@ -254,8 +257,10 @@ var codecs = map[string]schema.Codec{"dag-json": schema.DagJSON, "dag-cbor": sch
 // publishValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func publishValues(c *cli.Context) (o order, err error) {
 	o = order{
-		Add: c.Args().Slice(), Remove: settings.ListOf(c, flagRemove), Options: publish.Options{Hidden: c.Bool(flagHidden), Profile: c.String(flagCIDProfile)},
-		Find: c.String(flagFind), List: c.Bool(flagList), Wait: c.Bool(flagWait), Limit: c.Duration(flagWaitLimit), JSON: c.Bool(flagJSON),
+		Add: c.Args().Slice(), Remove: settings.ListOf(c, flagRemove),
+		Options: publish.Options{Hidden: c.Bool(flagHidden), Profile: c.String(flagCIDProfile)},
+		Find:    c.String(flagFind), List: c.Bool(flagList), Wait: c.Bool(flagWait), Limit: c.Duration(flagWaitLimit),
+		JSON: c.Bool(flagJSON),
 	}
 	errs := [9]error{dataGiven(c)}
 	if name := c.String(flagCodec); codecs[name] == 0 {
@@ -345,7 +350,8 @@ func (p *publishing) work(ctx context.Context) error {
 		}
 	}
 	if p.own.Wait {
-		p.say.event("ended", nil, "this command has stopped serving: run it without --%s to let clients fetch the content from here", flagWait)
+		p.say.event("ended", nil,
+			"this command has stopped serving: run it without --%s to let clients fetch the content from here", flagWait)
 		return nil
 	}
 	p.say.event("waiting", nil, "serving until interrupted (Ctrl-C)")

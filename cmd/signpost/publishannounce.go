@@ -133,7 +133,8 @@ func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 			return nil, misused("--%s %q: %v; give a multiaddr such as /dns/example.com/tcp/443/https, or a URL", flag, text, err)
 		}
 		if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil && flag == flagProviderAddr {
-			return nil, misused("--%s %q: clients ask for /ipfs/CID at the root of the server and drop the path; give the address without one", flag, text)
+			return nil, misused(
+				"--%s %q: clients ask for /ipfs/CID at the root of the server and drop the path; give the address without one", flag, text)
 		}
 		out = append(out, a)
 	}
@@ -202,7 +203,8 @@ func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWat
 			return nil, misused("--%s: %v", flagFind, err)
 		}
 		all = append(all, &indexWatch{
-			client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say, text: "the pool does not know this provider yet",
+			client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say,
+			text: "the pool does not know this provider yet",
 		})
 	}
 	return all, nil
@@ -228,10 +230,12 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 			continue
 		}
 		took := time.Since(start)
-		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()}, "indexed head %s in %v", head, took.Round(time.Millisecond))
+		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()},
+			"indexed head %s in %v", head, took.Round(time.Millisecond))
 		// The indexer may have used an older address, so check that the announced one works too.
 		if cause := p.whyNot(ctx, o.Announce, head); errors.As(cause, new(unreachable)) {
-			w.say.event("trouble", map[string]any{"error": cause.Error()}, "indexed, but not reachable for new indexers and clients: %v", cause)
+			w.say.event("trouble", map[string]any{"error": cause.Error()},
+				"indexed, but not reachable for new indexers and clients: %v", cause)
 		}
 	}
 	return errors.Join(errs...)
@@ -367,7 +371,9 @@ var errNoAdStatus = errors.New("has not caught up with the newest advertisement,
 
 // ask returns the index's record of the provider, or nil if it has none, and the status of each advertisement. An index
 // that has everything up to head is not asked about individual advertisements.
-func (w *indexWatch) ask(ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
+func (w *indexWatch) ask(
+	ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid,
+) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
 	info, err = w.provider(ctx, provider)
 	if info == nil {
 		return nil, nil, err

@@ -364,7 +364,8 @@ func (p *publishing) list(ctx context.Context, say *teller, watches []*indexWatc
 			c.Since.Local().Format("2006-01-02 15:04"), where, strings.Join(c.Problems, "\n")})
 	}
 	if len(rows) > 0 {
-		fmt.Fprint(say.out, screen.For(say.out, false).Table([]string{"name", screen.Below + "root", screen.Below + "context ID", "multihashes", "size", "since", screen.Below + "indexed at", screen.Below + "problems"}, rows))
+		fmt.Fprint(say.out, screen.For(say.out, false).Table([]string{"name", screen.Below + "root",
+			screen.Below + "context ID", "multihashes", "size", "since", screen.Below + "indexed at", screen.Below + "problems"}, rows))
 	} else if len(contents) == 0 {
 		say.event("empty", nil, "nothing is published yet")
 	}

@@ -35,7 +35,8 @@ const forDaemon = "certificate chain for TLS on all HTTP listeners; also the cli
 // adminServerFlags returns the flags of a daemon that has an admin listener.
 func adminServerFlags() []cli.Flag {
 	return append(tlsFlags(forDaemon),
-		stringFlag(flagAdminToken, "", "`FILE` with the token for callers of the admin API, or with a line for each caller (doc/manual/security.md)"),
+		stringFlag(flagAdminToken, "",
+			"`FILE` with the token for callers of the admin API, or with a line for each caller (doc/manual/security.md)"),
 		stringFlag(flagClientCA, "",
 			"PEM `FILE` with certificate authorities whose client certificates the admin API accepts instead of a token"),
 		stringFlag(flagAuditLog, "",
@@ -127,7 +128,8 @@ func loadSecret(file string) ([]byte, error) {
 		return nil, fmt.Errorf("--%s: %w", flagIndexSecret, err)
 	}
 	if len(raw) != secretBytes {
-		return nil, misused("--%s %s: holds %d bytes, want %d; use the file of another indexer of the pool", flagIndexSecret, file, len(raw), secretBytes)
+		return nil, misused("--%s %s: holds %d bytes, want %d; use the file of another indexer of the pool",
+			flagIndexSecret, file, len(raw), secretBytes)
 	}
 	return raw, nil
 }

@@ -53,7 +53,8 @@ type service struct {
 // asService returns the action of a daemon's command. serve must block until the daemon has stopped.
 func asService(serve func(*service) error) cli.ActionFunc {
 	return func(c *cli.Context) (err error) {
-		s := &service{c: c, settings: c.App.Metadata[metaSettings].(*settings.Settings), hangups: c.App.Metadata[metaHangups].(chan os.Signal)}
+		s := &service{c: c, settings: c.App.Metadata[metaSettings].(*settings.Settings),
+			hangups: c.App.Metadata[metaHangups].(chan os.Signal)}
 		if s.settings.File != nil || c.String(flagDenylist) != "" {
 			signal.Notify(s.hangups, syscall.SIGHUP)
 		}
@@ -133,7 +134,8 @@ func (s *service) denylist(taken func()) (*deny.List, error) {
 // traces opens the trace exporter. It returns nil if neither a flag nor the environment names a collector.
 func (s *service) traces(instance string) (*tracing.Provider, error) {
 	p, err := tracing.Open(s.c.Context, tracing.Config{
-		Endpoint: s.c.String(flagTraceEndpoint), Service: "signpost " + s.c.Command.Name, Instance: instance, Version: version, Logger: s.log,
+		Endpoint: s.c.String(flagTraceEndpoint), Service: "signpost " + s.c.Command.Name, Instance: instance,
+		Version: version, Logger: s.log,
 	})
 	if err != nil {
 		return nil, misused("--%s: %v", flagTraceEndpoint, err)
@@ -272,7 +274,8 @@ func (r readyLine) print(c *cli.Context) {
 
 // text formats r for a terminal.
 func (r readyLine) text() string {
-	rows := [][]any{{"  find", r.Find}, {"  ingest", r.Ingest}, {"  admin", r.Admin}, {"  http", r.HTTP}, {"  page", r.Page}, {"  metrics", r.Metrics}, {"  mirror", r.Mirror}, {"  relay", r.Relay}}
+	rows := [][]any{{"  find", r.Find}, {"  ingest", r.Ingest}, {"  admin", r.Admin}, {"  http", r.HTTP},
+		{"  page", r.Page}, {"  metrics", r.Metrics}, {"  mirror", r.Mirror}, {"  relay", r.Relay}}
 	for _, at := range r.P2P {
 		rows = append(rows, []any{"  gossip", at})
 	}

@@ -35,11 +35,13 @@ func snapshotCommand() *cli.Command {
 			"secret: back up both separately. doc/manual/recovery.md has more details, including for\n"+
 			"buckets.",
 		askIndexer(runSnapshot),
-		&cli.IntFlag{Name: flagKeep, EnvVars: settings.Env(flagKeep), Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
+		&cli.IntFlag{Name: flagKeep, EnvVars: settings.Env(flagKeep),
+			Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
 		stringFlag(flagRate, "0", "copy at most `BYTES` per second; 0 for no limit"),
 		boolFlag(flagWithKeys, "add the indexer's private key and the index secret to the snapshot, unencrypted"),
-		&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory", EnvVars: settings.Env(flagIndexSecret),
-			Usage: "`FILE` with the pool's index secret, for --with-keys"},
+		&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory",
+			EnvVars: settings.Env(flagIndexSecret),
+			Usage:   "`FILE` with the pool's index secret, for --with-keys"},
 		logLevelFlag())
 }
 
@@ -56,7 +58,8 @@ type snapshotResult struct {
 }
 
 func resultOf(m snapshot.Manifest, files int, bytes int64, took time.Duration) snapshotResult {
-	return snapshotResult{Snapshot: m.ID, Time: m.Time, Files: len(m.Files), Bytes: m.Bytes(), CopiedFiles: files, CopiedBytes: bytes, Seconds: took.Seconds()}
+	return snapshotResult{Snapshot: m.ID, Time: m.Time, Files: len(m.Files), Bytes: m.Bytes(), CopiedFiles: files,
+		CopiedBytes: bytes, Seconds: took.Seconds()}
 }
 
 func runSnapshot(c *cli.Context, client *admin.Client) error {
@@ -102,7 +105,8 @@ func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, 
 		return taken, fmt.Errorf("read the indexer's checkpoint: %w; run signpost snapshot on the indexer's machine, as its user", err)
 	}
 	cfg.Checkpoint = point.Dir
-	cfg.Head = snapshot.Manifest{Time: point.Time, Node: point.Node, Format: point.Format, Secret: point.Secret, Postings: point.Postings, Records: point.Records}
+	cfg.Head = snapshot.Manifest{Time: point.Time, Node: point.Node, Format: point.Format, Secret: point.Secret,
+		Postings: point.Postings, Records: point.Records}
 	for _, m := range point.Marks {
 		cfg.Head.Marks = append(cfg.Head.Marks, snapshot.Mark(m))
 	}
@@ -229,7 +233,8 @@ func runRestore(c *cli.Context) error {
 
 func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Restored, identity peer.ID) error {
 	m := done.Manifest
-	if err := show(c, resultOf(m, len(m.Files), m.Bytes(), done.Elapsed), func(screen.Layout) string { return m.ID + "\n" }); err != nil || c.Bool(flagJSON) {
+	if err := show(c, resultOf(m, len(m.Files), m.Bytes(), done.Elapsed), func(screen.Layout) string { return m.ID + "\n" }); err != nil ||
+		c.Bool(flagJSON) {
 		return err
 	}
 	fmt.Fprintf(c.App.ErrWriter,

@@ -211,7 +211,8 @@ func statusText(s screen.Layout, r statusReport) (all string) {
 		if r.Node.Frozen {
 			state = "frozen"
 		}
-		all = fmt.Sprintf("indexer %s: %s, usage %.1f %%, %s assigned\n", r.Node.ID, state, r.Node.Usage, text.Count(len(r.Assigned), "publisher"))
+		all = fmt.Sprintf("indexer %s: %s, usage %.1f %%, %s assigned\n", r.Node.ID, state, r.Node.Usage,
+			text.Count(len(r.Assigned), "publisher"))
 	}
 	if r.Publishers != nil {
 		all += publisherTable(s, r.Publishers, time.Now())
@@ -236,9 +237,11 @@ func providerTable(s screen.Layout, all []find.ProviderInfo) string {
 		if p.LastAdvertisement.Defined() {
 			last = p.LastAdvertisement.String()
 		}
-		rows = append(rows, []any{p.AddrInfo.ID, publisher, last, ago(p.LastAdvertisementTime, time.Now()), p.Lag, providerState(p), s.Cause(p.LastError)})
+		rows = append(rows,
+			[]any{p.AddrInfo.ID, publisher, last, ago(p.LastAdvertisementTime, time.Now()), p.Lag, providerState(p), s.Cause(p.LastError)})
 	}
-	return s.Table([]string{"provider", "publisher", screen.WideOnly + "last advertisement", "age", "lag", "state", screen.Below + "last error"}, rows)
+	return s.Table([]string{"provider", "publisher", screen.WideOnly + "last advertisement", "age", "lag",
+		"state", screen.Below + "last error"}, rows)
 }
 
 func providerState(p find.ProviderInfo) string {
@@ -260,8 +263,10 @@ func publisherTable(s screen.Layout, all []admin.Publisher, now time.Time) strin
 			humanize.Comma(int64(p.Pending)), p.Lag, lastError(s, p, now),
 		})
 	}
-	head := []string{"publisher", "state", "heard from", screen.WideOnly + "last ad", screen.WideOnly + "last done", "pending", "lag", screen.Below + "last error"}
-	counts := text.Tally(slices.SortedFunc(slices.Values(all), func(a, b admin.Publisher) int { return cmp.Compare(publisherState(a), publisherState(b)) }), publisherState)
+	head := []string{"publisher", "state", "heard from", screen.WideOnly + "last ad", screen.WideOnly + "last done",
+		"pending", "lag", screen.Below + "last error"}
+	counts := text.Tally(slices.SortedFunc(slices.Values(all),
+		func(a, b admin.Publisher) int { return cmp.Compare(publisherState(a), publisherState(b)) }), publisherState)
 	return strings.TrimSuffix(text.Count(len(all), "publisher")+": "+counts, ": ") + "\n" + s.Table(head, rows)
 }
 

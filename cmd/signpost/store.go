@@ -123,7 +123,8 @@ func jobText(j *admin.StoreJob) string {
 	case j.Running():
 		return fmt.Sprintf("%s started %s", j.Kind, ago(j.Started, time.Now()))
 	case j.Error != "":
-		return fmt.Sprintf("%s failed after %s: %s", j.Kind, j.Ended.Sub(j.Started).Round(time.Millisecond), api.PlainText(text.Cause(j.Error), 0))
+		return fmt.Sprintf("%s failed after %s: %s", j.Kind, j.Ended.Sub(j.Started).Round(time.Millisecond),
+			api.PlainText(text.Cause(j.Error), 0))
 	}
 	done := fmt.Sprintf("%s done in %s", j.Kind, j.Ended.Sub(j.Started).Round(time.Millisecond))
 	if j.Kind != admin.JobCompact {

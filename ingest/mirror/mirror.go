@@ -234,7 +234,8 @@ const (
 func isDown(err error) bool {
 	var request *url.Error
 	var status *api.StatusError
-	return errors.Is(err, objects.ErrStalled) || errors.As(err, &request) || errors.As(err, &status) && status.Status == http.StatusServiceUnavailable
+	return errors.Is(err, objects.ErrStalled) || errors.As(err, &request) ||
+		errors.As(err, &status) && status.Status == http.StatusServiceUnavailable
 }
 
 // rests reports whether reads are paused because the mirror was down recently.

@@ -66,7 +66,8 @@ func (s *server) check(ctx context.Context) (temporary bool, err error) {
 	u := *s.base
 	u.RawQuery = "list=true&path=none" + carSuffix
 	resp, err := s.ask(ctx, &u, 0)
-	if status := fetch.StatusOf(err); err != nil && (status == 0 || status >= http.StatusInternalServerError || status == http.StatusTooManyRequests) {
+	if status := fetch.StatusOf(err); err != nil &&
+		(status == 0 || status >= http.StatusInternalServerError || status == http.StatusTooManyRequests) {
 		return true, err
 	}
 	if err == nil {

@@ -109,11 +109,14 @@ func (p *Publisher) AddWith(ctx context.Context, path string, o Options, progres
 //
 // The multihashes may be in any order, and are streamed to disk. If list yields an error, AddMultihashes stops and
 // returns it. Other errors match [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from ctx.
-func (p *Publisher) AddMultihashes(ctx context.Context, contextID, metadata []byte, list iter.Seq2[multihash.Multihash, error]) (a Added, err error) {
+func (p *Publisher) AddMultihashes(
+	ctx context.Context, contextID, metadata []byte, list iter.Seq2[multihash.Multihash, error],
+) (a Added, err error) {
 	name := "context " + ContextText(contextID)
 	err = p.work(ctx, name, func(ctx context.Context, work string) error {
 		if len(contextID) == 0 || len(contextID) > schema.MaxContextIDBytes || len(metadata) > schema.MaxMetadataBytes {
-			return fmt.Errorf("want a context ID of 1 to %d bytes and up to %d bytes of metadata", schema.MaxContextIDBytes, schema.MaxMetadataBytes)
+			return fmt.Errorf("want a context ID of 1 to %d bytes and up to %d bytes of metadata",
+				schema.MaxContextIDBytes, schema.MaxMetadataBytes)
 		}
 		s := newSorter(ctx, work)
 		for mh, err := range list {
@@ -237,7 +240,8 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 		m.note("%s: %d hidden files and directories are skipped; --hidden includes them", src.Path, im.left)
 	}
 	if im.cars > 0 {
-		m.note("%s: %d CARs in it are published as files; give the CARs themselves, as in %s/*.car, to publish their blocks", src.Path, im.cars, src.Path)
+		m.note("%s: %d CARs in it are published as files; give the CARs themselves, as in %s/*.car, to publish their blocks",
+			src.Path, im.cars, src.Path)
 	}
 	m.p.Blocks = b.Blocks
 	m.stage(StageIndexing)
@@ -291,7 +295,8 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 		m.note("%s: clients such as Kubo refuse blocks larger than 2 MiB, and %d blocks are larger, such as %s: "+
 			"recreate the CAR with smaller chunks", src.Path, large, such)
 	}
-	if odd = strings.Join(slices.DeleteFunc([]string{odd, r.left}, func(s string) bool { return s == "" }), "; "); odd != "" && b.Blocks > 0 {
+	if odd = strings.Join(slices.DeleteFunc([]string{odd, r.left}, func(s string) bool { return s == "" }), "; "); odd != "" &&
+		b.Blocks > 0 {
 		m.note("%s: %s; its %d blocks are published", src.Path, odd, b.Blocks)
 	}
 	if st, err := f.Stat(); err != nil || st.Size() != src.Size || !st.ModTime().Equal(src.ModTime) {

@@ -93,7 +93,9 @@ func (d *draft) write(block []byte) (cid.Cid, error) {
 //
 // A chunk is written as soon as it is full and links to the chunk written before it, so only one chunk is in memory at
 // a time. As a result, the head of a list is its last-written chunk, and is the only one that may be partly full.
-func (d *draft) entries(ctx context.Context, each func(func(multihash.Multihash) error) error, progress func(mhs int)) (heads []cid.Cid, err error) {
+func (d *draft) entries(
+	ctx context.Context, each func(func(multihash.Multihash) error) error, progress func(mhs int),
+) (heads []cid.Cid, err error) {
 	var chunk schema.EntryChunk
 	total := 0
 	flush := func() error {

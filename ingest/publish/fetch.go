@@ -133,7 +133,8 @@ func fetchBlock(ctx context.Context, hc *http.Client, c cid.Cid, from string) (b
 		return nil, err
 	}
 	gateway := fetch.Server{Base: u, HTTP: hc, Refused: func(resp *http.Response) error { return fmt.Errorf("status %s", resp.Status) }}
-	if _, err := gateway.Do(ctx, fetch.Ask{Query: u.Query(), Header: http.Header{"Accept": {"application/vnd.ipld.raw"}}, Limit: maxFetchBytes}, &block); err != nil {
+	if _, err := gateway.Do(ctx, fetch.Ask{Query: u.Query(), Header: http.Header{"Accept": {"application/vnd.ipld.raw"}},
+		Limit: maxFetchBytes}, &block); err != nil {
 		return nil, err
 	}
 	return block, checkBlock(c, block)

@@ -50,7 +50,8 @@ func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	fmt.Fprintf(w, "signpost publisher %s\nprovider %s\nhead %s, %d advertisements\nchain /ipni/v1/ad/head\nblocks /ipfs/{cid}?format=raw and ?format=car\n\n%d contents\n",
+	fmt.Fprintf(w, "signpost publisher %s\nprovider %s\nhead %s, %d advertisements\n"+
+		"chain /ipni/v1/ad/head\nblocks /ipfs/{cid}?format=raw and ?format=car\n\n%d contents\n",
 		p.id, p.provider, head, s.ads, len(s.contents))
 	keys := s.keys()
 	for _, k := range keys[:min(len(keys), listed)] {

@@ -186,7 +186,8 @@ func (x *index) readBuckets(f *os.File, pos, size int64) error {
 			}
 			read(&b)
 			at, _ := r.Seek(0, io.SeekCurrent)
-			if err != nil || len(x.buckets) == maxBuckets || b.Width < 8 || b.Width > maxDigest+8 || b.Length%uint64(b.Width) != 0 || b.Length > uint64(r.Size()-at) {
+			if err != nil || len(x.buckets) == maxBuckets || b.Width < 8 || b.Width > maxDigest+8 ||
+				b.Length%uint64(b.Width) != 0 || b.Length > uint64(r.Size()-at) {
 				return errDamagedIndex
 			}
 			x.buckets = append(x.buckets, bucket{code.Code, b.Width, pos + at, int64(b.Length / uint64(b.Width))})

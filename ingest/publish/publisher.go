@@ -247,7 +247,8 @@ func (p *Publisher) load(dir string) error {
 		}
 		last = c
 	}
-	s := &state{head: last.Head, ads: last.Ads, addrs: last.Addrs, told: last.Addrs, metadata: p.cfg.Metadata, updated: last.Metadata, contents: contents}
+	s := &state{head: last.Head, ads: last.Ads, addrs: last.Addrs, told: last.Addrs, metadata: p.cfg.Metadata,
+		updated: last.Metadata, contents: contents}
 	for _, c := range contents {
 		for _, src := range c.Sources {
 			src.open(p.cars) // Contents reports any failure

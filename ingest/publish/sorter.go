@@ -30,7 +30,8 @@ type sorter struct {
 func newSorter(ctx context.Context, dir string) *sorter {
 	s := &sorter{keys: make(chan string, 1000)}
 	var x *extsort.OrderedSorter[string]
-	x, s.sorted, s.failed = extsort.Ordered(s.keys, &extsort.Config{ChunkSize: sorterChunk, NumWorkers: 1, SortedChanBuffSize: 1000, TempFilesDir: dir})
+	x, s.sorted, s.failed = extsort.Ordered(s.keys,
+		&extsort.Config{ChunkSize: sorterChunk, NumWorkers: 1, SortedChanBuffSize: 1000, TempFilesDir: dir})
 	go x.Sort(ctx)
 	return s
 }

@@ -45,7 +45,9 @@ const hamtBatch = 4096
 //
 // Errors match [ErrTooLarge] if any limit is exceeded, [ErrUnsupported], [ErrHashMismatch] or [ErrMalformed]. Errors
 // from fetch, fn and ctx are passed through.
-func WalkHAMT(ctx context.Context, root cid.Cid, fetch HAMTFetch, limits HAMTLimits, mhLimits Limits, fn func([]multihash.Multihash) error) error {
+func WalkHAMT(
+	ctx context.Context, root cid.Cid, fetch HAMTFetch, limits HAMTLimits, mhLimits Limits, fn func([]multihash.Multihash) error,
+) error {
 	w := hamtWalk{
 		limits: limits.orDefault(),
 		mhs:    mhLimits.orDefault(),

@@ -130,12 +130,14 @@ func (a *Advertisement) verifyExtended(p *Provider) error {
 
 // preimage returns the bytes that the advertisement's signature covers.
 func (a *Advertisement) preimage() []byte {
-	return appendBool(slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider+strings.Join(a.Addresses, "")), a.Metadata), a.IsRm)
+	return appendBool(slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider+strings.Join(a.Addresses, "")), a.Metadata),
+		a.IsRm)
 }
 
 // extendedPreimage returns the bytes that the signature of extended provider p covers.
 func (a *Advertisement) extendedPreimage(p *Provider) []byte {
-	b := slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider), a.ContextID, []byte(p.ID+strings.Join(p.Addresses, "")), p.Metadata)
+	b := slices.Concat(a.PreviousID.Bytes(), a.Entries.Bytes(), []byte(a.Provider), a.ContextID,
+		[]byte(p.ID+strings.Join(p.Addresses, "")), p.Metadata)
 	return appendBool(b, a.ExtendedProvider.Override)
 }
 

@@ -128,8 +128,9 @@ func (c Client) Done(ctx context.Context, ads []string) (done []bool, err error)
 	var answer struct {
 		Statuses []struct{ Indexed, Complete, Imported bool }
 	} // a subset of adstatus.Ad
-	_, err = c.Server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
-		Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
+	_, err = c.Server.Do(ctx,
+		fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
+			Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
 	for _, s := range answer.Statuses {
 		// An indexer lists imported advertisements even if another indexer has their content.
 		done = append(done, s.Indexed && !s.Imported || s.Complete)

@@ -37,12 +37,14 @@ type Store interface {
 	// slightly more. want selects records by their publisher and by the positions of the first and last advertisement
 	// that added to them. Pass next as from to continue. The scan is complete when next is 0, and may return empty
 	// pages before then.
-	RecordsOf(dst []StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int) (_ []StoredRecord, next uint64, err error)
+	RecordsOf(dst []StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64,
+		limit int) (_ []StoredRecord, next uint64, err error)
 	// PostingsFrom appends to dst the postings whose record ID satisfies want, in hash order starting at from. It stops
 	// after about limit postings; it may return slightly more. Pass next as from to continue. The scan is complete when
 	// next is the zero Hash, and may return empty pages before then. A scan that starts at the zero Hash sees all
 	// postings that were written before it started.
-	PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
+	PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int,
+		want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
 	// LedgerOf appends up to limit ledger entries to dst, starting at key from. want selects entries by publisher and
 	// position. Entries of imported advertisements are always included, because their publishers are unknown. Pass next
 	// as from to continue. The scan is complete when next is nil, and may return empty pages before then.

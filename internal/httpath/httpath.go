@@ -112,7 +112,8 @@ func hostOf(a multiaddr.Multiaddr) (string, error) {
 // ValidHost reports whether name is a non-empty host name within the DNS length limit, with no characters that have a
 // special meaning in a URL.
 func ValidHost(name string) bool {
-	return name != "" && len(name) <= maxHostBytes && strings.Trim(name, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
+	return name != "" && len(name) <= maxHostBytes &&
+		strings.Trim(name, "-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
 }
 
 func schemeOf(a multiaddr.Multiaddr) string {

@@ -53,8 +53,11 @@ func Spark(what, unit string, over time.Duration, whole float64, said func(float
 		}
 		last, drawing = y, true
 	}
-	return template.HTML(fmt.Sprintf(`<figure class="spark" data-top="%.4g" data-unit="%s" data-over="%.0f"><svg class="chart" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s, at most %s"><path d="%s"/></svg><figcaption>max %s</figcaption>%s</figure>`,
-		top, template.HTMLEscapeString(unit), over.Seconds(), len(values)-1, sparkHeight, template.HTMLEscapeString(what), said(most), path, said(most), timeAxis(over)))
+	return template.HTML(fmt.Sprintf(`<figure class="spark" data-top="%.4g" data-unit="%s" data-over="%.0f">`+
+		`<svg class="chart" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s, at most %s">`+
+		`<path d="%s"/></svg><figcaption>max %s</figcaption>%s</figure>`,
+		top, template.HTMLEscapeString(unit), over.Seconds(), len(values)-1, sparkHeight,
+		template.HTMLEscapeString(what), said(most), path, said(most), timeAxis(over)))
 }
 
 // timeAxis returns the labels below a chart that ends now: its start, its middle and its end.
@@ -80,6 +83,7 @@ func Bar(what, status string, part, limit float64) template.HTML {
 	if limit > 0 && limit < 1 {
 		shapes += fmt.Sprintf(`<line class="limit" x1="%.1f" x2="%.1f" y1="-2" y2="%d"/>`, barWidth*limit, barWidth*limit, barHeight+2)
 	}
-	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" width="%[1]d" height="%[2]d" preserveAspectRatio="none" role="img" aria-label="%[3]s">%[4]s</svg>`,
+	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" width="%[1]d" height="%[2]d" `+
+		`preserveAspectRatio="none" role="img" aria-label="%[3]s">%[4]s</svg>`,
 		barWidth, barHeight, template.HTMLEscapeString(what), shapes))
 }

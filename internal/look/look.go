@@ -30,7 +30,8 @@ const sign = "M7 1h2v1h4l2 2-2 2H9v9H7V6H2V2h5z"
 const Icon template.HTML = `<svg viewBox="0 0 16 16" aria-hidden="true"><path d="` + sign + `"/></svg>`
 
 // IconURL is the logo as a favicon. Without it, browsers would request /favicon.ico.
-const IconURL template.URL = `data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Cpath fill='%23d90' d='` + sign + `'/%3E%3C/svg%3E`
+const IconURL template.URL = `data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E` +
+	`%3Cpath fill='%23d90' d='` + sign + `'/%3E%3C/svg%3E`
 
 // SetHeaders sets the response headers of a page. Its Content Security Policy allows only the shared style sheet, the
 // given scripts, and requests to the page's own origin.
@@ -83,12 +84,14 @@ func Top(here string, links ...Link) template.HTML {
 		if l.URL == here {
 			current = ` aria-current="page"`
 		}
-		nav += fmt.Sprintf(`<a href="%s"%s>%s</a>`, template.HTMLEscapeString(strings.Replace(l.URL, "/", root, 1)), current, template.HTMLEscapeString(l.Text))
+		nav += fmt.Sprintf(`<a href="%s"%s>%s</a>`, template.HTMLEscapeString(strings.Replace(l.URL, "/", root, 1)),
+			current, template.HTMLEscapeString(l.Text))
 	}
 	if nav != "" {
 		nav = `<nav aria-label="Pages">` + nav + `</nav>`
 	}
-	return `<header class="top"><div><a class="brand" href="` + template.HTML(root) + `">` + Icon + ` Signpost</a>` + template.HTML(nav) + `</div></header>`
+	return `<header class="top"><div><a class="brand" href="` + template.HTML(root) + `">` + Icon +
+		` Signpost</a>` + template.HTML(nav) + `</div></header>`
 }
 
 // Copy returns a button that copies text. The argument what describes the text for screen readers.

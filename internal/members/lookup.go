@@ -40,10 +40,11 @@ func NewResolver(addr string) (Resolver, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, fmt.Errorf("resolver %q: want host:port of a DNS server: %w", addr, err)
 	}
-	return &serverResolver{addr: addr, r: &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		var d net.Dialer
 		return d.DialContext(ctx, network, addr)
-	}}}, nil
+	}
+	return &serverResolver{addr: addr, r: &net.Resolver{PreferGo: true, Dial: dial}}, nil
 }
 
 // serverResolver queries one DNS server. It puts that server's address in its errors, where package net would report

@@ -107,7 +107,8 @@ func (c *conn) Read(b []byte) (int, error) {
 		}
 		// Report the error now, because a socket reports a reset only once and the fallback would miss it.
 		if errno := c.in.errno; errno != 0 && errno != unix.EAGAIN && errno != unix.EINTR {
-			return 0, &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.NewSyscallError("read", errno)}
+			return 0, &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(),
+				Err: os.NewSyscallError("read", errno)}
 		}
 	}
 	return c.Conn.Read(b)

@@ -124,7 +124,8 @@ func ask(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrIn
 		name string
 		ask  func(context.Context, bool, cid.Cid, peer.AddrInfo) error
 	}
-	ways := slices.DeleteFunc([]way{{metadata.IPFSGatewayHTTP, "HTTP", byHTTP}, {metadata.Bitswap, "Bitswap", byBitswap}}, func(w way) bool { return !offers[w.code] })
+	ways := slices.DeleteFunc([]way{{metadata.IPFSGatewayHTTP, "HTTP", byHTTP}, {metadata.Bitswap, "Bitswap", byBitswap}},
+		func(w way) bool { return !offers[w.code] })
 	findings, _ := fetch.All(ways, len(ways), func(w way) (Finding, error) {
 		start := time.Now()
 		err := w.ask(ctx, allowPrivate, c, provider)
@@ -181,7 +182,8 @@ func fetchBlock(ctx context.Context, hc *http.Client, at *url.URL, c cid.Cid) er
 	var block []byte
 	gateway := fetch.Server{Base: at, HTTP: hc}
 	_, err := gateway.Do(ctx, fetch.Ask{
-		Path: "ipfs/" + c.String(), Query: url.Values{"format": {"raw"}}, Header: http.Header{"Accept": {"application/vnd.ipld.raw"}}, Limit: maxBlock,
+		Path: "ipfs/" + c.String(), Query: url.Values{"format": {"raw"}}, Header: http.Header{"Accept": {"application/vnd.ipld.raw"}},
+		Limit: maxBlock,
 	}, &block)
 	switch {
 	case fetch.StatusOf(err) != 0:

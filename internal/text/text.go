@@ -85,7 +85,8 @@ var (
 	// scheme and host, or the file path.
 	request = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)
 	// step matches a layer that only names a step of a request, without describing the problem.
-	step = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|((dial|read|write) (tcp|udp)|lookup )\S*.*)$`)
+	step = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|` +
+		`((dial|read|write) (tcp|udp)|lookup )\S*.*)$`)
 )
 
 // Cause shortens an error message to one sentence that starts with the root cause. For example, "fetch head of X: head
@@ -163,7 +164,8 @@ func Took(d time.Duration) string {
 	for _, u := range []struct {
 		upTo, one time.Duration
 		name      string
-	}{{time.Second, time.Millisecond, "ms"}, {2 * time.Minute, time.Second, "s"}, {2 * time.Hour, time.Minute, "min"}, {48 * time.Hour, time.Hour, "h"}} {
+	}{{time.Second, time.Millisecond, "ms"}, {2 * time.Minute, time.Second, "s"}, {2 * time.Hour, time.Minute, "min"},
+		{48 * time.Hour, time.Hour, "h"}} {
 		n := float64(d) / float64(u.one)
 		switch {
 		case d >= u.upTo:

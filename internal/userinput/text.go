@@ -51,7 +51,8 @@ var saved = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ", "\u00a0", "
 // spaces. It returns an error for UTF-16 text.
 func Clean(text []byte) ([]byte, error) {
 	// UTF-16 text starts with a byte-order mark, or has a zero in its first two bytes if it starts with ASCII.
-	if len(text) > 1 && (text[0] == 0 || text[1] == 0) || bytes.HasPrefix(text, []byte{0xff, 0xfe}) || bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
+	if len(text) > 1 && (text[0] == 0 || text[1] == 0) || bytes.HasPrefix(text, []byte{0xff, 0xfe}) ||
+		bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
 		return nil, errUTF16
 	}
 	return []byte(saved.Replace(strings.TrimPrefix(string(text), "\ufeff"))), nil

@@ -127,7 +127,8 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 // includes AccessDenied, which S3 returns for a missing object if the client may not list the bucket.
 func getError(err error) error {
 	r := minio.ToErrorResponse(err)
-	if r.StatusCode == http.StatusNotFound && r.Code != minio.NoSuchBucket || r.StatusCode == http.StatusForbidden && r.Code == minio.AccessDenied {
+	if r.StatusCode == http.StatusNotFound && r.Code != minio.NoSuchBucket ||
+		r.StatusCode == http.StatusForbidden && r.Code == minio.AccessDenied {
 		return fmt.Errorf("%w: %w", ErrNotFound, err)
 	}
 	return err

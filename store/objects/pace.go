@@ -24,7 +24,9 @@ func TimeFor(n int64) time.Duration {
 // answerWithin. A read fails with ErrStalled once the total time spent in Read exceeds stall plus TimeFor of the
 // bytes read so far. Time between reads is not counted. If limitBytes is positive, the body is truncated to that
 // length.
-func Paced(ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, open func(context.Context) (io.ReadCloser, error)) (io.ReadCloser, error) {
+func Paced(
+	ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, open func(context.Context) (io.ReadCloser, error),
+) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waiting := time.AfterFunc(answerWithin, func() { cancel(ErrStalled) })
 	body, err := open(ctx)

@@ -23,7 +23,8 @@ func newCounts(x *Index) *counts {
 	m := &counts{Registry: prometheus.NewRegistry()}
 	metrics.Fill(m, m)
 	m.MustRegister(
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."}, func() float64 { return float64(x.DiskBytes()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."},
+			func() float64 { return float64(x.DiskBytes()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that ingest, " +
 			"flushes and compactions spent yielding to lookups, summed over workers. They always keep half of the CPUs."},
 			x.pace.pausedSeconds),

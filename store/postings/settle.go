@@ -116,7 +116,9 @@ func (x *Index) checkRoom(region int) error {
 
 // settleEach compacts into pages each region for which worth returns true, and returns the number of dead and
 // duplicate entries dropped. If lost is not nil, corrupt data is recorded there and skipped.
-func (x *Index) settleEach(ctx context.Context, lost *losses, worth func(region int, r *regionMeta) (bool, error)) (dropped uint64, err error) {
+func (x *Index) settleEach(
+	ctx context.Context, lost *losses, worth func(region int, r *regionMeta) (bool, error),
+) (dropped uint64, err error) {
 	for region := 0; region < regions && err == nil; {
 		x.ingesting.Lock()
 		end, before := region+1, x.Entries()
@@ -150,7 +152,8 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	entries := uint64(0)
 	add, added := w.inBackground()
 	// When salvaging, also continue while a corrupt block extends into the next region.
-	for end = region; err == nil && end < regions && (entries < fileEntries || lost != nil && x.readBeside(bucketsOf(region, end)) != nil); end++ {
+	for end = region; err == nil && end < regions &&
+		(entries < fileEntries || lost != nil && x.readBeside(bucketsOf(region, end)) != nil); end++ {
 		r := &next.regions[end]
 		r.settled, r.pages, r.filter = 0, w.p, nil
 		err = x.eachTop(uint16(end)<<8, lost, func(top uint16, ps []posting) error {

@@ -96,7 +96,8 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	}
 	for n := range b.Results {
 		r, first := &b.Results[n], (*match)(nil)
-		r.ProviderResults = slices.DeleteFunc(r.ProviderResults, func(r find.ProviderResult) bool { return f.list.leavesOut(s, &r, &first) })
+		r.ProviderResults = slices.DeleteFunc(r.ProviderResults,
+			func(r find.ProviderResult) bool { return f.list.leavesOut(s, &r, &first) })
 		same := func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) }
 		truncated := slices.ContainsFunc(b.Truncated, same)
 		switch {

@@ -48,7 +48,8 @@ func (p *Publisher) Blocks(ctx context.Context, cids []cid.Cid, hint Hint, budge
 	for n, c := range cids {
 		texts[n] = c.String()
 	}
-	a, err := e.get(ctx, e.root.JoinPath(BlocksPath), request{resource: strings.Join(texts, ","), limitBytes: maxBatchBytes, budget: budget})
+	a, err := e.get(ctx, e.root.JoinPath(BlocksPath),
+		request{resource: strings.Join(texts, ","), limitBytes: maxBatchBytes, budget: budget})
 	if err != nil {
 		if answered(err) && !passesSoon(err) && statusOf(err) < http.StatusInternalServerError {
 			p.peer.manyRefused.Store(true)

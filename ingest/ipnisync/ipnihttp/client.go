@@ -127,7 +127,8 @@ func dialTLS(dialer *net.Dialer, roots func() *x509.CertPool) func(ctx context.C
 	both := *dialer
 	both.Timeout *= 2 // the timeout also covers the TLS handshake
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		d := tls.Dialer{NetDialer: &both, Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots(), NextProtos: []string{"h2", "http/1.1"}}}
+		d := tls.Dialer{NetDialer: &both,
+			Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots(), NextProtos: []string{"h2", "http/1.1"}}}
 		return d.DialContext(ctx, network, addr)
 	}
 }

@@ -79,7 +79,8 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 	switch {
 	case served(shortErr):
 		return a, shortErr
-	case errors.Is(err, ErrNotFound) && (!answered(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
+	case errors.Is(err, ErrNotFound) &&
+		(!answered(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
 		// The short URL failed in a way that suggests an old publisher with a temporary problem, so do not report "not
 		// found". A publisher that does not use the short URL would respond with 404, 400 or an unrelated page.
 		return nil, shortErr

@@ -62,7 +62,8 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	if rateBytes > 0 {
 		limit, burst = rate.Limit(rateBytes), max(min(rateBytes, 1<<30), readStep) // allow a burst of one second
 	}
-	s := &peerState{places: semaphore.NewWeighted(maxInFlight), away: maxInFlight - firstInFlight, limiter: rate.NewLimiter(limit, int(burst))}
+	s := &peerState{places: semaphore.NewWeighted(maxInFlight), away: maxInFlight - firstInFlight,
+		limiter: rate.NewLimiter(limit, int(burst))}
 	s.places.TryAcquire(int64(s.away))
 	s.headTimeout.limit = maxTimeout
 	s.blockTimeout.limit = maxTimeout

@@ -27,7 +27,8 @@ const (
 )
 
 // errNoStreamHTTP means that the libp2p peer is reachable but does not support this protocol.
-var errNoStreamHTTP = errors.New("publisher serves no " + Path + " over libp2p streams (data-transfer, the older protocol, is not supported)")
+var errNoStreamHTTP = errors.New("publisher serves no " + Path +
+	" over libp2p streams (data-transfer, the older protocol, is not supported)")
 
 // Streams is the transport that reaches publishers over libp2p streams. Use Open in package streams to create one.
 type Streams struct {

@@ -27,7 +27,8 @@ const (
 // Durable reaches the returned Seq. SetAnnounced returns ErrFull if the publisher is unknown and heads are
 // already stored for MaxAnnounced unknown publishers.
 func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
-	err := cmp.Or(rows.CheckPeer("publisher", a.Publisher), rows.CheckCID("head", a.Head), rows.CheckAddrsWithin(a.Addrs, MaxAnnouncedAddrs, MaxAnnouncedAddrBytes))
+	err := cmp.Or(rows.CheckPeer("publisher", a.Publisher), rows.CheckCID("head", a.Head),
+		rows.CheckAddrsWithin(a.Addrs, MaxAnnouncedAddrs, MaxAnnouncedAddrBytes))
 	if err != nil {
 		return 0, err
 	}

@@ -54,7 +54,8 @@ func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 		return true, nil
 	}
 	limit := cmp.Or(t.State.Config.MoveRows, moveRows)
-	pending, err := collect(engine.Scan, t.Batch, from(rows.PrefixPending), rows.PeerPosKey(rows.PrefixPending, pub, ad.Pos), limit+1, rows.DecodeAd)
+	pending, err := collect(engine.Scan, t.Batch, from(rows.PrefixPending), rows.PeerPosKey(rows.PrefixPending, pub, ad.Pos),
+		limit+1, rows.DecodeAd)
 	if err != nil || len(pending) == 0 || afterGap(ad) {
 		return err == nil && len(pending) == 0, err
 	}

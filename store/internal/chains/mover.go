@@ -92,7 +92,8 @@ func nextAbove(t *state.Tx, pub peer.ID) (next rows.AdRef, ok bool, err error) {
 	if err != nil {
 		return next, false, err
 	}
-	newest, err := collect(engine.ScanBack, t.Batch, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), moveRows, rows.DecodeAd)
+	newest, err := collect(engine.ScanBack, t.Batch, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1),
+		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), moveRows, rows.DecodeAd)
 	refs = append(refs, newest...)
 	for i := 0; i < len(refs) && !ok && err == nil; i++ {
 		if next = refs[i].AdRef; i == 0 || i+1 < len(refs) && !next.Prev.Equals(refs[i+1].Ad) {

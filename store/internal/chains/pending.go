@@ -293,7 +293,8 @@ func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err er
 
 // DropCursors deletes the resume points of a publisher's ads at or below the position to.
 func DropCursors(t *state.Tx, pub peer.ID, to rows.Position) error {
-	return engine.Scan(t.Batch, rows.PeerKey(rows.PrefixCursor, pub), rows.KeyEnd(rows.PeerPosKey(rows.PrefixCursor, pub, to)), func(k, _ []byte) error {
+	end := rows.KeyEnd(rows.PeerPosKey(rows.PrefixCursor, pub, to))
+	return engine.Scan(t.Batch, rows.PeerKey(rows.PrefixCursor, pub), end, func(k, _ []byte) error {
 		t.After(func() { t.State.Cursors-- })
 		return t.Delete(k)
 	})

@@ -82,7 +82,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {
-		ads, collectErr := collect(engine.Scan, t.Batch, rows.PeerPosKey(prefix, pub, t.Progress(pub).Mark.Pos+1), rows.PeerPosKey(prefix, pub, to.Pos), 1, rows.DecodeAd)
+		ads, collectErr := collect(engine.Scan, t.Batch, rows.PeerPosKey(prefix, pub, t.Progress(pub).Mark.Pos+1),
+			rows.PeerPosKey(prefix, pub, to.Pos), 1, rows.DecodeAd)
 		if err = errors.Join(err, collectErr); len(ads) > 0 {
 			last = to.Pos - 1
 		}

@@ -56,8 +56,10 @@ func (m *counts) register(s *DB) error {
 		gauge("garbage_postings", "Postings of removed records whose space is not yet reclaimed. "+
 			"If it stays above a fifth of signpost_store_postings, reclaiming is failing: see the log.",
 			func() float64 { t, _ := s.Counts(); return float64(t.Garbage) }),
-		gauge("postings", "Postings in the index: multihashes of committed advertisements, without removed ones.", func() float64 { t, _ := s.Counts(); return float64(t.Postings) }),
-		gauge("records", "Records in the store: pairs of provider and context ID with metadata.", func() float64 { t, _ := s.Counts(); return float64(t.Records) }),
+		gauge("postings", "Postings in the index: multihashes of committed advertisements, without removed ones.",
+			func() float64 { t, _ := s.Counts(); return float64(t.Postings) }),
+		gauge("records", "Records in the store: pairs of provider and context ID with metadata.",
+			func() float64 { t, _ := s.Counts(); return float64(t.Records) }),
 	)
 	if err := s.Config.Registerer.Register(m); err != nil {
 		return fmt.Errorf("register store metrics: %w", err)

@@ -21,7 +21,9 @@ import (
 const readRows = 1 << 16
 
 // RecordsOf implements bulk.Store.
-func (c Store) RecordsOf(dst []bulk.StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int) (_ []bulk.StoredRecord, next uint64, err error) {
+func (c Store) RecordsOf(
+	dst []bulk.StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int,
+) (_ []bulk.StoredRecord, next uint64, err error) {
 	err = c.s.Look("read records", nil, func(r engine.Reader) error {
 		read := 0
 		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
@@ -47,7 +49,9 @@ func (c Store) RecordsOf(dst []bulk.StoredRecord, want func(publisher peer.ID, f
 	return dst, next, err
 }
 
-func appendStored(dst []bulk.StoredRecord, s *state.State, r engine.Reader, id uint64, rec rows.Record, want func(peer.ID, uint64, uint64) bool) ([]bulk.StoredRecord, error) {
+func appendStored(
+	dst []bulk.StoredRecord, s *state.State, r engine.Reader, id uint64, rec rows.Record, want func(peer.ID, uint64, uint64) bool,
+) ([]bulk.StoredRecord, error) {
 	first := len(dst)
 	err := records.Generations(r, id, rec, func(gen rows.Generation) error {
 		publisher, err := s.Peers.Name(r, gen.Publisher)
@@ -61,7 +65,8 @@ func appendStored(dst []bulk.StoredRecord, s *state.State, r engine.Reader, id u
 				return err
 			}
 			at = len(dst)
-			dst = append(dst, bulk.StoredRecord{LoadRecord: bulk.LoadRecord{Publisher: publisher, Provider: provider, ContextID: rec.ContextID, Metadata: rec.Metadata}})
+			dst = append(dst, bulk.StoredRecord{LoadRecord: bulk.LoadRecord{Publisher: publisher,
+				Provider: provider, ContextID: rec.ContextID, Metadata: rec.Metadata}})
 		}
 		dst[at].IDs = append(dst[at].IDs, gen.ID)
 		dst[at].Multihashes += gen.Postings
@@ -71,7 +76,9 @@ func appendStored(dst []bulk.StoredRecord, s *state.State, r engine.Reader, id u
 }
 
 // PostingsFrom implements bulk.Store.
-func (c Store) PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error) {
+func (c Store) PostingsFrom(
+	ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool,
+) (_ []postings.Posting, next postings.Hash, err error) {
 	if err := c.s.Enter(); err != nil {
 		return dst, from, err
 	}
@@ -85,7 +92,9 @@ func (c Store) PostingsFrom(ctx context.Context, dst []postings.Posting, from po
 }
 
 // LedgerOf implements bulk.Store.
-func (c Store) LedgerOf(dst []bulk.LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int) (_ []bulk.LedgerRow, next []byte, err error) {
+func (c Store) LedgerOf(
+	dst []bulk.LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int,
+) (_ []bulk.LedgerRow, next []byte, err error) {
 	err = c.s.Look("read ledger", nil, func(r engine.Reader) error {
 		read := 0
 		return engine.Scan(r, append([]byte{rows.PrefixLedger}, from...), []byte{rows.PrefixLedger + 1}, func(k, v []byte) error {
@@ -100,7 +109,8 @@ func (c Store) LedgerOf(dst []bulk.LedgerRow, want func(publisher peer.ID, pos u
 			publisher, err := c.s.Peers.Name(r, w.Publisher)
 			wanted := publisher == rows.Imported || want(publisher, uint64(w.Pos))
 			if err == nil && wanted && w.Verdict != rows.Pending && w.Pos > c.s.Known(publisher).Progress.Epoch {
-				dst = append(dst, bulk.LedgerRow{Publisher: publisher, Key: bytes.Clone(k[1:]), Verdict: uint8(w.Verdict), Reason: w.Reason, Time: w.Time})
+				dst = append(dst, bulk.LedgerRow{Publisher: publisher, Key: bytes.Clone(k[1:]),
+					Verdict: uint8(w.Verdict), Reason: w.Reason, Time: w.Time})
 			}
 			return err
 		})

@@ -60,7 +60,8 @@ func GenerationAt(t *state.Tx, recID uint64, rec rows.Record, pub uint32, pos ro
 	if rec.Others == 0 {
 		return gen, ok, nil
 	}
-	err = engine.ScanBack(t.Batch, rows.GenerationPrefix(recID, pub), rows.KeyEnd(rows.GenerationKey(recID, pub, pos)), func(k, v []byte) error {
+	keyEnd := rows.KeyEnd(rows.GenerationKey(recID, pub, pos))
+	err = engine.ScanBack(t.Batch, rows.GenerationPrefix(recID, pub), keyEnd, func(k, v []byte) error {
 		_, other, err := rows.DecodeGenerationRow(k, v)
 		if !ok || other.First > gen.First {
 			gen, ok = other, true

@@ -37,7 +37,8 @@ func removeProvider(t *state.Tx, p peer.ID) (known bool, err error) {
 	if known, err = t.Has(rows.PeerKey(rows.PrefixProvider, p)); err != nil {
 		return false, err
 	}
-	if err := errors.Join(t.Delete(rows.PeerKey(rows.PrefixProvider, p)), t.DeletePrefix(rows.PeerKey(rows.PrefixExtended, p))); err != nil {
+	if err := errors.Join(t.Delete(rows.PeerKey(rows.PrefixProvider, p)),
+		t.DeletePrefix(rows.PeerKey(rows.PrefixExtended, p))); err != nil {
 		return false, err
 	}
 	n, err := t.ProviderNumber(p)
@@ -57,7 +58,8 @@ func removeProvider(t *state.Tx, p peer.ID) (known bool, err error) {
 		t.State.Peers.SetRemoved(n, true)
 	})
 	w := rows.Number(next)
-	return true, errors.Join(t.Set(rows.PeerKey(rows.PrefixRenumbered, p), rows.Encode(&w)), t.Set(rows.NumberKey(rows.PrefixRemoved, n), nil))
+	return true,
+		errors.Join(t.Set(rows.PeerKey(rows.PrefixRenumbered, p), rows.Encode(&w)), t.Set(rows.NumberKey(rows.PrefixRemoved, n), nil))
 }
 
 // sweepRecords is the maximum number of records that one transaction deletes, so that a sweep does not starve

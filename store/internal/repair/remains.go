@@ -103,7 +103,8 @@ func readTable(s *engine.DB, path string, left remains) (err error) {
 
 func readLog(c engine.Config, left remains) error {
 	seq := uint64(1) << 60 // higher than any sequence number in an sstable
-	return wal.Salvage(wal.Config{FS: c.FS, Dir: c.FS.PathJoin(c.Dir, "log"), Logger: c.Logger}, func(pos wal.Pos, kind byte, payload []byte) error {
+	logConfig := wal.Config{FS: c.FS, Dir: c.FS.PathJoin(c.Dir, "log"), Logger: c.Logger}
+	return wal.Salvage(logConfig, func(pos wal.Pos, kind byte, payload []byte) error {
 		if kind != engine.KindRows || len(payload) < 8 {
 			return nil
 		}

@@ -77,7 +77,9 @@ func wrong(format string, args ...any) error {
 
 // decoded returns the check for one kind of row. The check decodes the key and the value, and then calls each
 // function in agree to verify that the row is consistent with other rows.
-func decoded[K, V any](parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), agree ...func(k []byte, key K, value V) error) func(k, value []byte) error {
+func decoded[K, V any](
+	parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), agree ...func(k []byte, key K, value V) error,
+) func(k, value []byte) error {
 	return func(k, b []byte) error {
 		key, keyErr := parse(k[0], k)
 		value, err := decode(b)

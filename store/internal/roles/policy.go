@@ -12,7 +12,8 @@ import (
 // Policy returns the policy that SetPolicy last stored, or nil if there is none.
 func (c *Store) Policy() (policy []byte, err error) {
 	err = c.s.Look("read policy", nil, func(r engine.Reader) (err error) {
-		policy, _, err = engine.GetRow(r, []byte(rows.KeyPolicy), func(b []byte) ([]byte, error) { return bytes.Clone(b), rows.CheckPolicy(b) })
+		policy, _, err = engine.GetRow(r, []byte(rows.KeyPolicy),
+			func(b []byte) ([]byte, error) { return bytes.Clone(b), rows.CheckPolicy(b) })
 		return err
 	})
 	return policy, err

@@ -51,7 +51,9 @@ func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.
 //     provider's publishers;
 //   - clears the publisher's addresses and sets its phase to PhaseRemoved;
 //   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
-func (c *Store) RetirePublisher(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(rows.PublisherState) bool) (st rows.PublisherState, done bool, err error) {
+func (c *Store) RetirePublisher(
+	publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(rows.PublisherState) bool,
+) (st rows.PublisherState, done bool, err error) {
 	err = c.s.AdministerPeer("retire publisher", publisher, func(t *state.Tx) (err error) {
 		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
 			return err

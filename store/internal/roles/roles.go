@@ -202,8 +202,10 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			parts[len(parts)-1] = hex.EncodeToString(name[:])
 		}
 	}
-	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending), Walks: int(w.Scans), Filling: request.Fill,
-		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs, LastError: known.Info.LastError}
+	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending),
+		Walks: int(w.Scans), Filling: request.Fill,
+		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,
+		LastError: known.Info.LastError}
 	st.Behind = st.Pos < w.Mark.Pos
 	if s.Frozen.Load() && a.Role == rows.RoleOwner {
 		if at := known.Info.Frozen; at.Pos < st.Pos {

@@ -129,7 +129,8 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	if !knows {
 		return at, nil
 	}
-	return at, chains.NoteRevisit(t, pub, rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
+	return at, chains.NoteRevisit(t, pub,
+		rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
 }
 
 // continueAtKnown is the case of continueAt in which the store already knows the handoff ad, at position pos.

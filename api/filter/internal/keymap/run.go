@@ -145,7 +145,8 @@ func (r *run) readIndex(valueBits uint8) error {
 	}
 	// The index is intact, but may belong to a map with different parameters.
 	n, read := binary.Uvarint(body)
-	if body = body[max(read, 0):]; len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
+	if body = body[max(read, 0):]; len(body) < 2 || body[0] > valueBits || body[1] > nodeBits ||
+		uint64(len(body)-2) < 1<<(valueBits-body[0]) {
 		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
 	}
 	r.n, r.shift, r.wide, body = n, body[0], body[1], body[2:]

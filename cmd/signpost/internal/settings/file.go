@@ -100,8 +100,9 @@ var plainTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq
 // checkTags rejects tags such as !env or !include in n and below it, which other programs evaluate.
 func (f *File) checkTags(n *yaml.Node) (errs []error) {
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(plainTags, n.Tag) {
-		errs = append(errs, fmt.Errorf("%s: the YAML tag %s is not supported; write the value itself, in quotes if it begins with an exclamation mark",
-			f.at(n.Line), n.Tag))
+		errs = append(errs,
+			fmt.Errorf("%s: the YAML tag %s is not supported; write the value itself, in quotes if it begins with an exclamation mark",
+				f.at(n.Line), n.Tag))
 	}
 	for _, child := range n.Content {
 		errs = append(errs, f.checkTags(child)...)
@@ -132,7 +133,8 @@ func (f *File) readSections(root *yaml.Node) (errs []error) {
 		r, known := f.roles.Named(strings.ToLower(key.Value))
 		switch {
 		case !known:
-			errs = append(errs, fmt.Errorf("%s: unknown section %q; did you mean %q? Sections are %s", f.at(key.Line), key.Value, Nearest(f.roles.Names(), key.Value), strings.Join(f.roles.Names(), ", ")))
+			errs = append(errs, fmt.Errorf("%s: unknown section %q; did you mean %q? Sections are %s",
+				f.at(key.Line), key.Value, Nearest(f.roles.Names(), key.Value), strings.Join(f.roles.Names(), ", ")))
 		case f.sections[r.Name] != nil:
 			errs = append(errs, fmt.Errorf("%s: section %s appears twice; merge the two", f.at(key.Line), r.Name))
 		default:

@@ -44,7 +44,8 @@ func openIndex(dir string) (index, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return index{}, err
 	}
-	if was, err := old.Peek(dir, oldvfs.Default); err == nil && was.Exists && was.FormatMajorVersion < old.FormatMajorVersion(pebble.FormatMinSupported) {
+	if was, err := old.Peek(dir, oldvfs.Default); err == nil && was.Exists &&
+		was.FormatMajorVersion < old.FormatMajorVersion(pebble.FormatMinSupported) {
 		db, err := old.Open(dir, &old.Options{ReadOnly: true, ErrorIfNotExists: true, FS: oldFiles{oldvfs.Default}, Logger: quiet{},
 			Merger: &old.Merger{Name: mergerName, Merge: old.DefaultMerger.Merge}})
 		return index{db, func(lower, upper []byte) (iterator, error) {

@@ -161,7 +161,8 @@ func (c *contexts) UnmarshalJSON(b []byte) error {
 }
 
 func (row providerRow) provider(id peer.ID) store.Provider {
-	p := store.Provider{ID: id, Addrs: row.AddrInfo.Addrs, LastAd: row.LastAdvertisement, LastAdTime: row.LastAdvertisementTime, Publisher: row.Publisher}
+	p := store.Provider{ID: id, Addrs: row.AddrInfo.Addrs, LastAd: row.LastAdvertisement,
+		LastAdTime: row.LastAdvertisementTime, Publisher: row.Publisher}
 	if row.PublisherAddr != "" {
 		p.PublisherAddrs = []string{row.PublisherAddr}
 	}
@@ -169,7 +170,8 @@ func (row providerRow) provider(id peer.ID) store.Provider {
 		p.Extended = &store.ExtendedSet{Providers: extendedProviders(x.Providers)}
 	}
 	for _, c := range row.ExtendedProviders.ContextualProviders {
-		p.Contextual = append(p.Contextual, store.ContextualSet{ContextID: c.ContextID, ExtendedSet: store.ExtendedSet{Override: c.Override, Providers: extendedProviders(c.Providers)}})
+		p.Contextual = append(p.Contextual, store.ContextualSet{ContextID: c.ContextID,
+			ExtendedSet: store.ExtendedSet{Override: c.Override, Providers: extendedProviders(c.Providers)}})
 	}
 	return p
 }
