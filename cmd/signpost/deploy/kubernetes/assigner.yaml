@@ -1,6 +1,6 @@
 # Written by make golden from ../helm/signpost/templates/assigner.yaml: change it there.
-# Two assigners: signpost-assigner-0 acts, and signpost-assigner-1 does while the first does not
-# answer. Either takes announces. There is never a third: do not raise the replicas.
+# Two assigners: signpost-assigner-0 is the primary, and signpost-assigner-1 takes over while the
+# primary is unresponsive. Both accept announces. A third is not supported: do not raise the replicas.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -8,7 +8,7 @@ metadata:
   labels: &labels
     app.kubernetes.io/name: signpost
     app.kubernetes.io/component: assigner
-    signpost/turn: first # Kubernetes forbids to change it
+    signpost/turn: first # Kubernetes does not allow changing this label
 spec:
   serviceName: signpost-assigners
   replicas: 2
@@ -23,14 +23,14 @@ spec:
         prometheus.io/path: /metrics
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # its variables, SIGNPOST_..., are not ours
+      enableServiceLinks: false # its SIGNPOST_* variables would be mistaken for settings
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        # Always would make the identity key readable by its group at each start.
+        # The policy Always would make the identity key readable by its group at each start.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -111,8 +111,8 @@ spec:
           requests:
             storage: 1Gi
 ---
-# Where publishers announce. signpost-assigner-standby is a second name of the same pods,
-# for publishers whose older settings have it.
+# The Service for announces. signpost-assigner-standby is an alias for the same pods,
+# for publishers that are still configured with that name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -141,7 +141,7 @@ spec:
     - {name: announce, port: 3001, targetPort: announce}
     - {name: p2p, port: 3003, targetPort: p2p}
 ---
-# The same, with a name for each: for frontends, and for the one that stands by.
+# A headless Service that gives each assigner its own name, for frontends and the standby.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,6 +1,6 @@
 # Written by make golden from ../helm/signpost/templates/frontend.yaml: change it there.
-# The frontends: they keep nothing, so any number will do. Lookups are asked of the
-# service signpost-frontend.
+# The frontends keep only caches, so you can run any number of them. Clients send lookups
+# to the Service signpost-frontend.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -23,8 +23,8 @@ spec:
         prometheus.io/path: /metrics
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # its variables, SIGNPOST_..., are not ours
-      terminationGracePeriodSeconds: 45 # --drain-for, and the requests under way
+      enableServiceLinks: false # its SIGNPOST_* variables would be mistaken for settings
+      terminationGracePeriodSeconds: 45 # --drain-for, plus time for in-flight requests
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -58,7 +58,7 @@ spec:
             httpGet: {path: /health, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Not /health: that is about the indexers, for which nobody is restarted here.
+          # Do not use /health: it reflects the indexers, whose failure must not restart the frontend.
           livenessProbe:
             tcpSocket: {port: http}
             periodSeconds: 20
@@ -79,7 +79,7 @@ spec:
             - {name: secret, mountPath: /etc/signpost/secret, readOnly: true}
             - {name: cache, mountPath: /var/cache/signpost}
       volumes:
-        # What indexers have, about 2 bytes a multihash. It can be read from them again.
+        # The filters, at about 2 bytes per multihash. They can be reloaded from the indexers.
         - name: cache
           emptyDir: {}
         - name: pool

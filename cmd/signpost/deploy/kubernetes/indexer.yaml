@@ -1,6 +1,6 @@
 # Written by make golden from ../helm/signpost/templates/indexer.yaml: change it there.
-# The indexers. A pod that ends says so to the others, and is ready again once lookups
-# need not do without it: so one restarts after the other.
+# The indexers. A terminating pod notifies the pool, and becomes ready again only when it
+# is back in service for lookups, so the indexers restart one at a time.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,14 +23,14 @@ spec:
         prometheus.io/path: /metrics
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # its variables, SIGNPOST_..., are not ours
+      enableServiceLinks: false # its SIGNPOST_* variables would be mistaken for settings
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        # Always would make the identity key readable by its group at each start.
+        # The policy Always would make the identity key readable by its group at each start.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -64,7 +64,7 @@ spec:
             - {name: ingest, containerPort: 3001}
             - {name: admin, containerPort: 3002}
             - {name: metrics, containerPort: 9090}
-          # A store that was not closed reads its log first.
+          # After an unclean shutdown, the store first replays its log.
           startupProbe:
             httpGet: {path: /health, port: ingest}
             periodSeconds: 5
@@ -106,8 +106,8 @@ spec:
           requests:
             storage: 500Gi
 ---
-# Every pod has an address here from its start to its end, ready or not: whether an
-# indexer answers is seen by asking it.
+# This Service lists every pod for its entire lifetime, ready or not. Assigners and
+# frontends check an indexer's health themselves.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,6 +1,6 @@
 # Written by make golden from ../helm/signpost/templates/network.yaml: change it there.
-# Who may reach which port. The admin ports ask for a token besides. That of the
-# assigners is open to no pod: use kubectl exec or port-forward.
+# These policies restrict access to each port. The admin ports also require a token. No pod
+# can reach the assigners' admin port: use kubectl exec or port-forward.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -26,7 +26,7 @@ spec:
             matchLabels:
               app.kubernetes.io/name: signpost
               app.kubernetes.io/component: frontend
-        - podSelector: # one that takes over from another may ask it
+        - podSelector: # an indexer that takes over from another may query it
             matchLabels:
               app.kubernetes.io/name: signpost
               app.kubernetes.io/component: indexer

@@ -1,6 +1,6 @@
 # Written by make golden from ../helm/signpost/templates/pool.yaml: change it there.
-# Who is in the pool: each pod of the StatefulSet signpost-indexer, by the name of
-# their headless service. Assigners and frontends look it up every ten seconds.
+# The pool's members are the pods of the StatefulSet signpost-indexer, found through the DNS
+# name of their headless Service. Assigners and frontends resolve it every ten seconds.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -8,7 +8,7 @@ metadata:
 data:
   pool.txt: |
     dns=signpost-indexers find-port=3000 ingest-port=3001 admin-port=3002 token-file=/etc/signpost/secret/admin-token
-  # Settings of each assigner, by its pod.
+  # The settings of each assigner, by pod name.
   signpost-assigner-0.yaml: |
     assigner: {}
   signpost-assigner-1.yaml: |
