@@ -46,7 +46,7 @@ func TestOperatorsMayWritePeerIDsAsCIDs(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"pool", "explain", asCID(denied.id), "--admin", p.admin}, "2 owners wished"},
+		{[]string{"pool", "explain", asCID(denied.id), "--admin", p.admin}, "2 owners requested"},
 		{[]string{"pool", "events", "--publisher", asCID(preset.id), "--admin", p.admin}, preset.id.String()},
 		{[]string{"status", "--publisher", asCID(preset.id), "--admin", standby.Admin}, preset.id.String()},
 		{[]string{"status", asCID(preset.id), "--find", standby.Find}, preset.head.String()},

@@ -189,7 +189,7 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 			`(?s)`+hung+` is down.*pinned to it stay.*2 publishers cannot be found\.`, `Stale figures`)
 		says("signpost health", told, `^1 critical(, 1 warning)?\n`, hung+` is down`, `backend-down`, `% of lookups fail`)
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
-			`slowest publisher is `+gone+`, waiting for `, `at most `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
+			`slowest publisher is `+gone+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
 		panels, err := p.dashboard()
 		says("the dashboard", panels, `Is all well\? \| critical \| 1\n`, `Is all well\? \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
 			`When is the pool full\? \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Why are lookups slow\? \| `+p.hung.Find+` does not answer \| [0-9]`,

@@ -41,7 +41,7 @@ func TestAllowanceOfBytesLetsAWholeBlockIn(t *testing.T) {
 	if err := a.use("p", 0, 8<<20); err != nil {
 		t.Errorf("one block: %v", err)
 	}
-	if err := a.use("p", 0, 100); !errors.Is(err, errOverBudget) || !strings.Contains(err.Error(), "1000 bytes an hour") {
+	if err := a.use("p", 0, 100); !errors.Is(err, errOverBudget) || !strings.Contains(err.Error(), "1000 bytes per hour") {
 		t.Errorf("after it: %v, want over budget with the limit named", err)
 	}
 }

@@ -145,7 +145,7 @@ func TestPoolListAnswersFirstHowThePoolIs(t *testing.T) {
 	}
 	lines := strings.Split(out.String(), "\n")
 	for _, want := range [][]string{
-		{"lookups", "12/s", "at most 900 ms; no answer from a:3: lookups are delayed or fail"}, {"slowest publisher is " + idA + ", waiting for 12 s"}, {"health", "not known"},
+		{"lookups", "12/s", "p99 latency 900 ms; no answer from a:3: lookups are delayed or fail"}, {"slowest publisher is " + idA + ", waiting for 12 s"}, {"health", "not known"},
 		{"first full: " + idB + ", in 2 h"}, {idA, "not findable", idA, "3"},
 	} {
 		if !hasLine(lines, want) {

@@ -47,9 +47,9 @@ func TestAmbiguousPublishArgumentsChangeNothing(t *testing.T) {
 		"--provider-addr http://127.0.0.1:1 /ip4/127.0.0.1/tcp/2 b": "--provider-addr http://127.0.0.1:1,/ip4/127.0.0.1/tcp/2",
 		"--hidden false b":                 "--hidden=false",
 		"--wait 1s --wait-limit 1s b":      "--wait-limit 1s",
-		"--list b":                         "--list changes nothing",
-		"--list --remove a":                "--list changes nothing",
-		"--list --update-metadata bitswap": "--list changes nothing",
+		"--list b":                         "--list is read-only",
+		"--list --remove a":                "--list is read-only",
+		"--list --update-metadata bitswap": "--list is read-only",
 		"b ":                               "PATH is empty",
 	} {
 		args := append([]string{"--find", "none"}, strings.Split(args, " ")...)

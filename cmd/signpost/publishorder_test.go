@@ -103,7 +103,7 @@ func TestAnotherRunHandsItsChangesOver(t *testing.T) {
 		{"--remove b", 0, "removed b"},
 		{"--remove b", 1, "nothing is removed"},
 		{"--remove base64:AQID", 0, "removed base64:AQID"},
-		{"--wait a", 2, "--wait needs --find"},
+		{"--wait a", 2, "--wait requires --find"},
 	} {
 		args := append(strings.Fields(c.args), "--data", data)
 		if strings.Contains(c.args, "--wait") {

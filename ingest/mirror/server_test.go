@@ -135,7 +135,7 @@ func TestAMirrorThatIsDownIsOpened(t *testing.T) {
 	}))
 	var log bytes.Buffer
 	m := openAs(t, Config{URL: base, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	if text := log.String(); !strings.Contains(text, "does not answer") || !strings.Contains(text, base) {
+	if text := log.String(); !strings.Contains(text, "is not responding") || !strings.Contains(text, base) {
 		t.Errorf("logged: %s", text)
 	}
 	isUp.Store(true)

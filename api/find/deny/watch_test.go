@@ -99,7 +99,7 @@ func pass(d time.Duration) {
 func TestAChangeIsInForceWithinFiveSeconds(t *testing.T) {
 	watched(t, []string{multihashLine("a", "one"), providerLine("P", "")}, func(b *bench) {
 		log := b.log.take()
-		for _, part := range []string{`msg="denylist in force"`, "file=" + b.file, "sha256=", "entries.multihash=1 entries.provider=1", "before=0"} {
+		for _, part := range []string{`msg="denylist loaded"`, "file=" + b.file, "sha256=", "entries.multihash=1 entries.provider=1", "before=0"} {
 			if !strings.Contains(log, part) {
 				t.Errorf("at start: log lacks %s: %s", part, log)
 			}
