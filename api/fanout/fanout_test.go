@@ -327,8 +327,8 @@ func TestLogSaysOnceThatABackendWentAndCame(t *testing.T) {
 			got = append(got, text)
 		}
 		want := []string{
-			`WARN msg="backend does not answer" backend=b err=down`,
-			`INFO msg="backend answers again" backend=b`,
+			`WARN msg="backend is not responding" backend=b err=down`,
+			`INFO msg="backend is responding again" backend=b`,
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("-want +got\n%s", diff)
