@@ -22,9 +22,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/clients"
-	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/wait"

@@ -25,10 +25,10 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/copies"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
