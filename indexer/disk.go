@@ -196,7 +196,7 @@ func (d *diskWatch) startMeasurement(v *fileSystem) {
 		if err == nil {
 			v.usage = *usage
 			v.known = true
-			v.growth.add(time.Now(), float64(usage.Used))
+			v.growth.Add(time.Now(), float64(usage.Used))
 		}
 	}()
 }
@@ -229,7 +229,7 @@ func (d *diskWatch) report(trouble error) {
 			r.near = true
 			_, r.nearest = v.describe(d.limit)
 		}
-		if left, ok := v.growth.until(v.room(d.limit)); ok && d.limit >= 0 && (!r.growing || left < r.left) {
+		if left, ok := v.growth.Until(v.room(d.limit)); ok && d.limit >= 0 && (!r.growing || left < r.left) {
 			r.left, r.growing = left, true
 		}
 	}

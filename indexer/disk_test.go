@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	psdisk "github.com/shirou/gopsutil/v4/disk"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/growth"
 )
 
 const gib = 1 << 30
@@ -354,7 +356,7 @@ func TestDirectoriesAreGroupedByFileSystem(t *testing.T) {
 		{dirs: []string{"/data", "/data/store", "/dmirror"}, minFree: 5 * gib},
 		{dirs: []string{"/mirror"}, minFree: mirrorMinFree},
 	}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileSystem{}, forecast{}, mean{})); diff != "" || err != nil {
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileSystem{}), cmpopts.EquateComparable(growth.Forecast{})); diff != "" || err != nil {
 		t.Error(err, diff)
 	}
 	if _, err := joined([]*fileSystem{on("/gone", 0)}, device); err == nil {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/growth"
 )
 
 // fileSystem tracks the usage and growth of a volume: either a file system that the indexer writes to, or the quota of
@@ -21,7 +22,7 @@ type fileSystem struct {
 
 	usage  disk.UsageStat // in bytes
 	known  bool           // usage was measured
-	growth forecast
+	growth growth.Forecast
 
 	measuring *measurement // nil unless a measurement is running
 	err       error        // of the last measurement that returned
@@ -101,7 +102,7 @@ const (
 // near reports whether v is close to its limit. was is the previous result.
 func (v *fileSystem) near(limit float64, was bool) bool {
 	part, patience := nearPart, nearTime
-	if v.growth.watched() >= nearTime {
+	if v.growth.Observed() >= nearTime {
 		patience = nearDay
 	}
 	if was {
@@ -110,7 +111,7 @@ func (v *fileSystem) near(limit float64, was bool) bool {
 	if !v.known || limit < 0 {
 		return false
 	}
-	left, growing := v.growth.until(v.room(limit))
+	left, growing := v.growth.Until(v.room(limit))
 	return v.room(limit) < part*v.size() || growing && left < patience
 }
 

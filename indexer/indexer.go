@@ -49,6 +49,7 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -192,7 +193,7 @@ type Indexer struct {
 	announces *prometheus.CounterVec // counts announces by transport and result
 	taken     atomic.Uint64          // multihashes per second over the last minute, as math.Float64bits
 	lookups   metrics.Lookups
-	rates     publisherRates
+	rates     growth.Rates
 	since     time.Time  // when Open was called
 	mapping   sync.Mutex // guards the pool map file
 	copier    *copier
@@ -393,15 +394,15 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.book.run(ctx) })
 	g.Go(func() error { return every(ctx, lookMin, ix.restored.look) })
 	g.Go(func() error {
-		var taken forecast
+		var taken growth.Forecast
 		return every(ctx, lagEvery, func() {
 			ix.lag.measure(ctx)
-			taken.add(time.Now(), float64(ix.ingester.Multihashes()))
-			ix.taken.Store(math.Float64bits(taken.rate()))
+			taken.Add(time.Now(), float64(ix.ingester.Multihashes()))
+			ix.taken.Store(math.Float64bits(taken.Rate()))
 		})
 	})
 	g.Go(func() error {
-		return every(ctx, publisherRateEvery, func() { ix.rates.update(time.Now(), ix.store.PutCounts()) })
+		return every(ctx, growth.SampleInterval, func() { ix.rates.Update(time.Now(), ix.store.PutCounts()) })
 	})
 	if ix.gossip != nil {
 		g.Go(func() error { return ix.gossip.Run(ctx, ix.receiveAnnounce) })

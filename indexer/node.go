@@ -49,7 +49,7 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 func diskOf(v fileSystem) admin.Disk {
 	return admin.Disk{
 		Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree,
-		Usage: v.percent(), GrowthBytesPerSecond: v.growth.rate(),
+		Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
 	}
 }
 

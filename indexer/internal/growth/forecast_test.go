@@ -1,4 +1,4 @@
-package indexer
+package growth
 
 import (
 	"math"
@@ -27,21 +27,21 @@ func TestForecast(t *testing.T) {
 		{"stopped half a day ago", 43200, func(s float64) float64 { return min(s, 60) }, 0, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			var f forecast
+			var f Forecast
 			begin := time.Unix(1e9, 0)
 			for s := range tc.seconds + 1 {
 				at := begin.Add(time.Duration(s) * time.Second)
-				f.add(at, tc.value(float64(s)))
-				f.add(at, 1e9) // no time has passed
+				f.Add(at, tc.value(float64(s)))
+				f.Add(at, 1e9) // no time has passed
 			}
-			if rate := f.rate(); math.Abs(rate-tc.rate) > 0.1*math.Abs(tc.rate)+1e-6 {
+			if rate := f.Rate(); math.Abs(rate-tc.rate) > 0.1*math.Abs(tc.rate)+1e-6 {
 				t.Errorf("rate %v, want %v", rate, tc.rate)
 			}
-			left, ok := f.until(1000)
+			left, ok := f.Until(1000)
 			if ok != (tc.want > 0) || (left-tc.want).Abs() > tc.want/10 {
 				t.Errorf("%v left (foreseen: %v), want %v", left, ok, tc.want)
 			}
-			if left, ok := f.until(0); left != 0 || !ok {
+			if left, ok := f.Until(0); left != 0 || !ok {
 				t.Errorf("without room %v left (foreseen: %v)", left, ok)
 			}
 		})
@@ -50,15 +50,15 @@ func TestForecast(t *testing.T) {
 
 // TestForecastFollowsAChange: after a minute two thirds of a new rate are seen.
 func TestForecastFollowsAChange(t *testing.T) {
-	var f forecast
+	var f Forecast
 	begin, value := time.Unix(1e9, 0), 0.0
 	for s := range 360 {
 		if s > 300 {
 			value += 100
 		}
-		f.add(begin.Add(time.Duration(s)*time.Second), value)
+		f.Add(begin.Add(time.Duration(s)*time.Second), value)
 	}
-	if r := f.rate(); r < 60 || r > 70 {
+	if r := f.Rate(); r < 60 || r > 70 {
 		t.Errorf("rate %v a minute after growth began, want some 63", r)
 	}
 }
@@ -66,12 +66,12 @@ func TestForecastFollowsAChange(t *testing.T) {
 // TestFullInFollowsTheLastHour: a minute in which nothing comes, or much, does not
 // change when a disk will be full, unless it would be full in minutes.
 func TestFullInFollowsTheLastHour(t *testing.T) {
-	var f forecast
+	var f Forecast
 	at, value := time.Unix(1e9, 0), 0.0
 	grow := func(d time.Duration, rate float64) {
 		for range int(d.Seconds()) {
 			at, value = at.Add(time.Second), value+rate
-			f.add(at, value)
+			f.Add(at, value)
 		}
 	}
 	const day = 86400.0
@@ -81,12 +81,12 @@ func TestFullInFollowsTheLastHour(t *testing.T) {
 		rate float64 // of the next two minutes
 	}{{"nothing comes", 0}, {"twice as much comes", 2}} {
 		grow(2*time.Minute, tc.rate)
-		if left, ok := f.until(day); !ok || left < 21*time.Hour || left > 27*time.Hour {
+		if left, ok := f.Until(day); !ok || left < 21*time.Hour || left > 27*time.Hour {
 			t.Errorf("%s for two minutes: full in %v (foreseen: %v), want about a day", tc.name, left, ok)
 		}
 	}
 	grow(2*time.Minute, 1000)
-	if left, ok := f.until(day); !ok || left > 3*time.Minute {
+	if left, ok := f.Until(day); !ok || left > 3*time.Minute {
 		t.Errorf("full in %v (foreseen: %v), want less than two minutes", left, ok)
 	}
 }

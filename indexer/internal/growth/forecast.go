@@ -1,4 +1,8 @@
-package indexer
+// Package growth estimates how fast sampled values grow, using exponentially weighted moving averages. A [Forecast]
+// follows one value, such as disk usage. [Rates] follows the multihash count of each publisher.
+//
+// The caller supplies all timestamps, and nothing is persisted.
+package growth
 
 import (
 	"math"
@@ -6,12 +10,12 @@ import (
 )
 
 const (
-	// paceOver is the time constant of the short-term growth rate. It is longer than a compaction, which temporarily
+	// shortTerm is the time constant of the short-term growth rate. It is longer than a compaction, which temporarily
 	// enlarges the store.
-	paceOver = time.Minute
-	// forecastOver is the time constant of the long-term growth rate. It keeps one idle minute from changing a forecast
+	shortTerm = time.Minute
+	// longTerm is the time constant of the long-term growth rate. It keeps one idle minute from changing a forecast
 	// of several days.
-	forecastOver = time.Hour
+	longTerm = time.Hour
 	// forecastSoon is the horizon within which the short-term rate is used, because the long-term rate would react too
 	// late.
 	forecastSoon = 20 * time.Minute
@@ -21,13 +25,13 @@ const (
 	forecastMax = 365 * 24 * time.Hour
 )
 
-// forecast estimates the growth rate of a sampled value, and the time until it has grown by a given amount. The caller
+// Forecast estimates the growth rate of a sampled value, and the time until it has grown by a given amount. The caller
 // supplies all timestamps.
-type forecast struct {
+type Forecast struct {
 	first, at    time.Time
 	value        float64
 	seen         int
-	minute, hour mean // the rate, averaged over paceOver and forecastOver
+	minute, hour mean // the rate, averaged over shortTerm and longTerm
 }
 
 // mean is an exponentially weighted moving average. The zero value has no samples.
@@ -54,8 +58,8 @@ func (m mean) value() float64 {
 	return m.sum / m.weight
 }
 
-// add records a sample. It ignores a sample that is not later than the previous one.
-func (f *forecast) add(at time.Time, value float64) {
+// Add records a sample. It ignores a sample that is not later than the previous one.
+func (f *Forecast) Add(at time.Time, value float64) {
 	passed := at.Sub(f.at)
 	switch {
 	case f.seen == 0:
@@ -64,30 +68,30 @@ func (f *forecast) add(at time.Time, value float64) {
 		return
 	default:
 		rate := (value - f.value) / passed.Seconds()
-		f.minute.add(rate, passed, paceOver)
-		f.hour.add(rate, passed, forecastOver)
+		f.minute.add(rate, passed, shortTerm)
+		f.hour.add(rate, passed, longTerm)
 	}
 	f.at, f.value, f.seen = at, value, f.seen+1
 }
 
-// watched returns the time between the first and the last sample.
-func (f *forecast) watched() time.Duration { return f.at.Sub(f.first) }
+// Observed returns the time between the first and the last sample.
+func (f *Forecast) Observed() time.Duration { return f.at.Sub(f.first) }
 
-// rate returns the short-term growth per second, or 0 if it is not known yet.
-func (f *forecast) rate() float64 { return f.minute.value() }
+// Rate returns the short-term growth per second, or 0 if it is not known yet.
+func (f *Forecast) Rate() float64 { return f.minute.value() }
 
-// until returns the time until room is used up. It uses the long-term rate, unless the short-term rate would use up
+// Until returns the time until room is used up. It uses the long-term rate, unless the short-term rate would use up
 // room within forecastSoon. It returns false if that time exceeds forecastMax, or if there are too few samples.
-func (f *forecast) until(room float64) (time.Duration, bool) {
+func (f *Forecast) Until(room float64) (time.Duration, bool) {
 	if room <= 0 {
 		return 0, true
 	}
-	if f.seen < 2 || f.watched() < forecastMin {
+	if f.seen < 2 || f.Observed() < forecastMin {
 		return 0, false
 	}
 	rate := f.hour.value()
-	if f.rate()*forecastSoon.Seconds() > room {
-		rate = f.rate()
+	if f.Rate()*forecastSoon.Seconds() > room {
+		rate = f.Rate()
 	}
 	if rate > 0 && room/rate < forecastMax.Seconds() {
 		return time.Duration(room / rate * float64(time.Second)), true

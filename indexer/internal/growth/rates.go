@@ -1,4 +1,4 @@
-package indexer
+package growth
 
 import (
 	"sync"
@@ -13,14 +13,14 @@ const (
 	// publisherRateFade is the time constant of a publisher's average rate. It is long because the rate predicts the
 	// load over days, and many publishers publish only a few times per hour.
 	publisherRateFade = 12 * time.Hour
-	// publisherRateEvery is the sampling interval of the rates.
-	publisherRateEvery = time.Minute
+	// SampleInterval is the interval at which Rates.Update should be called.
+	SampleInterval = time.Minute
 )
 
-// publisherRates tracks a moving average of each publisher's multihashes per second. It samples only the steady state,
+// Rates tracks a moving average of each publisher's multihashes per second. It samples only the steady state,
 // in which the indexer follows new ads, because initial syncs and backfills do not predict future load. The averages
 // are not persisted. It is safe for concurrent use.
-type publisherRates struct {
+type Rates struct {
 	mu    sync.Mutex
 	known map[peer.ID]publisherRate
 	at    time.Time // time of the last update
@@ -33,9 +33,9 @@ type publisherRate struct {
 	steady int // number of consecutive updates in the steady state
 }
 
-// update records new counts. The increase since the previous update is sampled only if the publisher was steady in this
+// Update records new counts. The increase since the previous update is sampled only if the publisher was steady in this
 // update and the two before it.
-func (r *publisherRates) update(now time.Time, counts map[peer.ID]store.PutCount) {
+func (r *Rates) Update(now time.Time, counts map[peer.ID]store.PutCount) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	passed := now.Sub(r.at)
@@ -50,7 +50,8 @@ func (r *publisherRates) update(now time.Time, counts map[peer.ID]store.PutCount
 		} else {
 			rate.fade(passed, publisherRateFade)
 		}
-		if rate.steady++; !c.Steady {
+		rate.steady++
+		if !c.Steady {
 			rate.steady = 0
 		}
 		rate.count = c.Multihashes
@@ -59,8 +60,8 @@ func (r *publisherRates) update(now time.Time, counts map[peer.ID]store.PutCount
 	r.known, r.at = next, now
 }
 
-// rate returns a publisher's average rate, and the share of recent time, from 0 to 1, on which it is based.
-func (r *publisherRates) rate(id peer.ID) (perSecond, weight float64) {
+// Rate returns a publisher's average rate, and the share of recent time, from 0 to 1, on which it is based.
+func (r *Rates) Rate(id peer.ID) (perSecond, weight float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.known[id]
