@@ -50,7 +50,7 @@ func (ix *Indexer) Registry() admin.Registry { return local{ix} }
 func (ix *Indexer) IngestOperator() admin.IngestOperator { return local{ix} }
 
 func (a local) Status(context.Context) (admin.Status, error) {
-	return admin.Status{Frozen: a.ix.store.Frozen(), ID: a.ix.id, Usage: a.ix.disk.percent()}, nil
+	return admin.Status{Frozen: a.ix.store.Frozen(), ID: a.ix.id, Usage: a.ix.disk.Percent()}, nil
 }
 
 // assignerMode returns ErrNotAssigner unless the indexer accepts assignments.
@@ -188,7 +188,7 @@ func extendedSet(override bool, providers []peer.AddrInfo, metadatas [][]byte) s
 }
 
 func (a local) Freeze(context.Context) error {
-	return a.ix.disk.freezeOnRequest()
+	return a.ix.disk.Freeze()
 }
 
 func (a local) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions) error {

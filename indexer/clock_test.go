@@ -1,8 +1,6 @@
 package indexer
 
 import (
-	"encoding/json"
-	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -27,20 +25,10 @@ func TestAHoldWrittenWhileTheClockWasAheadEnds(t *testing.T) {
 	}
 	n.stop()
 
-	path := filepath.Join(dir, holdFile)
-	var stored map[string]any
-	data, err := os.ReadFile(path)
-	if err := errors.Join(err, json.Unmarshal(data, &stored)); err != nil {
-		t.Fatal(err)
-	}
-	stored["Until"] = time.Now().Add(year)
-	data, err = json.Marshal(stored)
-	if err := errors.Join(err, os.WriteFile(path, data, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	setHoldEnd(t, dir, time.Now().Add(year))
 
 	n = startNode(t, member)
-	if held := n.ix.disk.frozen().Held; held > 2*time.Second {
+	if held := n.ix.disk.Frozen().Held; held > 2*time.Second {
 		t.Fatalf("held for %v after the restart, want at most 2s", held)
 	}
 	n.eventually("the indexer is healthy", func() bool {

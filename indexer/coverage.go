@@ -33,7 +33,7 @@ type covered struct {
 const coverageAge = time.Second
 
 func (r local) coverage() (admin.Coverage, error) {
-	frozen := r.ix.disk.frozen()
+	frozen := r.ix.disk.Frozen()
 	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
 	// Frontends rely on Frozen for holdings.ReliedOn, so do not report a hold that ends before then.

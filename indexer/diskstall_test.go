@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,13 +23,11 @@ func TestAHungFileSystemDoesNotBlockTheIndexer(t *testing.T) {
 	hung, release := make(chan struct{}), make(chan struct{})
 	defer close(release)
 	notify := sync.OnceFunc(func() { close(hung) })
-	n.ix.disk.mu.Lock()
-	n.ix.disk.stat = func(string) (*psdisk.UsageStat, error) {
+	n.ix.disk.SetStat(func(string) (*psdisk.UsageStat, error) {
 		notify()
 		<-release
 		return nil, errors.New("stale file handle")
-	}
-	n.ix.disk.mu.Unlock()
+	})
 	<-hung
 
 	client := &http.Client{Timeout: testWait}
@@ -49,43 +46,10 @@ func TestAHungFileSystemDoesNotBlockTheIndexer(t *testing.T) {
 	if err := n.ix.Admin().Freeze(t.Context()); err != nil {
 		t.Errorf("freeze while statfs hangs: %v", err)
 	}
-	if err := n.ix.disk.unfreeze(); !errors.Is(err, admin.ErrUnavailable) {
+	if err := n.ix.disk.Unfreeze(); !errors.Is(err, admin.ErrUnavailable) {
 		t.Errorf("unfreeze while statfs hangs: got %v, want %v", err, admin.ErrUnavailable)
 	}
 	n.stop() // must return although statfs has not
-}
-
-func TestAStalledMirrorDoesNotDelayTheFreeze(t *testing.T) {
-	const stall = 10 * time.Minute
-	for name, fullAfter := range map[string]time.Duration{"during the stall": stall / 2, "after the stall": stall + time.Minute} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				start := time.Now()
-				w, latch, _ := testWatch(95, nil, &fileSystem{dirs: []string{"/data"}}, &fileSystem{dirs: []string{"/mirror"}})
-				var stalledCalls atomic.Int32
-				w.stat = func(dir string) (*psdisk.UsageStat, error) {
-					if left := stall - time.Since(start); dir == "/mirror" && left > 0 {
-						stalledCalls.Add(1)
-						time.Sleep(left)
-					}
-					if dir == "/data" && time.Since(start) >= fullAfter {
-						return &psdisk.UsageStat{Used: 99 * gib, Free: gib}, nil
-					}
-					return &psdisk.UsageStat{Used: gib, Free: 99 * gib}, nil
-				}
-				watched(t, w, 2*stall)
-				if late := latch.frozen.Sub(start) - fullAfter; !latch.Frozen() || late > time.Second {
-					t.Errorf("frozen: %v, %v after the disk was full; want within a second", latch.Frozen(), late)
-				}
-				if n := stalledCalls.Load(); n != 1 {
-					t.Errorf("%d calls waited for the mirror, want 1: each blocks a thread", n)
-				}
-				if err := w.last.Load().trouble; err != nil {
-					t.Errorf("still reported after the stall: %v", err)
-				}
-			})
-		})
-	}
 }
 
 func TestPeriodicWorkResumesSoonAfterAStall(t *testing.T) {

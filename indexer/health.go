@@ -1,7 +1,6 @@
 package indexer
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -22,10 +21,7 @@ const (
 
 // newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
-	checks := []health.Check{
-		{Code: health.DiskFilling, Look: ix.diskFilling},
-		{Code: health.Frozen, Look: ix.frozen},
-		{Code: health.DiskUnmeasured, Look: func(time.Time) string { return said(ix.disk.last.Load().trouble) }},
+	checks := append(ix.disk.Checks(), []health.Check{
 		{Code: health.NoSpace, Look: func(time.Time) string { return said(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return said(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: ix.storeDamaged},
@@ -34,7 +30,7 @@ func (ix *Indexer) newBoard() *health.Board {
 		{Code: health.PublisherLagging, Look: func(time.Time) string { return ix.lag.result().lagging() }},
 		{Code: health.PublishersUnreachable, Look: ix.book.unreachable},
 		{Code: health.PublisherUnfetched, Look: ix.unfetched},
-	}
+	}...)
 	if len(ix.cfg.Follow) > 0 {
 		checks = append(checks, ix.follower.Checks()...)
 	}
@@ -61,25 +57,6 @@ func said(err error) string {
 		return ""
 	}
 	return err.Error()
-}
-
-func (ix *Indexer) diskFilling(time.Time) string {
-	r := ix.disk.last.Load()
-	if !r.near || ix.store.Frozen() {
-		return ""
-	}
-	if !r.growing {
-		return r.nearest + "; usage is not growing"
-	}
-	return r.nearest + "; full in " + text.Took(r.left) + " at the current growth rate"
-}
-
-func (ix *Indexer) frozen(time.Time) string {
-	s := ix.disk.frozen()
-	if !s.Frozen || s.Held > 0 { // a hold for a restart ends automatically
-		return ""
-	}
-	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), cmp.Or(s.Why, s.Reason))
 }
 
 func (ix *Indexer) storeDamaged(time.Time) string {

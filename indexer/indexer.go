@@ -49,6 +49,7 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
@@ -185,7 +186,7 @@ type Indexer struct {
 	gossip    *gossip.Node
 	follower  *follow.Follower
 	registry  *prometheus.Registry
-	disk      *diskWatch
+	disk      *diskwatch.Watch
 	clients   *api.Limit // rate limiter for lookup clients
 	lag       *lagWatch
 	board     *health.Board
@@ -296,7 +297,17 @@ func (ix *Indexer) open() error {
 	if err := ix.openMirrors(); err != nil {
 		return err
 	}
-	if ix.disk, err = newDiskWatch(ix); err != nil {
+	ix.disk, err = diskwatch.Open(diskwatch.Config{
+		Store:         st,
+		DataDir:       ix.cfg.DataDir,
+		MirrorDir:     mirror.Dir(ix.cfg.MirrorTo),
+		ReserveBytes:  uint64(st.MinFree()),
+		QuotaBytes:    ix.cfg.DiskQuotaBytes,
+		FreezePercent: ix.cfg.FreezePercent,
+		Log:           ix.log,
+		Registerer:    ix.registry,
+	})
+	if err != nil {
 		return err
 	}
 	ix.ingester, err = ingest.Open(ingest.Config{
@@ -380,7 +391,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.ingester.Run(ctx) })
 	g.Go(func() error { return ix.copier.run(ctx) })
 	g.Go(func() error { return ix.follower.Run(ctx) })
-	g.Go(func() error { return ix.disk.run(ctx) })
+	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.inventory.run(ctx) })
 		g.Go(func() error { return every(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
@@ -441,7 +452,7 @@ func (ix *Indexer) SetClientLimit(limit api.LimitConfig) { ix.clients.Set(limit)
 
 // SetFreezePercent replaces Config.FreezePercent. The change takes effect within ten seconds, and does not unfreeze a
 // frozen indexer. percent must not be 0.
-func (ix *Indexer) SetFreezePercent(percent float64) { ix.disk.setLimit(percent) }
+func (ix *Indexer) SetFreezePercent(percent float64) { ix.disk.SetLimit(percent) }
 
 // Close closes the store and the other components. It is idempotent, and may be called without Run.
 func (ix *Indexer) Close() error { return ix.close() }

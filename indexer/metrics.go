@@ -1,8 +1,6 @@
 package indexer
 
 import (
-	"math"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -46,53 +44,6 @@ func (m *lagMetrics) show(v lagReport) {
 	}
 	m.pending.Set(float64(v.pending))
 	m.gaps.Set(float64(v.gaps))
-}
-
-// diskMetrics are the metrics of diskWatch.
-type diskMetrics struct {
-	usage  prometheus.Gauge     `metric:"signpost_indexer_disk_usage_percent" help:"Disk usage in percent: of the fullest file system that the indexer writes to, or of --disk-quota if that figure is higher."`
-	limit  prometheus.Gauge     `metric:"signpost_indexer_freeze_percent" help:"Percent of disk in use at which the indexer freezes: --freeze-at, or less if --disk-reserve is reached first. Negative: it never freezes automatically."`
-	left   prometheus.Gauge     `metric:"signpost_indexer_freeze_forecast_seconds" help:"Seconds until the indexer freezes at the growth rate of the last hour, or of the last minute if 20 minutes or less are left; 0 if it is full, +Inf if usage is not growing. Add an indexer when this is less than the time you need to provision one."`
-	near   prometheus.Gauge     `metric:"signpost_indexer_freeze_near" help:"1 when the indexer is within 10% of the disk, or within a day, of freezing. Free disk space, or add an indexer."`
-	failed prometheus.Gauge     `metric:"signpost_indexer_disk_watch_failed" help:"1 while the indexer cannot measure disk usage, or cannot write a freeze to disk. The log names the directory."`
-	used   *prometheus.GaugeVec `metric:"signpost_indexer_disk_used_bytes" labels:"dir" help:"Bytes in use on a file system that the indexer writes to, by dir (a directory on it)."`
-	total  *prometheus.GaugeVec `metric:"signpost_indexer_disk_total_bytes" labels:"dir" help:"Size in bytes of a file system that the indexer writes to, by dir (a directory on it)."`
-	free   *prometheus.GaugeVec `metric:"signpost_indexer_disk_free_bytes" labels:"dir" help:"Bytes available to the indexer on a file system, by dir (a directory on it)."`
-}
-
-func newDiskMetrics(r prometheus.Registerer) *diskMetrics {
-	m := metrics.New[diskMetrics](r)
-	m.left.Set(math.Inf(1))
-	return m
-}
-
-func (m *diskMetrics) show(r *diskReport) {
-	m.usage.Set(r.percent)
-	m.limit.Set(r.effectiveLimit())
-	m.near.Set(flag(r.near))
-	m.failed.Set(flag(r.trouble != nil))
-	switch v := r.tightest(); {
-	case v != nil && v.room(r.limit) <= 0:
-		m.left.Set(0)
-	case r.growing:
-		m.left.Set(r.left.Seconds())
-	default:
-		m.left.Set(math.Inf(1))
-	}
-	for _, v := range r.volumes {
-		if !v.quota {
-			m.used.WithLabelValues(v.dirs[0]).Set(float64(v.usage.Used))
-			m.total.WithLabelValues(v.dirs[0]).Set(float64(v.usage.Total))
-			m.free.WithLabelValues(v.dirs[0]).Set(float64(v.usage.Free))
-		}
-	}
-}
-
-func flag(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 // newAnnounceMetrics returns the counter of received announces, by transport ("direct" is HTTP) and result.

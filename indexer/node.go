@@ -10,12 +10,16 @@ import (
 )
 
 func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
-	st, frozen, r := n.ix.store, n.ix.disk.frozen(), n.ix.disk.last.Load()
+	st := n.ix.store
 	s := admin.NodeStatus{
-		ID: n.ix.id, Version: n.ix.cfg.Version, Started: n.ix.since, Frozen: frozen.Frozen, FrozenSince: frozen.Since, FrozenBy: frozen.By,
-		FrozenWhy: frozen.Why, HeldSeconds: frozen.Held.Seconds(), FreezePercent: r.limit, NearFreeze: r.near, Usage: r.percent,
-		StoredBytes: st.DiskUsage(), QuotaBytes: n.ix.cfg.DiskQuotaBytes, MultihashesPerSecond: math.Float64frombits(n.ix.taken.Load()),
+		ID:                   n.ix.id,
+		Version:              n.ix.cfg.Version,
+		Started:              n.ix.since,
+		StoredBytes:          st.DiskUsage(),
+		QuotaBytes:           n.ix.cfg.DiskQuotaBytes,
+		MultihashesPerSecond: math.Float64frombits(n.ix.taken.Load()),
 	}
+	n.ix.disk.Describe(&s)
 	s.Lookups = (*admin.Lookups)(n.ix.lookups.Look(time.Now()))
 	s.PoolMapVersion = n.ix.copier.members.Load().version
 	s.Replicas = n.ix.reliableReplicas()
@@ -35,32 +39,17 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	} else {
 		n.ix.log.Log(ctx, level, "the progress of reindexing cannot be read", "err", err)
 	}
-	if r.growing {
-		s.FreezeSeconds = new(r.left.Seconds())
-	}
-	for _, v := range r.volumes {
-		if !v.quota {
-			s.Disks = append(s.Disks, diskOf(v))
-		}
-	}
 	return s, nil
-}
-
-func diskOf(v fileSystem) admin.Disk {
-	return admin.Disk{
-		Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree,
-		Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
-	}
 }
 
 // Hold implements admin.Node. The hold is durable when it returns nil.
 func (n local) Hold(_ context.Context, d time.Duration, reason string) error {
-	return n.ix.disk.holdFor(d, reason)
+	return n.ix.disk.HoldFor(d, reason)
 }
 
 // Unfreeze unfreezes the indexer, and starts fetching the content that it skipped while frozen.
 func (n local) Unfreeze(context.Context) error {
-	if err := n.ix.disk.unfreeze(); err != nil {
+	if err := n.ix.disk.Unfreeze(); err != nil {
 		return err
 	}
 	return n.ix.book.revisitLeaning()

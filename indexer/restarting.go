@@ -17,7 +17,7 @@ import (
 
 // An indexer in a pool can restart without failed lookups, provided that other indexers have all its content:
 //
-//	SIGTERM ─► the indexer holds itself (frozen.go) ─► frontends learn of the hold ─► it ends
+//	SIGTERM ─► the indexer holds itself ─► frontends learn of the hold ─► it ends
 //	start ─► it answers lookups, and takes no content ─► the hold ends ─► it unfreezes and catches up
 //
 // Frontends answer lookups without a held indexer, and know when its hold ends. Their results are correct even if they
@@ -43,7 +43,7 @@ func (ix *Indexer) leave(ctx context.Context) {
 		ix.cfg.Left()
 		return
 	}
-	err, told := ix.disk.holdFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(toldWithin)
+	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(toldWithin)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
 	if only := ix.onlyHere(ctx, ix.readPoolMap()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", unless other indexers have all of its content",
@@ -84,7 +84,7 @@ func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []
 
 // thaw unfreezes the indexer if it was frozen by a hold that has expired.
 func (ix *Indexer) thaw() {
-	if s := ix.disk.frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
+	if s := ix.disk.Frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
 		return
 	}
 	ctx := context.Background()
@@ -100,11 +100,11 @@ func (ix *Indexer) thaw() {
 // ready reports whether the indexer has recovered from a restart, so that the next indexer may be restarted. If not,
 // text gives the reason.
 func (ix *Indexer) ready() (ready bool, text string) {
-	s := ix.disk.frozen()
+	s := ix.disk.Frozen()
 	if s.By == admin.FrozenByMaintenance {
 		return false, fmt.Sprintf("it resumes ingesting in %v: %s", s.Held.Round(time.Second), s.Why)
 	}
-	if time.Since(ix.disk.heldUntil()) > catchUpWithin {
+	if time.Since(ix.disk.HeldUntil()) > catchUpWithin {
 		return true, ""
 	}
 	c, err := local{ix}.Coverage(context.Background())

@@ -1,9 +1,12 @@
 package indexer
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -57,9 +60,10 @@ func TestARestartedIndexerTakesNothingUntilItsHoldIsOver(t *testing.T) {
 		t.Errorf("after the restart frontends hear %+v, %v; want that it is held", c, err)
 	}
 	health(n, http.StatusServiceUnavailable)
-	n.ix.disk.mu.Lock()
-	n.ix.disk.hold.Until = time.Now()
-	n.ix.disk.mu.Unlock()
+	n.stop()
+
+	setHoldEnd(t, dir, time.Now().Add(time.Second))
+	n = startNode(t, member)
 	until(n, false)
 	health(n, http.StatusOK)
 }
@@ -135,4 +139,20 @@ func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
 		t.Logf("it has left after %v", took)
 	}
 	<-told
+}
+
+// setHoldEnd changes when the maintenance hold of a stopped indexer ends.
+func setHoldEnd(t *testing.T, dir string, end time.Time) {
+	t.Helper()
+	path := filepath.Join(dir, "hold.json")
+	var stored map[string]any
+	data, err := os.ReadFile(path)
+	if err := errors.Join(err, json.Unmarshal(data, &stored)); err != nil {
+		t.Fatal(err)
+	}
+	stored["Until"] = end
+	data, err = json.Marshal(stored)
+	if err := errors.Join(err, os.WriteFile(path, data, 0o600)); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -1,4 +1,4 @@
-package indexer
+package diskwatch
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,8 +24,8 @@ import (
 
 const gib = 1 << 30
 
-// fakeLatch is a store that only freezes.
-type fakeLatch struct {
+// fakeStore is a store that only freezes.
+type fakeStore struct {
 	mu     sync.Mutex
 	frozen time.Time
 	why    string
@@ -32,19 +33,19 @@ type fakeLatch struct {
 	stored int64
 }
 
-func (f *fakeLatch) Frozen() bool {
+func (f *fakeStore) Frozen() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.frozen.IsZero()
 }
 
-func (f *fakeLatch) FrozenSince() (time.Time, string) {
+func (f *fakeStore) FrozenSince() (time.Time, string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.frozen, f.why
 }
 
-func (f *fakeLatch) FreezeFor(at time.Time, why string) error {
+func (f *fakeStore) FreezeFor(at time.Time, why string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.fails > 0 {
@@ -55,41 +56,41 @@ func (f *fakeLatch) FreezeFor(at time.Time, why string) error {
 	return nil
 }
 
-func (f *fakeLatch) Unfreeze() error {
+func (f *fakeStore) Unfreeze() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.frozen, f.why = time.Time{}, ""
 	return nil
 }
 
-func (f *fakeLatch) DiskUsage() int64 { return f.stored }
+func (f *fakeStore) DiskUsage() int64 { return f.stored }
 
 // testWatch is a watch over a disk of 100 GiB whose percentage is what used
 // says.
-func testWatch(limit float64, used func() float64, volumes ...*fileSystem) (*diskWatch, *fakeLatch, *strings.Builder) {
+func testWatch(limit float64, used func() float64, volumes ...*volume) (*Watch, *fakeStore, *strings.Builder) {
 	log := &strings.Builder{}
-	l := &fakeLatch{}
+	l := &fakeStore{}
 	if len(volumes) == 0 {
-		volumes = []*fileSystem{{dirs: []string{"/data"}, minFree: gib}}
+		volumes = []*volume{{dirs: []string{"/data"}, minFree: gib}}
 	}
-	w := &diskWatch{
-		latch: l, limit: limit, volumes: volumes, log: slog.New(slog.NewTextHandler(log, nil)),
+	w := &Watch{
+		store: l, limit: limit, volumes: volumes, log: slog.New(slog.NewTextHandler(log, nil)),
 		stat: func(string) (*psdisk.UsageStat, error) {
 			u := uint64(used() * gib)
 			return &psdisk.UsageStat{Used: u, Free: 100*gib - u, Total: 100 * gib}, nil
 		},
-		metrics: newDiskMetrics(prometheus.NewRegistry()),
+		metrics: newMetrics(prometheus.NewRegistry()),
 	}
-	w.last.Store(&diskReport{percent: -1, limit: limit})
+	w.last.Store(&report{percent: -1, limit: limit})
 	return w, l, log
 }
 
 // watched runs the watch for d of virtual time.
-func watched(t *testing.T, w *diskWatch, d time.Duration) {
+func watched(t *testing.T, w *Watch, d time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	if err := w.run(ctx); err != nil {
+	if err := w.Run(ctx); err != nil {
 		t.Error(err)
 	}
 }
@@ -98,7 +99,7 @@ func watched(t *testing.T, w *diskWatch, d time.Duration) {
 // the growth beginning at every moment between two checks of a quiet disk; and
 // faster than that.
 func TestDiskThatFillsFastFreezesTheNodeInTime(t *testing.T) {
-	for quiet := time.Minute; quiet < time.Minute+diskCheckEvery; quiet += 70 * time.Millisecond {
+	for quiet := time.Minute; quiet < time.Minute+checkInterval; quiet += 70 * time.Millisecond {
 		for _, fill := range []time.Duration{20 * time.Second, 200 * time.Second} {
 			synctest.Test(t, func(t *testing.T) {
 				begin := time.Now().Add(quiet)
@@ -170,40 +171,40 @@ func TestForecastIsShownBeforeTheFreeze(t *testing.T) {
 		}
 		watched(t, w, 22*time.Minute)
 		if !w.last.Load().near || testutil.ToFloat64(w.metrics.near) != 1 || l.Frozen() {
-			t.Errorf("at %v %%: near %v, frozen %v", w.percent(), w.last.Load().near, l.Frozen())
+			t.Errorf("at %v %%: near %v, frozen %v", w.Percent(), w.last.Load().near, l.Frozen())
 		}
 		watched(t, w, 10*time.Minute)
 		if !l.Frozen() {
-			t.Errorf("not frozen at %v %%", w.percent())
+			t.Errorf("not frozen at %v %%", w.Percent())
 		}
 	})
 }
 
 // TestEachBoundFreezes is the table of what makes a node freeze.
 func TestEachBoundFreezes(t *testing.T) {
-	disk := func(minFree uint64) *fileSystem {
-		return &fileSystem{dirs: []string{"/data", "/data/store"}, minFree: minFree}
+	disk := func(minFree uint64) *volume {
+		return &volume{dirs: []string{"/data", "/data/store"}, minFree: minFree}
 	}
-	quota := func(q uint64) *fileSystem {
-		return &fileSystem{dirs: []string{"/data"}, quota: true, usage: psdisk.UsageStat{Total: q}}
+	quota := func(q uint64) *volume {
+		return &volume{dirs: []string{"/data"}, quota: true, usage: psdisk.UsageStat{Total: q}}
 	}
 	for _, tc := range []struct {
 		name    string
 		limit   float64
 		used    float64
 		stored  int64
-		volumes []*fileSystem
+		volumes []*volume
 		want    string // "" for not frozen
 	}{
-		{"below all", 95, 94.9, 9 * gib, []*fileSystem{disk(gib), quota(10 * gib)}, ""},
-		{"percent", 95, 95, 0, []*fileSystem{disk(gib)}, "percent: /data is 95.0 % full with 5.0 GiB free, and the limit is 95 %"},
-		{"free bytes", 95, 90, 0, []*fileSystem{disk(11 * gib)}, "free: /data has 10 GiB free, and the reserve is 11 GiB"},
-		{"quota", 95, 10, 96 * gib / 10, []*fileSystem{disk(gib), quota(10 * gib)},
+		{"below all", 95, 94.9, 9 * gib, []*volume{disk(gib), quota(10 * gib)}, ""},
+		{"percent", 95, 95, 0, []*volume{disk(gib)}, "percent: /data is 95.0 % full with 5.0 GiB free, and the limit is 95 %"},
+		{"free bytes", 95, 90, 0, []*volume{disk(11 * gib)}, "free: /data has 10 GiB free, and the reserve is 11 GiB"},
+		{"quota", 95, 10, 96 * gib / 10, []*volume{disk(gib), quota(10 * gib)},
 			"quota: the store uses 9.6 GiB, 96.0 % of the 10 GiB quota, and the limit is 95 %"},
-		{"another file system", 50, 60, 0, []*fileSystem{{dirs: []string{"/mirror"}}}, "percent: /mirror is 60.0 % full with 40 GiB free, and the limit is 50 %"},
-		{"never by itself", -1, 100, 20 * gib, []*fileSystem{disk(gib), quota(10 * gib)}, ""},
-		{"at all of it", 100, 99.99, 0, []*fileSystem{disk(0)}, ""},
-		{"all of it", 100, 100, 0, []*fileSystem{disk(0)}, "percent: /data is 100.0 % full with 0 B free, and the limit is 100 %"},
+		{"another file system", 50, 60, 0, []*volume{{dirs: []string{"/mirror"}}}, "percent: /mirror is 60.0 % full with 40 GiB free, and the limit is 50 %"},
+		{"never by itself", -1, 100, 20 * gib, []*volume{disk(gib), quota(10 * gib)}, ""},
+		{"at all of it", 100, 99.99, 0, []*volume{disk(0)}, ""},
+		{"all of it", 100, 100, 0, []*volume{disk(0)}, "percent: /data is 100.0 % full with 0 B free, and the limit is 100 %"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w, l, _ := testWatch(tc.limit, func() float64 { return tc.used }, tc.volumes...)
@@ -223,7 +224,7 @@ func TestEachBoundFreezes(t *testing.T) {
 // configured 95 %.
 func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
 	used := 5.0
-	w, _, _ := testWatch(95, func() float64 { return used }, &fileSystem{dirs: []string{"/data"}, minFree: 91 * gib})
+	w, _, _ := testWatch(95, func() float64 { return used }, &volume{dirs: []string{"/data"}, minFree: 91 * gib})
 	w.check()
 	if got := testutil.ToFloat64(w.metrics.limit); got != 9 {
 		t.Errorf("the limit metric is %v, want 9", got)
@@ -241,7 +242,7 @@ func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
 	} {
 		used = step.used
 		w.check()
-		if s := w.frozen(); s.By != admin.FrozenByFree || s.Why != step.want {
+		if s := w.Frozen(); s.By != admin.FrozenByFree || s.Why != step.want {
 			t.Errorf("at %v %%: frozen by %q because %q, want %q", used, s.By, s.Why, step.want)
 		}
 		if left := testutil.ToFloat64(w.metrics.left); (left == 0) != (used > 9) {
@@ -254,7 +255,7 @@ func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
 func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 60 })
-		w.setLimit(90)
+		w.SetLimit(90)
 		if r := w.last.Load(); r.percent != -1 || len(r.volumes) > 0 {
 			t.Error("something is reported before anything was measured")
 		}
@@ -262,12 +263,12 @@ func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
 		if got := w.last.Load().limit; got != 90 || l.Frozen() {
 			t.Errorf("limit %v, frozen %v, at 60 %% of 90", got, l.Frozen())
 		}
-		w.setLimit(50)
-		watched(t, w, diskCheckEvery+time.Second)
+		w.SetLimit(50)
+		watched(t, w, checkInterval+time.Second)
 		if !l.Frozen() || !strings.Contains(l.why, "the limit is 50 %") {
 			t.Errorf("frozen %v at 60 %% of 50: %q", l.Frozen(), l.why)
 		}
-		w.setLimit(-1)
+		w.SetLimit(-1)
 		watched(t, w, time.Minute)
 		if !l.Frozen() {
 			t.Error("a freeze was lifted")
@@ -294,13 +295,13 @@ func TestFailingFreezeIsTriedAgain(t *testing.T) {
 			t.Errorf("frozen %v once the latch works, metric %v", l.Frozen(), testutil.ToFloat64(w.metrics.failed))
 		}
 		l.fails = 1
-		if err := errors.Join(w.latch.Unfreeze()); err != nil {
+		if err := errors.Join(w.store.Unfreeze()); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.freezeOnRequest(); err == nil || l.Frozen() {
+		if err := w.Freeze(); err == nil || l.Frozen() {
 			t.Errorf("freeze on request by a latch that fails: %v", err)
 		}
-		if err := w.freezeOnRequest(); err != nil || !l.Frozen() || !strings.HasPrefix(l.why, "request: ") {
+		if err := w.Freeze(); err != nil || !l.Frozen() || !strings.HasPrefix(l.why, "request: ") {
 			t.Errorf("freeze on request again: %v, why %q", err, l.why)
 		}
 	})
@@ -312,7 +313,7 @@ func TestUnfreezeIsRefusedWhileTheDiskIsFull(t *testing.T) {
 	used := 96.0
 	w, l, log := testWatch(95, func() float64 { return used })
 	w.check()
-	err := w.unfreeze()
+	err := w.Unfreeze()
 	if !errors.Is(err, admin.ErrDiskFull) || !l.Frozen() {
 		t.Fatalf("unfreeze at 96 %%: %v, frozen %v", err, l.Frozen())
 	}
@@ -323,11 +324,11 @@ func TestUnfreezeIsRefusedWhileTheDiskIsFull(t *testing.T) {
 	}
 	good := w.stat
 	w.stat = func(string) (*psdisk.UsageStat, error) { return nil, errors.New("gone") }
-	if err := w.unfreeze(); !errors.Is(err, admin.ErrUnavailable) || !l.Frozen() {
+	if err := w.Unfreeze(); !errors.Is(err, admin.ErrUnavailable) || !l.Frozen() {
 		t.Errorf("unfreeze of a disk that cannot be measured: %v", err)
 	}
 	w.stat, used = good, 90
-	if err := errors.Join(w.unfreeze(), w.unfreeze()); err != nil || l.Frozen() {
+	if err := errors.Join(w.Unfreeze(), w.Unfreeze()); err != nil || l.Frozen() {
 		t.Errorf("unfreeze at 90 %%: %v, frozen %v", err, l.Frozen())
 	}
 	w.check()
@@ -348,22 +349,55 @@ func TestDirectoriesAreGroupedByFileSystem(t *testing.T) {
 		}
 		return dir[:2], nil // the first letter
 	}
-	on := func(dir string, minFree uint64) *fileSystem {
-		return &fileSystem{dirs: []string{dir}, minFree: minFree}
+	on := func(dir string, minFree uint64) *volume {
+		return &volume{dirs: []string{dir}, minFree: minFree}
 	}
-	got, err := joined([]*fileSystem{on("/data", 5*gib), on("/data/store", 5*gib), on("/mirror", mirrorMinFree), on("/dmirror", mirrorMinFree)}, device)
-	want := []*fileSystem{
+	got, err := groupByDevice([]*volume{on("/data", 5*gib), on("/data/store", 5*gib), on("/mirror", mirrorMinFree), on("/dmirror", mirrorMinFree)}, device)
+	want := []*volume{
 		{dirs: []string{"/data", "/data/store", "/dmirror"}, minFree: 5 * gib},
 		{dirs: []string{"/mirror"}, minFree: mirrorMinFree},
 	}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(fileSystem{}), cmpopts.EquateComparable(growth.Forecast{})); diff != "" || err != nil {
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(volume{}), cmpopts.EquateComparable(growth.Forecast{})); diff != "" || err != nil {
 		t.Error(err, diff)
 	}
-	if _, err := joined([]*fileSystem{on("/gone", 0)}, device); err == nil {
+	if _, err := groupByDevice([]*volume{on("/gone", 0)}, device); err == nil {
 		t.Error("a directory that is not there is on a file system")
 	}
 	dir := t.TempDir()
 	if a, err := deviceOf(dir); err != nil || a == "" {
 		t.Errorf("device %q, %v", a, err)
+	}
+}
+
+func TestAStalledMirrorDoesNotDelayTheFreeze(t *testing.T) {
+	const stall = 10 * time.Minute
+	for name, fullAfter := range map[string]time.Duration{"during the stall": stall / 2, "after the stall": stall + time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start := time.Now()
+				w, latch, _ := testWatch(95, nil, &volume{dirs: []string{"/data"}}, &volume{dirs: []string{"/mirror"}})
+				var stalledCalls atomic.Int32
+				w.stat = func(dir string) (*psdisk.UsageStat, error) {
+					if left := stall - time.Since(start); dir == "/mirror" && left > 0 {
+						stalledCalls.Add(1)
+						time.Sleep(left)
+					}
+					if dir == "/data" && time.Since(start) >= fullAfter {
+						return &psdisk.UsageStat{Used: 99 * gib, Free: gib}, nil
+					}
+					return &psdisk.UsageStat{Used: gib, Free: 99 * gib}, nil
+				}
+				watched(t, w, 2*stall)
+				if late := latch.frozen.Sub(start) - fullAfter; !latch.Frozen() || late > time.Second {
+					t.Errorf("frozen: %v, %v after the disk was full; want within a second", latch.Frozen(), late)
+				}
+				if n := stalledCalls.Load(); n != 1 {
+					t.Errorf("%d calls waited for the mirror, want 1: each blocks a thread", n)
+				}
+				if err := w.last.Load().trouble; err != nil {
+					t.Errorf("still reported after the stall: %v", err)
+				}
+			})
+		})
 	}
 }

@@ -1,4 +1,4 @@
-package indexer
+package diskwatch
 
 import (
 	"errors"
@@ -21,10 +21,10 @@ func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 		path := filepath.Join(dir, holdFile)
 		w, l, _ := testWatch(95, func() float64 { return 10 })
 		w.hold.path = path
-		if err := errors.Join(w.holdFor(time.Minute, "to be restarted"), w.holdFor(time.Second, "by somebody else")); err != nil {
+		if err := errors.Join(w.HoldFor(time.Minute, "to be restarted"), w.HoldFor(time.Second, "by somebody else")); err != nil {
 			t.Fatal(err)
 		}
-		if got := w.frozen().Held; got != time.Minute || l.why != "maintenance: to be restarted" {
+		if got := w.Frozen().Held; got != time.Minute || l.why != "maintenance: to be restarted" {
 			t.Errorf("held for %v, frozen for %q", got, l.why)
 		}
 		time.Sleep(59 * time.Second)
@@ -34,13 +34,13 @@ func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 		if again.hold, err = readHold(path, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
-		for _, w := range []*diskWatch{w, again} {
-			if err := w.unfreeze(); !errors.Is(err, admin.ErrHeld) || !strings.Contains(err.Error(), "another 1s, as promised to frontends (to be restarted)") {
+		for _, w := range []*Watch{w, again} {
+			if err := w.Unfreeze(); !errors.Is(err, admin.ErrHeld) || !strings.Contains(err.Error(), "another 1s, as promised to frontends (to be restarted)") {
 				t.Errorf("unfreeze of a node that is held: %v", err)
 			}
 		}
 		time.Sleep(time.Second)
-		if err := again.unfreeze(); err != nil || l2.Frozen() || again.frozen().Held != 0 {
+		if err := again.Unfreeze(); err != nil || l2.Frozen() || again.Frozen().Held != 0 {
 			t.Errorf("unfreeze after that: %v", err)
 		}
 	})

@@ -1,4 +1,4 @@
-package indexer
+package diskwatch
 
 import (
 	"fmt"
@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 )
 
-// fileSystem tracks the usage and growth of a volume: either a file system that the indexer writes to, or the quota of
+// volume tracks the usage and growth of a volume: either a file system that the indexer writes to, or the quota of
 // its data directory.
-type fileSystem struct {
+type volume struct {
 	dirs    []string // directories on the volume; the first is used as its name
 	quota   bool
 	minFree uint64 // the reserve in bytes; 0 for a quota
@@ -29,7 +29,7 @@ type fileSystem struct {
 }
 
 // size returns the capacity to which percentages refer.
-func (v *fileSystem) size() float64 {
+func (v *volume) size() float64 {
 	if v.quota {
 		return float64(v.usage.Total)
 	}
@@ -37,7 +37,7 @@ func (v *fileSystem) size() float64 {
 }
 
 // percent returns the usage in percent. Only a quota can exceed 100.
-func (v *fileSystem) percent() float64 {
+func (v *volume) percent() float64 {
 	if v.size() == 0 {
 		return 100
 	}
@@ -45,13 +45,13 @@ func (v *fileSystem) percent() float64 {
 }
 
 // bounds returns the figures that determine the limit of v. A quota is a disk without a reserve.
-func (v *fileSystem) bounds() admin.Disk {
+func (v *volume) bounds() admin.Disk {
 	return admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree}
 }
 
 // room returns the number of bytes that can be written until the indexer freezes, given the configured limit in
 // percent. It is 0 or less when v is full.
-func (v *fileSystem) room(limit float64) float64 {
+func (v *volume) room(limit float64) float64 {
 	switch {
 	case limit < 0:
 		return math.Inf(1)
@@ -63,7 +63,7 @@ func (v *fileSystem) room(limit float64) float64 {
 
 // describe returns the current usage of v and the limit that applies to it, which is the configured percentage or the
 // reserve, whichever is reached first.
-func (v *fileSystem) describe(limit float64) (admin.FrozenBy, string) {
+func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 	if v.quota {
 		return admin.FrozenByQuota, fmt.Sprintf("the store uses %s, %.1f %% of the %s quota, and the limit is %g %%",
 			humanize.IBytes(v.usage.Used), v.percent(), humanize.IBytes(v.usage.Total), limit)
@@ -78,7 +78,7 @@ func (v *fileSystem) describe(limit float64) (admin.FrozenBy, string) {
 
 // full returns the reason to freeze because of v, in the form that the store keeps: an admin.FrozenBy, a colon and a
 // description. It returns "" if v has room.
-func (v *fileSystem) full(limit float64) string {
+func (v *volume) full(limit float64) string {
 	if !v.known || v.room(limit) > 0 {
 		return ""
 	}
@@ -86,8 +86,8 @@ func (v *fileSystem) full(limit float64) string {
 	return string(by) + ": " + description
 }
 
-// diskCheckEvery is the interval between measurements, each of which takes less than a millisecond.
-const diskCheckEvery = 250 * time.Millisecond
+// checkInterval is the interval between measurements, each of which takes less than a millisecond.
+const checkInterval = 250 * time.Millisecond
 
 // Thresholds for the warning that a volume is near its limit. The warning clears at higher thresholds, so that it does
 // not flap.
@@ -100,7 +100,7 @@ const (
 )
 
 // near reports whether v is close to its limit. was is the previous result.
-func (v *fileSystem) near(limit float64, was bool) bool {
+func (v *volume) near(limit float64, was bool) bool {
 	part, patience := nearPart, nearTime
 	if v.growth.Observed() >= nearTime {
 		patience = nearDay
@@ -115,9 +115,9 @@ func (v *fileSystem) near(limit float64, was bool) bool {
 	return v.room(limit) < part*v.size() || growing && left < patience
 }
 
-// joined merges the entries that are on the same device.
-func joined(all []*fileSystem, device func(dir string) (string, error)) (volumes []*fileSystem, err error) {
-	on := make(map[string]*fileSystem)
+// groupByDevice merges the entries that are on the same device.
+func groupByDevice(all []*volume, device func(dir string) (string, error)) (volumes []*volume, err error) {
+	on := make(map[string]*volume)
 	for _, v := range all {
 		id, err := device(v.dirs[0])
 		if err != nil {

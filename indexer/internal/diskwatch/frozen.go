@@ -1,0 +1,84 @@
+package diskwatch
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// State describes why and since when the indexer is frozen. It is zero if the indexer is not frozen.
+type State struct {
+	Frozen bool
+	Since  time.Time
+	Reason string         // as the store keeps it: By, a colon and the original Why
+	By     admin.FrozenBy // empty if an old release froze the indexer, as is Why
+	Why    string
+	Held   time.Duration // remaining time in which the indexer cannot be unfrozen
+}
+
+// Frozen returns the frozen state.
+func (w *Watch) Frozen() (s State) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.store.Frozen() {
+		return s
+	}
+	s = State{Frozen: true, Held: w.hold.left(time.Now())}
+	s.Since, s.Reason = w.store.FrozenSince()
+	if by, text, ok := strings.Cut(s.Reason, ": "); ok {
+		s.By, s.Why = admin.FrozenBy(by), text
+	}
+	if s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota {
+		s.Why = cmp.Or(w.last.Load().frozenWhy(), s.Why) // the stored figures are those of the moment it froze
+	}
+	return s
+}
+
+// freeze freezes the indexer, unless it is already frozen. The caller holds mu.
+func (w *Watch) freeze(why string) error {
+	if w.store.Frozen() {
+		return nil
+	}
+	if err := w.store.FreezeFor(time.Now(), why); err != nil {
+		return err
+	}
+	w.log.Warn("frozen: no new content is stored; removals and lookups continue", "why", why)
+	return nil
+}
+
+// Freeze freezes the indexer for an operator or the assigner, unless it is already frozen.
+func (w *Watch) Freeze() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.freeze(string(admin.FrozenByRequest) + ": an operator asked for it")
+}
+
+// Unfreeze unfreezes the indexer, unless it is held, a volume cannot be measured, or it would freeze again immediately.
+func (w *Watch) Unfreeze() error {
+	w.measure()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.store.Frozen() {
+		return nil
+	}
+	if left := w.hold.left(time.Now()); left > 0 {
+		return fmt.Errorf(
+			"%w for another %v, as promised to frontends (%s): try again then", admin.ErrHeld, left.Round(time.Second), w.hold.Reason)
+	}
+	if err := w.unmeasured(); err != nil {
+		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
+	}
+	if why := w.full(); why != "" {
+		_, text, _ := strings.Cut(why, ": ")
+		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; free disk space (signpost store compact, "+
+			"store remove-provider, a larger disk), or raise its limit", admin.ErrDiskFull, text)
+	}
+	if err := w.store.Unfreeze(); err != nil {
+		return err
+	}
+	w.log.Warn("unfrozen on request: ingesting new content again")
+	return nil
+}

@@ -1,0 +1,80 @@
+package diskwatch
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// holdFile, in the data directory, stores the hold. Frontends rely on a hold even while the indexer is down, so the
+// indexer refuses to start if the file is unreadable.
+const holdFile = "hold.json"
+
+// hold is a promise to stay frozen until a time. The zero value promises nothing.
+type hold struct {
+	Until  time.Time
+	Length time.Duration // as requested; 0 in the files of earlier releases
+	Reason string
+
+	path string
+}
+
+// readHold reads the hold of an earlier process, and puts its end on the monotonic clock. If more than its
+// length seems to be left, the clock was set back: the hold then ends one length from now.
+func readHold(path string, log *slog.Logger) (hold, error) {
+	h := hold{path: path}
+	if err := durable.ReadJSON(path, &h); err != nil {
+		return h, fmt.Errorf(
+			"read the end time of the indexer's maintenance hold: %w; if there was no hold within the last hour, delete the file", err)
+	}
+	if h.Length <= 0 || h.Length > admin.MaxHold {
+		h.Length = admin.MaxHold
+	}
+	now := time.Now()
+	if h.left(now) <= h.Length {
+		h.Until = wait.Rebase(h.Until, now)
+		return h, nil
+	}
+	log.Warn("the clock was set back since the indexer was held, so the hold is shortened", "stored", h.Until, "left", h.Length)
+	h.Until = now.Add(h.Length)
+	if err := durable.ReplaceJSON(path, h); err != nil {
+		log.Warn("the shortened hold is not saved, so the next start repeats it", "err", err)
+	}
+	return h, nil
+}
+
+// HeldUntil returns the end of the last hold, which may be in the past. It is zero if there never was one.
+func (w *Watch) HeldUntil() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.hold.Until
+}
+
+// left returns the time until the hold ends, or 0 if it has ended.
+func (h hold) left(now time.Time) time.Duration {
+	return max(h.Until.Sub(now), 0)
+}
+
+// HoldFor freezes the indexer if necessary, and promises that it stays frozen for length. It never shortens an existing
+// hold. Both changes are durable when it returns nil.
+func (w *Watch) HoldFor(length time.Duration, reason string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.freeze(string(admin.FrozenByMaintenance) + ": " + reason); err != nil {
+		return err
+	}
+	h := hold{Until: time.Now().Add(length), Length: length, Reason: reason, path: w.hold.path}
+	if !h.Until.After(w.hold.Until) {
+		return nil
+	}
+	if err := durable.ReplaceJSON(h.path, h); err != nil {
+		return fmt.Errorf("%w: the indexer is frozen, but its maintenance hold could not be saved: %w", admin.ErrUnavailable, err)
+	}
+	w.hold = h
+	w.log.Info("maintenance hold started: the indexer stays frozen until it ends", "for", length, "reason", reason)
+	return nil
+}

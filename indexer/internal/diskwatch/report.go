@@ -1,0 +1,128 @@
+package diskwatch
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// report is the immutable result of one check.
+type report struct {
+	percent float64 // usage of the fullest volume
+	volumes []volume
+	limit   float64 // as configured
+	near    bool
+	nearest string        // the usage and limit of a volume that is near its limit
+	left    time.Duration // estimated time until the limit is reached
+	growing bool          // left is valid
+	trouble error         // a measurement failed, or the freeze could not be stored
+}
+
+// effectiveLimit returns the usage, in percent, at which the fullest volume freezes the indexer. It is negative if the
+// indexer never freezes automatically.
+func (r *report) effectiveLimit() float64 {
+	for _, v := range r.volumes {
+		if r.limit >= 0 && v.percent() == r.percent {
+			percent, _ := v.bounds().Limit(r.limit)
+			return percent
+		}
+	}
+	return r.limit
+}
+
+// tightest returns the volume with the least room, or nil if none was measured or there is no limit.
+func (r *report) tightest() *volume {
+	var tightest *volume
+	for i := range r.volumes {
+		v := &r.volumes[i]
+		if r.limit >= 0 && (tightest == nil || v.room(r.limit) < tightest.room(r.limit)) {
+			tightest = v
+		}
+	}
+	return tightest
+}
+
+// frozenWhy describes the current usage of an indexer that a full volume froze. It returns "" if no volume was
+// measured.
+func (r *report) frozenWhy() string {
+	if len(r.volumes) == 0 {
+		return ""
+	}
+	v := r.tightest()
+	if v == nil {
+		return "it was full, and has no limit now"
+	}
+	_, description := v.describe(r.limit)
+	if v.room(r.limit) > 0 {
+		return "it was full; now " + description
+	}
+	return description
+}
+
+// Percent returns the last measured usage, or -1 if there is none.
+func (w *Watch) Percent() float64 { return w.last.Load().percent }
+
+// Describe sets the fields of status that concern disk usage and the frozen state.
+func (w *Watch) Describe(status *admin.NodeStatus) {
+	frozen := w.Frozen()
+	status.Frozen = frozen.Frozen
+	status.FrozenSince = frozen.Since
+	status.FrozenBy = frozen.By
+	status.FrozenWhy = frozen.Why
+	status.HeldSeconds = frozen.Held.Seconds()
+
+	r := w.last.Load()
+	status.FreezePercent = r.limit
+	status.NearFreeze = r.near
+	status.Usage = r.percent
+	if r.growing {
+		status.FreezeSeconds = new(r.left.Seconds())
+	}
+	for _, v := range r.volumes {
+		if !v.quota {
+			status.Disks = append(status.Disks, admin.Disk{
+				Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree,
+				Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
+			})
+		}
+	}
+}
+
+// Checks returns the health checks for a disk that is filling up or cannot be measured, and for a frozen indexer.
+func (w *Watch) Checks() []health.Check {
+	return []health.Check{
+		{Code: health.DiskFilling, Look: w.checkFilling},
+		{Code: health.Frozen, Look: w.checkFrozen},
+		{Code: health.DiskUnmeasured, Look: w.checkMeasured},
+	}
+}
+
+func (w *Watch) checkFilling(time.Time) string {
+	r := w.last.Load()
+	if !r.near || w.store.Frozen() {
+		return ""
+	}
+	if !r.growing {
+		return r.nearest + "; usage is not growing"
+	}
+	return r.nearest + "; full in " + text.Took(r.left) + " at the current growth rate"
+}
+
+func (w *Watch) checkFrozen(time.Time) string {
+	s := w.Frozen()
+	if !s.Frozen || s.Held > 0 { // a hold for a restart ends automatically
+		return ""
+	}
+	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), cmp.Or(s.Why, s.Reason))
+}
+
+func (w *Watch) checkMeasured(time.Time) string {
+	if err := w.last.Load().trouble; err != nil {
+		return err.Error()
+	}
+	return ""
+}

@@ -1,0 +1,237 @@
+// Package diskwatch monitors an indexer's disk usage, and decides when the indexer is frozen.
+//
+// The store persists the frozen state, and a [Watch] is the only component that changes it: when a volume is full, when
+// an operator requests it, or for a maintenance hold. A hold is a durable promise to frontends that the indexer stays
+// frozen until a given time. All APIs and health conditions take their description of that state from the Watch.
+//
+// statfs on a network file system can block indefinitely and cannot be canceled. Each volume is therefore measured by
+// its own goroutine, without holding a lock, so a hung volume delays neither health checks, nor the other volumes, nor
+// shutdown.
+package diskwatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/shirou/gopsutil/v4/disk"
+
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// statTimeout is how long a check waits for a file system to report its usage. A healthy one answers within a
+// millisecond.
+const statTimeout = 2 * time.Second
+
+// Store is the part of the store that a Watch needs. It persists the frozen state.
+type Store interface {
+	Frozen() bool
+	FrozenSince() (at time.Time, why string)
+	FreezeFor(at time.Time, why string) error
+	Unfreeze() error
+	DiskUsage() int64
+}
+
+// Config configures a Watch.
+type Config struct {
+	Store         Store
+	DataDir       string
+	MirrorDir     string  // empty unless the indexer writes a mirror to a local directory
+	ReserveBytes  uint64  // the space that must stay free on the store's file system
+	QuotaBytes    int64   // the limit of the store's size; 0 for none
+	FreezePercent float64 // negative if the indexer never freezes automatically
+	Log           *slog.Logger
+	Registerer    prometheus.Registerer
+}
+
+// Watch measures disk usage, and freezes and unfreezes the indexer. It is safe for concurrent use.
+type Watch struct {
+	store   Store
+	log     *slog.Logger
+	stat    func(dir string) (*disk.UsageStat, error)
+	metrics *watchMetrics
+
+	mu      sync.Mutex // serializes decisions; never held during a measurement
+	limit   float64    // in percent; negative for no limit
+	volumes []*volume
+	hold    hold
+
+	last atomic.Pointer[report] // before the first check, its percent is -1
+}
+
+// Open finds the volumes and reads the hold of an earlier process. Nothing is measured until Run is called.
+func Open(cfg Config) (*Watch, error) {
+	written := []*volume{
+		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes},
+		{dirs: []string{filepath.Join(cfg.DataDir, "store")}, minFree: cfg.ReserveBytes},
+	}
+	if cfg.MirrorDir != "" {
+		written = append(written, &volume{dirs: []string{cfg.MirrorDir}, minFree: mirrorMinFree})
+	}
+	volumes, err := groupByDevice(written, deviceOf)
+	if err != nil {
+		return nil, fmt.Errorf("find file systems: %w", err)
+	}
+	if cfg.QuotaBytes > 0 {
+		quota := &volume{dirs: []string{cfg.DataDir}, quota: true, usage: disk.UsageStat{Total: uint64(cfg.QuotaBytes)}}
+		volumes = append(volumes, quota)
+	}
+	w := &Watch{
+		store:   cfg.Store,
+		log:     cfg.Log,
+		stat:    disk.Usage,
+		metrics: newMetrics(cfg.Registerer),
+		limit:   cfg.FreezePercent,
+		volumes: volumes,
+	}
+	w.hold, err = readHold(filepath.Join(cfg.DataDir, holdFile), cfg.Log)
+	if err != nil {
+		return nil, err
+	}
+	w.metrics.limit.Set(w.limit)
+	w.last.Store(&report{percent: -1, limit: w.limit})
+	return w, nil
+}
+
+// SetStat replaces the function that measures a file system. Tests use it to simulate one that hangs.
+func (w *Watch) SetStat(stat func(dir string) (*disk.UsageStat, error)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stat = stat
+}
+
+// SetLimit changes the limit, starting with the next check. It does not unfreeze the indexer.
+func (w *Watch) SetLimit(percent float64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.limit = percent
+}
+
+// Run checks the volumes until ctx ends.
+func (w *Watch) Run(ctx context.Context) error {
+	for {
+		w.check()
+		if !wait.For(ctx, checkInterval) {
+			return nil
+		}
+	}
+}
+
+// check measures all volumes once, and freezes the indexer if one of them is full.
+func (w *Watch) check() {
+	w.measure()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	err := w.unmeasured()
+	if why := w.full(); why != "" {
+		if ferr := w.freeze(why); ferr != nil {
+			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
+		}
+	}
+	w.publish(err)
+}
+
+// measurement is a request for a volume's usage that has not returned yet.
+type measurement struct {
+	started time.Time
+	done    chan struct{} // closed after the result is stored in the volume
+}
+
+// measure updates the usage of all volumes. It waits for each until statTimeout after its measurement started, so a
+// hung volume delays only the first call. The caller must not hold mu.
+func (w *Watch) measure() {
+	w.mu.Lock()
+	var running []*measurement
+	for _, v := range w.volumes {
+		if v.measuring == nil {
+			w.startMeasurement(v)
+		}
+		running = append(running, v.measuring)
+	}
+	w.mu.Unlock()
+	for _, m := range running {
+		select {
+		case <-m.done:
+		case <-time.After(statTimeout - time.Since(m.started)):
+		}
+	}
+}
+
+// startMeasurement measures v in the background. If that fails, v keeps its last usage. The caller holds mu.
+func (w *Watch) startMeasurement(v *volume) {
+	m := &measurement{started: time.Now(), done: make(chan struct{})}
+	v.measuring = m
+	stat := w.stat
+	if v.quota {
+		total := v.usage.Total
+		stat = func(string) (*disk.UsageStat, error) {
+			used := uint64(max(w.store.DiskUsage(), 0))
+			return &disk.UsageStat{Total: total, Used: used, Free: total - min(used, total)}, nil
+		}
+	}
+	go func() {
+		defer close(m.done)
+		usage, err := stat(v.dirs[0])
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		v.measuring = nil
+		v.err = err
+		if err == nil {
+			v.usage = *usage
+			v.known = true
+			v.growth.Add(time.Now(), float64(usage.Used))
+		}
+	}()
+}
+
+// unmeasured returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.
+func (w *Watch) unmeasured() error {
+	var errs []error
+	for _, v := range w.volumes {
+		err := v.err
+		if v.measuring != nil && time.Since(v.measuring.started) >= statTimeout {
+			err = fmt.Errorf("the file system has not responded since %s", v.measuring.started.UTC().Format(time.RFC3339))
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("measure disk usage of %s: %w", v.dirs[0], err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// publish publishes the result of a check in w.last and in the metrics. The caller holds mu.
+func (w *Watch) publish(trouble error) {
+	r := &report{percent: -1, limit: w.limit, trouble: trouble}
+	for _, v := range w.volumes {
+		if !v.known {
+			continue
+		}
+		r.percent = max(r.percent, v.percent())
+		r.volumes = append(r.volumes, *v)
+		if v.near(w.limit, w.last.Load().near) {
+			r.near = true
+			_, r.nearest = v.describe(w.limit)
+		}
+		if left, ok := v.growth.Until(v.room(w.limit)); ok && w.limit >= 0 && (!r.growing || left < r.left) {
+			r.left, r.growing = left, true
+		}
+	}
+	w.last.Store(r)
+	w.metrics.show(r)
+}
+
+// full returns the reason why the indexer must freeze, or "" if no volume is full. The caller holds mu.
+func (w *Watch) full() string {
+	for _, v := range w.volumes {
+		if why := v.full(w.limit); why != "" {
+			return why
+		}
+	}
+	return ""
+}
