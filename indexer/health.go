@@ -26,11 +26,11 @@ func (ix *Indexer) newBoard() *health.Board {
 		{Code: health.StoreFailed, Look: func(time.Time) string { return said(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: ix.storeDamaged},
 		{Code: health.StoreSlow, Look: ix.storeSlow},
-		{Code: health.PublisherGap, Look: func(time.Time) string { return ix.lag.result().broken() }},
-		{Code: health.PublisherLagging, Look: func(time.Time) string { return ix.lag.result().lagging() }},
-		{Code: health.PublishersUnreachable, Look: ix.book.unreachable},
-		{Code: health.PublisherUnfetched, Look: ix.unfetched},
 	}...)
+	checks = append(checks, ix.lag.Checks()...)
+	checks = append(checks,
+		health.Check{Code: health.PublishersUnreachable, Look: ix.book.unreachable},
+		health.Check{Code: health.PublisherUnfetched, Look: ix.unfetched})
 	if len(ix.cfg.Follow) > 0 {
 		checks = append(checks, ix.follower.Checks()...)
 	}

@@ -51,6 +51,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
+	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -188,7 +189,7 @@ type Indexer struct {
 	registry  *prometheus.Registry
 	disk      *diskwatch.Watch
 	clients   *api.Limit // rate limiter for lookup clients
-	lag       *lagWatch
+	lag       *lag.Watch
 	board     *health.Board
 	assigners assigners.Registry
 	announces *prometheus.CounterVec // counts announces by transport and result
@@ -327,10 +328,12 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.book.syncs, ix.closers = ix.ingester, append(ix.closers, ix.ingester.Close)
-	ix.lag = &lagWatch{
-		list: st.Publishers, progress: st.ProgressSummary, awaited: ix.ingester.Awaited,
-		metrics: metrics.New[lagMetrics](ix.registry), now: time.Now,
-	}
+	ix.lag = lag.New(lag.Config{
+		Publishers: st.Publishers,
+		Progress:   st.ProgressSummary,
+		Awaited:    ix.ingester.Awaited,
+		Registerer: ix.registry,
+	})
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry
@@ -406,8 +409,8 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return every(ctx, lookMin, ix.restored.look) })
 	g.Go(func() error {
 		var taken growth.Forecast
-		return every(ctx, lagEvery, func() {
-			ix.lag.measure(ctx)
+		return every(ctx, lag.Interval, func() {
+			ix.lag.Measure(ctx)
 			taken.Add(time.Now(), float64(ix.ingester.Multihashes()))
 			ix.taken.Store(math.Float64bits(taken.Rate()))
 		})

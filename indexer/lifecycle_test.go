@@ -576,3 +576,12 @@ func TestBlockedPublisherIsLeftAlone(t *testing.T) {
 	}
 	again.eventually("indexed again", func() bool { return again.providers() == 1 })
 }
+
+func testCID(t *testing.T, of string) cid.Cid {
+	t.Helper()
+	c, err := cid.NewPrefixV1(cid.Raw, multihash.SHA2_256).Sum([]byte(of))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}

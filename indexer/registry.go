@@ -152,7 +152,7 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 	}
 	p.LastAd = cidText(last)
 	if p.Pending > 0 || ix.ingester.Awaited(id) {
-		p.Lag = admin.Duration(ix.lag.of(id).Round(time.Second))
+		p.Lag = admin.Duration(ix.lag.Of(id).Round(time.Second))
 	}
 	return p
 }

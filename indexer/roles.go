@@ -32,7 +32,7 @@ func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) 
 	for _, st := range states {
 		role := r.ix.publisherRole(st)
 		role.MultihashesPerSecond, role.RateWeight = r.ix.rates.Rate(st.Publisher)
-		role.IndexSeconds = max(r.ix.lag.of(st.Publisher).Seconds(), r.ix.ingester.IndexSeconds(st.Publisher))
+		role.IndexSeconds = max(r.ix.lag.Of(st.Publisher).Seconds(), r.ix.ingester.IndexSeconds(st.Publisher))
 		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 			r.addUnfetched(&role)
 		}

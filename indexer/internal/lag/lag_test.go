@@ -1,8 +1,9 @@
-package indexer
+package lag
 
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -13,21 +14,20 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/store"
 )
 
-// lagBook is publishers with the ads that wait, for a lagWatch.
+// lagBook is publishers with the ads that wait, for a Watch.
 type lagBook map[peer.ID]store.Progress
 
-func (l lagBook) watch(now *time.Time) *lagWatch {
-	return &lagWatch{list: func() (ids []peer.ID) {
-		for id := range l {
-			ids = append(ids, id)
-		}
-		return ids
-	}, progress: func(id peer.ID) store.Progress { return l[id] }, awaited: func(id peer.ID) bool { return id == "awaited" },
-		metrics: metrics.New[lagMetrics](nil), now: func() time.Time { return *now }}
+func (l lagBook) watch(now *time.Time) *Watch {
+	w := New(Config{
+		Publishers: func() []peer.ID { return slices.Collect(maps.Keys(l)) },
+		Progress:   func(id peer.ID) store.Progress { return l[id] },
+		Awaited:    func(id peer.ID) bool { return id == "awaited" },
+	})
+	w.now = func() time.Time { return *now }
+	return w
 }
 
 func testCID(t *testing.T, of string) cid.Cid {
@@ -47,7 +47,7 @@ func TestLagIsNamedOfTwentyPublishersHoweverManyThereAre(t *testing.T) {
 	}
 	book["idle"] = store.Progress{MarkTime: now.Add(-time.Hour)}
 	s := book.watch(&now)
-	s.measure(context.Background())
+	s.Measure(context.Background())
 	if n := testutil.CollectAndCount(s.metrics.longest); n != laggardsShown {
 		t.Errorf("%d publishers are named, want %d", n, laggardsShown)
 	}
@@ -80,19 +80,19 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	book := lagBook{"p": {MarkTime: now.Add(-30 * 24 * time.Hour)}}
 	s := book.watch(&now)
-	s.measure(context.Background())
+	s.Measure(context.Background())
 	book["p"] = store.Progress{MarkTime: book["p"].MarkTime, Pending: 1}
-	s.measure(context.Background())
+	s.Measure(context.Background())
 	if v := s.result(); v.behind[0].lag != 0 || v.lagging() != "" {
 		t.Errorf("lag %s as soon as an ad comes", v.behind[0].lag)
 	}
 	now = now.Add(laggingAfter)
-	s.measure(context.Background())
+	s.Measure(context.Background())
 	if v := s.result(); v.behind[0].lag != laggingAfter || !strings.Contains(v.lagging(), "1 publisher;") {
 		t.Errorf("lag %s, %q, when the ad has waited for so long", v.behind[0].lag, v.lagging())
 	}
 	book["p"] = store.Progress{MarkTime: now}
-	s.measure(context.Background())
+	s.Measure(context.Background())
 	if v := s.result(); len(v.behind) != 0 || v.lagging() != "" {
 		t.Errorf("still behind when it is applied: %+v", v.behind)
 	}
@@ -102,11 +102,11 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
 	now := time.Now()
 	s := lagBook{"awaited": {MarkTime: now.Add(-24 * time.Hour)}, "idle": {}}.watch(&now)
-	s.measure(t.Context())
+	s.Measure(t.Context())
 	now = now.Add(laggingAfter)
-	s.measure(t.Context())
-	if said := s.result().lagging(); s.of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") || !strings.Contains(said, "1 advertisement waiting") {
-		t.Errorf("lag %s: %q", s.of("awaited"), said)
+	s.Measure(t.Context())
+	if said := s.result().lagging(); s.Of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") || !strings.Contains(said, "1 advertisement waiting") {
+		t.Errorf("lag %s: %q", s.Of("awaited"), said)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestAGapIsAConditionThatNamesThePublisher(t *testing.T) {
 	gap := store.Scan{Next: testCID(t, "missing"), Trouble: store.Trouble{Attempts: 1, Reason: "404 Not Found"}}
 	book := lagBook{"p": {Scans: []store.Scan{gap}}, "walks": {Scans: []store.Scan{{Next: testCID(t, "next")}}}}
 	s := book.watch(&now)
-	s.measure(context.Background())
+	s.Measure(context.Background())
 	v := s.result()
 	said := v.broken()
 	for _, part := range []string{"1 publisher;", peer.ID("p").String(), gap.Next.String(), "404"} {

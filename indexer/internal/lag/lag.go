@@ -1,4 +1,9 @@
-package indexer
+// Package lag measures for how long each publisher has had advertisements waiting without making progress.
+//
+// A publisher's lag starts when it is first observed with pending work at its current progress mark, so a publisher that
+// was idle for long does not lag as soon as it announces. In the first measurement, the lag starts at the time of the
+// mark. Each measurement produces an immutable report, which readers use without a lock.
+package lag
 
 import (
 	"cmp"
@@ -10,14 +15,16 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
 
 const (
-	// lagEvery is the interval at which the lag of all publishers is measured.
-	lagEvery = 5 * time.Second
+	// Interval is the interval at which Watch.Measure should be called.
+	Interval = 5 * time.Second
 	// laggingAfter is how long a mark may stall with pending ads before the publisher is reported as lagging.
 	laggingAfter = 30 * time.Minute
 	// laggardsShown is the maximum number of publishers with their own lag metric.
@@ -44,29 +51,47 @@ type lagReport struct {
 	gaps       int      // number of publishers with a gap
 }
 
-// lagWatch periodically measures the lag of all publishers. A publisher's lag starts when it is first observed with
-// pending work at its current mark. In the first measurement, it starts at the time of the mark.
-type lagWatch struct {
-	list     func() []peer.ID
-	progress func(peer.ID) store.Progress
-	awaited  func(peer.ID) bool // whether an announced ad has not reached the store yet
-	metrics  *lagMetrics
-	now      func() time.Time
-	last     atomic.Pointer[lagReport] // nil before the first measurement
+// Config configures a Watch.
+type Config struct {
+	Publishers func() []peer.ID
+	Progress   func(peer.ID) store.Progress
+	Awaited    func(peer.ID) bool // reports whether an announced ad has not reached the store yet
+	Registerer prometheus.Registerer
 }
 
-// measure replaces the report. It must not be called concurrently.
-func (s *lagWatch) measure(ctx context.Context) {
-	now, before := s.now(), s.result()
+// Watch keeps the latest measurement of the lag of all publishers.
+type Watch struct {
+	cfg     Config
+	metrics *lagMetrics
+	now     func() time.Time
+	last    atomic.Pointer[lagReport] // nil before the first measurement
+}
+
+// New returns a Watch that reports no lag until Measure is called.
+func New(cfg Config) *Watch {
+	return &Watch{cfg: cfg, metrics: newMetrics(cfg.Registerer), now: time.Now}
+}
+
+// Checks returns the health checks for chains with a gap, and for lagging publishers.
+func (w *Watch) Checks() []health.Check {
+	return []health.Check{
+		{Code: health.PublisherGap, Look: func(time.Time) string { return w.result().broken() }},
+		{Code: health.PublisherLagging, Look: func(time.Time) string { return w.result().lagging() }},
+	}
+}
+
+// Measure replaces the report. It must not be called concurrently.
+func (w *Watch) Measure(ctx context.Context) {
+	now, before := w.now(), w.result()
 	v := lagReport{of: make(map[peer.ID]behind)}
-	for _, id := range s.list() {
+	for _, id := range w.cfg.Publishers() {
 		if ctx.Err() != nil {
 			return
 		}
 		v.publishers++
-		p := s.progress(id)
+		p := w.cfg.Progress(id)
 		b := behind{publisher: id, since: now, mark: p.Mark.Ad, pending: p.Pending}
-		if s.awaited(id) {
+		if w.cfg.Awaited(id) {
 			b.pending++
 		}
 		for _, sc := range p.Scans {
@@ -84,7 +109,7 @@ func (s *lagWatch) measure(ctx context.Context) {
 		}
 		if old, known := before.of[id]; known && old.mark == b.mark {
 			b.since = old.since
-		} else if before.of == nil && !s.awaited(id) && !p.MarkTime.IsZero() {
+		} else if before.of == nil && !w.cfg.Awaited(id) && !p.MarkTime.IsZero() {
 			b.since = p.MarkTime
 		}
 		b.lag = max(now.Sub(b.since), 0)
@@ -93,15 +118,15 @@ func (s *lagWatch) measure(ctx context.Context) {
 	slices.SortFunc(v.behind, func(x, y behind) int {
 		return cmp.Or(cmp.Compare(y.lag, x.lag), cmp.Compare(x.publisher, y.publisher))
 	})
-	s.metrics.show(v)
-	s.last.Store(&v)
+	w.metrics.show(v)
+	w.last.Store(&v)
 }
 
 // result returns the latest report.
-func (s *lagWatch) result() lagReport { return *cmp.Or(s.last.Load(), new(lagReport)) }
+func (w *Watch) result() lagReport { return *cmp.Or(w.last.Load(), new(lagReport)) }
 
-// of returns a publisher's lag in the latest report.
-func (s *lagWatch) of(publisher peer.ID) time.Duration { return s.result().of[publisher].lag }
+// Of returns a publisher's lag in the latest report.
+func (w *Watch) Of(publisher peer.ID) time.Duration { return w.result().of[publisher].lag }
 
 // lagging describes the publishers whose lag has reached laggingAfter. It returns "" if there are none.
 func (v lagReport) lagging() string {
