@@ -135,7 +135,7 @@ func (a local) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) 
 	if a.ix.store.Frozen() {
 		return admin.ErrFrozen
 	}
-	if !a.ix.policy.Load().allowed(publisher) {
+	if !a.ix.policy.Allowed(publisher) {
 		return admin.ErrNotAllowed
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoffTimeout)
@@ -216,4 +216,9 @@ func (a local) Syncs(context.Context) ([]peer.ID, error) {
 	ids := a.ix.ingester.Syncing()
 	slices.SortFunc(ids, func(x, y peer.ID) int { return cmp.Compare(x.String(), y.String()) })
 	return ids, nil
+}
+
+func (ix *Indexer) isAssigned(publisher peer.ID) bool {
+	_, ok := ix.store.Assignment(publisher)
+	return ok
 }

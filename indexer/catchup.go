@@ -41,7 +41,7 @@ func (r *restored) currentFor(id peer.ID) time.Duration {
 	if err != nil || !ok || role.Role != store.RoleOwner || role.Pending > 0 || role.Walks > 0 || role.Behind {
 		return 0
 	}
-	if !r.ix.store.Takes(id) || r.ix.allow(id) != nil {
+	if !r.ix.store.Takes(id) || r.ix.policy.Admit(id) != nil {
 		return 0
 	}
 	return max(time.Since(role.Time), 0)

@@ -97,7 +97,7 @@ func newCopier(ix *Indexer) *copier {
 	c := &copier{ix: ix, wake: make(chan struct{}, 1), path: filepath.Join(ix.cfg.DataDir, copyFile)}
 	c.client = &copies.Client{
 		Store: ix.store, HTTP: hc, Token: token, Self: ix.id, MemoryBytes: uint64(cmp.Or(ix.cfg.StoreMemory, store.DefaultMemoryBytes)) / 8,
-		MayPublish: func(publisher, provider peer.ID) bool { return ix.policy.Load().mayPublish(publisher, provider) },
+		MayPublish: ix.policy.MayPublish,
 		Save:       func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}
 	c.served = &copies.Handler{

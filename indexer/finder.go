@@ -157,7 +157,7 @@ type extendedPeers struct {
 // advertisement and publisher fields are those of the main provider.
 func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
 	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
-	if info, ok := known.all[id]; ok && f.ix.policy.Load().allowed(id) {
+	if info, ok := known.all[id]; ok && f.ix.policy.Allowed(id) {
 		return new(f.ix.withReplica(info)), nil
 	}
 	return nil, known.err
@@ -198,11 +198,11 @@ func (f localFinder) Stats(context.Context) (find.Stats, error) {
 // hidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
 // publisher is inactive.
 func (ix *Indexer) hidden(provider, publisher peer.ID) bool {
-	return !ix.policy.Load().allowed(provider) || ix.book.isInactive(publisher)
+	return !ix.policy.Allowed(provider) || ix.book.isInactive(publisher)
 }
 
 func (ix *Indexer) listed(p store.Provider) bool {
-	return !ix.cfg.AssignedOnly || p.Publisher == "" || ix.isAssigned(p.Publisher)
+	return p.Publisher == "" || ix.policy.Responsible(p.Publisher)
 }
 
 // providerInfo converts a registry entry to its API form. LastAdvertisement is the publisher's durable checkpoint: that

@@ -25,7 +25,7 @@ type followingSite struct{ ix *Indexer }
 func (followingSite) Active() bool { return true }
 
 func (s followingSite) Allows(publisher, provider peer.ID) bool {
-	return s.ix.policy.Load().mayPublish(publisher, provider)
+	return s.ix.policy.MayPublish(publisher, provider)
 }
 
 func (s followingSite) Progress() func(peer.ID) follow.Progress { return s.progress }
@@ -60,7 +60,7 @@ func (s followingSite) progress(publisher peer.ID) follow.Progress {
 // exempts the publisher from the limits for forged announces.
 func (s followingSite) Announce(ctx context.Context, a message.Announce) error {
 	id := a.Publisher.ID
-	if err := s.ix.allow(id); err != nil {
+	if err := s.ix.policy.Admit(id); err != nil {
 		return err
 	}
 	if len(s.ix.store.PublisherAddrs(id)) == 0 {

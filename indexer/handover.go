@@ -112,7 +112,7 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 		return t, info, fmt.Errorf("%w: the offer reports an error: %s", admin.ErrBadRequest, o.Error)
 	case o.Publisher.Validate() != nil:
 		return t, info, fmt.Errorf("%w: offer without publisher", admin.ErrBadRequest)
-	case !r.ix.policy.Load().allowed(o.Publisher):
+	case !r.ix.policy.Allowed(o.Publisher):
 		return t, info, admin.ErrNotAllowed
 	}
 	if o.Mark != "" {
@@ -151,7 +151,7 @@ func (ix *Indexer) offered(
 			return nil, mark, nil, fmt.Errorf(
 				"%w: provider %s does not belong to publisher %s", admin.ErrBadRequest, info.AddrInfo.ID, publisher)
 		}
-		if !ix.policy.Load().mayPublish(publisher, info.AddrInfo.ID) {
+		if !ix.policy.MayPublish(publisher, info.AddrInfo.ID) {
 			return nil, mark, nil,
 				fmt.Errorf("%w: publisher %s may not publish for provider %s", admin.ErrNotAllowed, publisher, info.AddrInfo.ID)
 		}

@@ -90,7 +90,7 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 // importProvider registers a provider if it is new and the policy allows it, and starts a sync of its publisher.
 func (ix *Indexer) importProvider(info find.ProviderInfo) (taken bool, err error) {
 	id, publisher := info.AddrInfo.ID, info.Publisher
-	if id == "" || publisher == nil || len(publisher.Addrs) == 0 || !ix.policy.Load().mayPublish(publisher.ID, id) {
+	if id == "" || publisher == nil || len(publisher.Addrs) == 0 || !ix.policy.MayPublish(publisher.ID, id) {
 		return false, nil
 	}
 	if _, _, known, err := ix.store.ProviderEntry(id); err != nil || known {

@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"net"
 	"net/http"
@@ -38,7 +39,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/announce/gossip"
-	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/adstatus"
@@ -52,6 +52,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -212,8 +213,7 @@ type Indexer struct {
 	checkpoints   *checkpoints
 	book          *publisherBook
 	restored      *restored
-	policy        atomic.Pointer[policy]             // never nil once opened
-	policing      sync.Mutex                         // serializes policy changes, including their writes to disk
+	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
 	// mirror is written to and mirrorFrom is read from. Either may be nil, and they may be the same.
@@ -288,11 +288,18 @@ func (ix *Indexer) open() error {
 	ix.meter = &meter{jobs: ix.jobs}
 	ix.checkpoints = openCheckpoints(ix)
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.close)
-	if err := ix.loadPolicy(); err != nil {
+	ix.policy, err = policy.Open(policy.Config{
+		Store:        st,
+		AnyPublisher: ix.cfg.AnyPublisher,
+		AssignedOnly: ix.cfg.AssignedOnly,
+		Changed:      ix.policyChanged,
+		Log:          ix.log,
+	})
+	if err != nil {
 		return err
 	}
-	ix.inventory = openInventory(st, ix.cfg, func(id peer.ID) bool { return ix.policy.Load().allowed(id) }, ix.log)
-	if ix.book, err = openBook(st, ix.allow, ix.cfg.Polling, ix.log, ix.registry, time.Now); err != nil {
+	ix.inventory = openInventory(st, ix.cfg, ix.policy.Allowed, ix.log)
+	if ix.book, err = openBook(st, ix.policy.Admit, ix.cfg.Polling, ix.log, ix.registry, time.Now); err != nil {
 		return err
 	}
 	if err := ix.openMirrors(); err != nil {
@@ -315,8 +322,8 @@ func (ix *Indexer) open() error {
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
 		Allowance:   ix.cfg.PublisherAllowance,
-		Allow:       ix.allow,
-		MayPublish:  func(id, provider peer.ID) bool { return ix.policy.Load().mayPublish(id, provider) },
+		Allow:       ix.policy.Admit,
+		MayPublish:  ix.policy.MayPublish,
 		Reached:     ix.book.reached,
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
@@ -469,15 +476,11 @@ func (ix *Indexer) end() (err error) {
 	return err
 }
 
-// allow returns message.ErrNotAllowed if the policy or the assignments exclude the publisher.
-func (ix *Indexer) allow(publisher peer.ID) error {
-	if !ix.policy.Load().allowed(publisher) || ix.cfg.AssignedOnly && !ix.isAssigned(publisher) {
-		return message.ErrNotAllowed
+// policyChanged adopts the stored publishers that a change has unblocked, and cancels the syncs of those that it has
+// blocked.
+func (ix *Indexer) policyChanged(change policy.Change) {
+	ix.inventory.adoptSoon()
+	for _, id := range change.Blocked(maps.Keys(ix.book.snapshot())) {
+		ix.book.forget(id)
 	}
-	return nil
-}
-
-func (ix *Indexer) isAssigned(publisher peer.ID) bool {
-	_, ok := ix.store.Assignment(publisher)
-	return ok
 }

@@ -98,7 +98,7 @@ func (ix *Indexer) cannotReindex(p peer.ID) error {
 	if len(ix.store.PublisherAddrs(p)) == 0 {
 		return ingest.ErrUnknownPublisher
 	}
-	return ix.allow(p)
+	return ix.policy.Admit(p)
 }
 
 var errClosedHere = errors.New("this indexer only holds the publisher, and ingests none of its content")

@@ -12,7 +12,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/internal/bulk"
@@ -206,7 +205,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 			r.height = uint64(r.chain.last.Pos)
 		case 2:
 			model.hidden[c.provider] = rng.IntN(3) == 0
-			err := ix.changePolicy(func(p admin.Policy) admin.Policy { return withAllowed(p, c.provider, !model.hidden[c.provider]) })
+			err := ix.policy.SetAllowed(c.provider, !model.hidden[c.provider])
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -277,7 +276,7 @@ func TestNoProviderIsLostBeyondTheLimit(t *testing.T) {
 	if values, err := (relayStore{ix}).Find(t.Context(), mh); err != nil || len(values) != 1 || values[0].Provider != relayed {
 		t.Errorf("the relay found %v, %v; want the relayed record", values, err)
 	}
-	if err := ix.changePolicy(func(p admin.Policy) admin.Policy { return withAllowed(p, large.provider, false) }); err != nil {
+	if err := ix.policy.SetAllowed(large.provider, false); err != nil {
 		t.Fatal(err)
 	}
 	check(selection.Nothing, small.provider, relayed)

@@ -32,7 +32,7 @@ func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publishe
 	// Without a role, clients judge by the provider record. That does not exist before the first
 	// advertisement is applied.
 	progress := ix.store.ProgressSummary(id)
-	if ix.allow(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
+	if ix.policy.Admit(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
 		reading.Plain = true
 		reading.PublisherRole = admin.PublisherRole{
 			Publisher: id, Role: admin.RoleOwner, Pending: progress.Pending, Gaps: len(progress.Scans),

@@ -45,7 +45,7 @@ func (ix *Indexer) receiveAnnounce(ctx context.Context, a message.Announce) erro
 
 // takeAnnounce implements receiveAnnounce. If there is no error, result is the value of the metric's result label.
 func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result string, err error) {
-	if err := ix.allow(a.Publisher.ID); err != nil {
+	if err := ix.policy.Admit(a.Publisher.ID); err != nil {
 		return "", err
 	}
 	if ix.book.isReachable(a.Publisher.ID) && ix.usesAddrs(a.Publisher) && ix.settled(a.Publisher.ID, a.Head) {

@@ -87,7 +87,7 @@ func (ix *Indexer) checkRegister(rec *peer.PeerRecord, now time.Time) error {
 		return errors.New("missing address")
 	case len(rec.Addrs) > maxRegisterAddrs:
 		return fmt.Errorf("%d addresses, at most %d", len(rec.Addrs), maxRegisterAddrs)
-	case !ix.policy.Load().allowed(rec.PeerID):
+	case !ix.policy.Allowed(rec.PeerID):
 		return errors.New("peer not allowed by policy")
 	case ix.store.Frozen():
 		return errors.New("indexer is frozen")

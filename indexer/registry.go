@@ -3,9 +3,7 @@ package indexer
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -26,82 +24,20 @@ const (
 	maxPolling = admin.Duration(10 * 365 * 24 * time.Hour)
 )
 
-// loadPolicy loads the stored policy, or the default if there is none.
-func (ix *Indexer) loadPolicy() error {
-	b, err := ix.store.Policy()
-	if err != nil {
-		return err
-	}
-	rules := admin.Policy{Allow: true} // every peer may publish, but only for itself (doc/engineers/decisions)
-	if b != nil {
-		rules = admin.Policy{}
-		if err := json.Unmarshal(b, &rules); err != nil {
-			return fmt.Errorf("read policy: %w: %w", store.ErrCorrupt, err)
-		}
-	}
-	if ix.cfg.AnyPublisher && !rules.Publish {
-		// The exceptions were the peers that may publish. With Publish set they would be those that may not.
-		rules.Publish = true
-		rules.PublishExcept = nil
-	}
-	p, err := newPolicy(rules)
-	if err != nil {
-		return fmt.Errorf("read policy: %w", err)
-	}
-	ix.policy.Store(p)
-	return nil
-}
-
-// changePolicy applies change to the rules, stores and activates the result, and cancels the syncs of publishers that
-// it blocks.
-func (ix *Indexer) changePolicy(change func(admin.Policy) admin.Policy) error {
-	ix.policing.Lock()
-	defer ix.policing.Unlock()
-	before := ix.policy.Load()
-	rules := change(before.rules)
-	if ix.cfg.AnyPublisher && !rules.Publish {
-		return fmt.Errorf("%w: this indexer runs with --any-publisher, so Publish must be true", admin.ErrBadRequest)
-	}
-	p, err := newPolicy(rules)
-	if err != nil {
-		return err
-	}
-	b, err := json.Marshal(rules)
-	if err != nil {
-		return err
-	}
-	if err := ix.store.SetPolicy(b); err != nil {
-		return err
-	}
-	ix.policy.Store(p)
-	ix.inventory.adoptSoon()
-	// Also check the exceptions, which may include an unknown publisher that is in its first sync.
-	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(ix.book.snapshot())), maps.Keys(p.allowExcept)) {
-		if before.allowed(id) && !p.allowed(id) {
-			ix.book.forget(id)
-		}
-	}
-	ix.log.Warn("policy changed on request", "policy", string(b[:min(len(b), 1000)]))
-	return nil
-}
-
 func (r local) Policy(context.Context) (admin.Policy, error) {
-	return r.ix.policy.Load().rules, nil
+	return r.ix.policy.Rules(), nil
 }
 
 func (r local) SetPolicy(_ context.Context, rules admin.Policy) error {
-	if err := checkSize(rules); err != nil {
-		return err
-	}
-	return r.ix.changePolicy(func(admin.Policy) admin.Policy { return rules })
+	return r.ix.policy.SetRules(rules)
 }
 
 func (r local) Allow(_ context.Context, id peer.ID) error {
-	return r.ix.changePolicy(func(p admin.Policy) admin.Policy { return withAllowed(p, id, true) })
+	return r.ix.policy.SetAllowed(id, true)
 }
 
 func (r local) Block(_ context.Context, id peer.ID) error {
-	return r.ix.changePolicy(func(p admin.Policy) admin.Policy { return withAllowed(p, id, false) })
+	return r.ix.policy.SetAllowed(id, false)
 }
 
 func (r local) Publishers(context.Context) ([]admin.Publisher, error) {
@@ -128,7 +64,7 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 	progress := ix.store.DurableProgressSummary(id)
 	text, at := ix.store.PublisherError(id)
 	p := admin.Publisher{
-		ID: id, State: st.Phase.String(), Allowed: ix.allow(id) == nil,
+		ID: id, State: st.Phase.String(), Allowed: ix.policy.Admit(id) == nil,
 		Addrs:       ix.store.PublisherAddrs(id),
 		LastContact: st.Contact.UTC(), LastFailure: st.Tried.UTC(), Silent: admin.Duration(st.Silent),
 		Polling: admin.Polling{Interval: admin.Duration(st.PollInterval), Retry: admin.Duration(st.PollRetry)},

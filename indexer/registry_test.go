@@ -308,3 +308,27 @@ func TestAnyPublisherKeepsAllowedPublishers(t *testing.T) {
 	a.index(n)
 	n.wantFound(map[string]string{"for another provider": "metadata"}, "for another provider")
 }
+
+// TestAnImportedPolicyOfAnySizeIsInForce: storetheindex sets no bound.
+func TestAnImportedPolicyOfAnySizeIsInForce(t *testing.T) {
+	dir := t.TempDir()
+	same := func(c *Config) { c.DataDir = dir }
+	n := startNode(t, same)
+	rules := admin.Policy{Allow: true}
+	for i := range admin.MaxPolicyEntries + 1 {
+		rules.AllowExcept = append(rules.AllowExcept, peer.ID(fmt.Sprintf("\x00\x04%04x", i)))
+	}
+	b, err := json.Marshal(rules)
+	if err := errors.Join(err, n.ix.store.SetPolicy(b)); err != nil {
+		t.Fatal(err)
+	}
+	n.stop()
+
+	n = startNode(t, same)
+	if err := n.ix.Registry().Block(t.Context(), "\x00\x05other"); err != nil {
+		t.Fatal(err)
+	}
+	if p := n.ix.policy; p.Allowed(rules.AllowExcept[0]) || p.Allowed("\x00\x05other") || !p.Allowed("another") {
+		t.Error("the policy is not in force")
+	}
+}

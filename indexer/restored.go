@@ -87,7 +87,7 @@ func (r *restored) settled(id peer.ID, phase store.Phase) bool {
 	}
 	st := r.ix.store
 	a, _ := st.Assignment(id)
-	if r.ix.allow(id) != nil || a.Role == store.RoleHolder || phase == store.PhaseInactive || phase == store.PhaseRemoved {
+	if r.ix.policy.Admit(id) != nil || a.Role == store.RoleHolder || phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		return true
 	}
 	status, _ := r.ix.ingester.Status(id)

@@ -86,7 +86,7 @@ func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 		return recordOrigin{}, err
 	}
 	if v.Relayed {
-		return recordOrigin{visible: f.ix.policy.Load().allowed(v.Provider), info: p.info}, nil
+		return recordOrigin{visible: f.ix.policy.Allowed(v.Provider), info: p.info}, nil
 	}
 	return recordOrigin{
 		visible:     p.known && !f.ix.hidden(v.Provider, p.publisher),

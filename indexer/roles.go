@@ -115,7 +115,7 @@ func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error
 	errs := make(map[peer.ID]error, len(publishers))
 	var allowed []peer.ID
 	for _, id := range publishers {
-		if errs[id] = admin.ErrNotAllowed; r.ix.policy.Load().allowed(id) {
+		if errs[id] = admin.ErrNotAllowed; r.ix.policy.Allowed(id) {
 			allowed = append(allowed, id)
 		}
 	}

@@ -1,8 +1,7 @@
-package indexer
+package policy
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
@@ -90,21 +89,5 @@ func TestAllowAndBlockUndoEachOther(t *testing.T) {
 				t.Fatalf("default %v, set to %v: %+v, %v", byDefault, allow, rules, err)
 			}
 		}
-	}
-}
-
-// TestAnImportedPolicyOfAnySizeIsInForce: storetheindex sets no bound.
-func TestAnImportedPolicyOfAnySizeIsInForce(t *testing.T) {
-	n := startNode(t, nil)
-	rules := admin.Policy{Allow: true}
-	for i := range admin.MaxPolicyEntries + 1 {
-		rules.AllowExcept = append(rules.AllowExcept, peer.ID(fmt.Sprintf("\x00\x04%04x", i)))
-	}
-	b, err := json.Marshal(rules)
-	if err := errors.Join(err, n.ix.store.SetPolicy(b), n.ix.loadPolicy(), local{n.ix}.Block(t.Context(), "\x00\x05other")); err != nil {
-		t.Fatal(err)
-	}
-	if p := n.ix.policy.Load(); p.allowed(rules.AllowExcept[0]) || p.allowed("\x00\x05other") || !p.allowed("another") {
-		t.Error("the policy is not in force")
 	}
 }

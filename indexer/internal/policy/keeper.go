@@ -1,0 +1,153 @@
+// Package policy decides which publishers an indexer accepts, and for which providers they may publish.
+//
+// The rules are an immutable value behind an atomic pointer, so lookups read them without a lock. A change is stored
+// before it takes effect.
+package policy
+
+import (
+	"encoding/json"
+	"fmt"
+	"iter"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/store"
+)
+
+// Store is the part of the store that a Keeper needs.
+type Store interface {
+	Policy() ([]byte, error)
+	SetPolicy([]byte) error
+	Assignment(publisher peer.ID) (store.Assignment, bool)
+}
+
+// Config configures a Keeper.
+type Config struct {
+	Store Store
+	// AnyPublisher forces Publish in the rules, whatever is stored.
+	AnyPublisher bool
+	// AssignedOnly restricts the indexer to the publishers that are assigned to it.
+	AssignedOnly bool
+	// Changed is called after each change has taken effect, and before the next change starts.
+	Changed func(Change)
+	Log     *slog.Logger
+}
+
+// Keeper holds the current policy. It is safe for concurrent use.
+type Keeper struct {
+	cfg     Config
+	current atomic.Pointer[policy] // never nil
+	mu      sync.Mutex             // serializes changes, including their writes to disk
+}
+
+// Open loads the stored policy, or the default if there is none.
+func Open(cfg Config) (*Keeper, error) {
+	b, err := cfg.Store.Policy()
+	if err != nil {
+		return nil, err
+	}
+	rules := admin.Policy{Allow: true} // every peer may publish, but only for itself (doc/engineers/decisions)
+	if b != nil {
+		rules = admin.Policy{}
+		if err := json.Unmarshal(b, &rules); err != nil {
+			return nil, fmt.Errorf("read policy: %w: %w", store.ErrCorrupt, err)
+		}
+	}
+	if cfg.AnyPublisher && !rules.Publish {
+		// The exceptions were the peers that may publish. With Publish set they would be those that may not.
+		rules.Publish = true
+		rules.PublishExcept = nil
+	}
+	p, err := newPolicy(rules)
+	if err != nil {
+		return nil, fmt.Errorf("read policy: %w", err)
+	}
+	k := &Keeper{cfg: cfg}
+	k.current.Store(p)
+	return k, nil
+}
+
+// Allowed reports whether the rules accept a peer as a publisher or provider.
+func (k *Keeper) Allowed(id peer.ID) bool { return k.current.Load().allowed(id) }
+
+// MayPublish reports whether id, the publisher of a chain or the signer of an ad, may publish for provider.
+func (k *Keeper) MayPublish(id, provider peer.ID) bool {
+	return k.current.Load().mayPublish(id, provider)
+}
+
+// Responsible reports whether the indexer is responsible for a publisher, regardless of the rules. A standalone indexer
+// is responsible for all publishers, and a member of a pool for those that are assigned to it.
+func (k *Keeper) Responsible(publisher peer.ID) bool {
+	if !k.cfg.AssignedOnly {
+		return true
+	}
+	_, assigned := k.cfg.Store.Assignment(publisher)
+	return assigned
+}
+
+// Admit returns message.ErrNotAllowed if the rules or the assignments exclude the publisher.
+func (k *Keeper) Admit(publisher peer.ID) error {
+	if !k.Allowed(publisher) || !k.Responsible(publisher) {
+		return message.ErrNotAllowed
+	}
+	return nil
+}
+
+// Rules returns the current rules. The caller must not modify their slices.
+func (k *Keeper) Rules() admin.Policy { return k.current.Load().rules }
+
+// SetRules replaces the rules. It rejects rules with more than admin.MaxPolicyEntries peers.
+func (k *Keeper) SetRules(rules admin.Policy) error {
+	if err := checkSize(rules); err != nil {
+		return err
+	}
+	return k.update(func(admin.Policy) admin.Policy { return rules })
+}
+
+// SetAllowed allows or blocks one peer.
+func (k *Keeper) SetAllowed(id peer.ID, allow bool) error {
+	return k.update(func(rules admin.Policy) admin.Policy { return withAllowed(rules, id, allow) })
+}
+
+// update applies edit to the rules, and then stores and activates the result.
+func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	before := k.current.Load()
+	rules := edit(before.rules)
+	if k.cfg.AnyPublisher && !rules.Publish {
+		return fmt.Errorf("%w: this indexer runs with --any-publisher, so Publish must be true", admin.ErrBadRequest)
+	}
+	after, err := newPolicy(rules)
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(rules)
+	if err != nil {
+		return err
+	}
+	if err := k.cfg.Store.SetPolicy(b); err != nil {
+		return err
+	}
+	k.current.Store(after)
+	k.cfg.Changed(Change{before, after})
+	k.cfg.Log.Warn("policy changed on request", "policy", string(b[:min(len(b), 1000)]))
+	return nil
+}
+
+// Change describes one change of the rules.
+type Change struct{ before, after *policy }
+
+// Blocked returns the peers that the change has blocked. It considers the known publishers and the exceptions of the new
+// rules, which may include an unknown publisher that is in its first sync. The result may contain duplicates.
+func (c Change) Blocked(known iter.Seq[peer.ID]) []peer.ID {
+	candidates := slices.AppendSeq(slices.Collect(known), maps.Keys(c.after.allowExcept))
+	return slices.DeleteFunc(candidates, func(id peer.ID) bool { return !c.before.allowed(id) || c.after.allowed(id) })
+}
