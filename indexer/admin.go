@@ -118,7 +118,7 @@ func (a local) Unassign(_ context.Context, publisher peer.ID) error {
 		return err
 	}
 	a.ix.unassigned.Store(publisher, true)
-	a.ix.book.forget(publisher)
+	a.ix.liveness.Forget(publisher)
 	a.ix.log.Info("publisher unassigned", "publisher", publisher)
 	return nil
 }

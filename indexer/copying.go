@@ -23,6 +23,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/durable"
@@ -219,7 +220,7 @@ func (c *copier) wanted() (all []copies.Part) {
 // serve a block, or has no known address.
 func (c *copier) away(publisher peer.ID) bool {
 	failure, _ := c.ix.store.PublisherError(publisher)
-	return failure != "" || unanswered(c.ix.book.state(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
+	return failure != "" || liveness.Unanswered(c.ix.liveness.State(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
 }
 
 // isWhole reports whether the ranges are contiguous from the first ad of the chain to the last range.
@@ -302,7 +303,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 			err = bulk.Of(c.ix.store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
 		default:
 			err = bulk.Of(c.ix.store).FillByCopy(w.Publisher, w.Top, false)
-			c.ix.book.sync(peer.AddrInfo{ID: w.Publisher})
+			c.ix.liveness.Sync(peer.AddrInfo{ID: w.Publisher})
 		}
 		if err != nil {
 			failed = true
@@ -396,7 +397,7 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 			taken[p.Publisher] = p.Left
 		}
 		if p.Behind { // the source has not seen the latest removals
-			c.ix.book.sync(peer.AddrInfo{ID: p.Publisher})
+			c.ix.liveness.Sync(peer.AddrInfo{ID: p.Publisher})
 		}
 	}
 	c.ix.log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))

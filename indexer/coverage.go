@@ -50,7 +50,7 @@ func (r local) coverage() (admin.Coverage, error) {
 		}
 	}
 	for _, st := range states {
-		if r.ix.book.isGone(st.Publisher) {
+		if r.ix.liveness.IsGone(st.Publisher) {
 			continue // its content was removed and is not reindexed yet
 		}
 		p := admin.CoveredPublisher{

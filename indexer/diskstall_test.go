@@ -1,14 +1,11 @@
 package indexer
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	psdisk "github.com/shirou/gopsutil/v4/disk"
 
@@ -50,21 +47,4 @@ func TestAHungFileSystemDoesNotBlockTheIndexer(t *testing.T) {
 		t.Errorf("unfreeze while statfs hangs: got %v, want %v", err, admin.ErrUnavailable)
 	}
 	n.stop() // must return although statfs has not
-}
-
-func TestPeriodicWorkResumesSoonAfterAStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour+2*time.Minute)
-		defer cancel()
-		calls := 0
-		_ = every(ctx, time.Second, func() {
-			calls++
-			if calls == 1 {
-				time.Sleep(time.Hour)
-			}
-		})
-		if calls < 2 {
-			t.Error("no call within two minutes after one that took an hour")
-		}
-	})
 }

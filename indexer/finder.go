@@ -198,7 +198,7 @@ func (f localFinder) Stats(context.Context) (find.Stats, error) {
 // hidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
 // publisher is inactive.
 func (ix *Indexer) hidden(provider, publisher peer.ID) bool {
-	return !ix.policy.Allowed(provider) || ix.book.isInactive(publisher)
+	return !ix.policy.Allowed(provider) || ix.liveness.IsInactive(publisher)
 }
 
 func (ix *Indexer) listed(p store.Provider) bool {
@@ -218,7 +218,7 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 		// The reference implementation crashes during a handoff if a record has no publisher.
 		info.Publisher = &peer.AddrInfo{ID: p.ID}
 	} else {
-		info.Inactive = ix.book.isInactive(p.Publisher)
+		info.Inactive = ix.liveness.IsInactive(p.Publisher)
 		progress := ix.store.DurableProgressSummary(p.Publisher)
 		info.LastAdvertisement = progress.Mark.Ad
 		info.LastAdvertisementTime = progress.MarkTime

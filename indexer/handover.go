@@ -94,11 +94,11 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 		if errs[n] != nil {
 			continue
 		}
-		ix.book.assigned(t.Publisher)
+		ix.liveness.Assigned(t.Publisher)
 		// A sync that started before the takeover uses positions that are now below the mark, so it would skip new ads.
 		ix.ingester.Forget(t.Publisher)
 		ix.log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
-		ix.book.sync(infos[n])
+		ix.liveness.Sync(infos[n])
 	}
 	return errs
 }

@@ -29,7 +29,7 @@ func (ix *Indexer) newBoard() *health.Board {
 	}...)
 	checks = append(checks, ix.lag.Checks()...)
 	checks = append(checks,
-		health.Check{Code: health.PublishersUnreachable, Look: ix.book.unreachable},
+		health.Check{Code: health.PublishersUnreachable, Look: ix.liveness.CheckReachable},
 		health.Check{Code: health.PublisherUnfetched, Look: ix.unfetched})
 	if len(ix.cfg.Follow) > 0 {
 		checks = append(checks, ix.follower.Checks()...)
@@ -86,15 +86,4 @@ func (ix *Indexer) unfetched(time.Time) string {
 		detail += ": " + st.ScanHistory[0].Error
 	}
 	return detail
-}
-
-// unreachable returns the condition's detail if fewer than half of the recently contacted publishers responded.
-func (b *publisherBook) unreachable(now time.Time) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	tried, reached := b.lately(now)
-	if tried == 0 || silenceCounts(tried, reached) {
-		return ""
-	}
-	return fmt.Sprintf("%d of %d responded to the last attempt", reached, tried)
 }

@@ -52,6 +52,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
@@ -68,6 +69,23 @@ import (
 
 // DefaultFreezePercent is the disk usage at which an indexer freezes, in percent.
 const DefaultFreezePercent = 95
+
+// Defaults for PollConfig. They match storetheindex.
+const (
+	DefaultPollInterval    = liveness.DefaultPollInterval    // 24 hours
+	DefaultPollRetry       = liveness.DefaultPollRetry       // 5 hours
+	DefaultDeactivateAfter = liveness.DefaultDeactivateAfter // 7 days
+	DefaultRemoveAfter     = liveness.DefaultRemoveAfter     // 14 days
+)
+
+// PollConfig determines when the indexer polls, hides and removes an unresponsive publisher. Contact means a successful
+// fetch of the publisher's signed head. Its fields Interval, Retry, DeactivateAfter and RemoveAfter are durations. For
+// each, zero selects the default and a negative value means never, except that a negative Retry means Interval.
+//
+//	last contact ── Interval ──► polled every Retry
+//	                               ├── DeactivateAfter ──► inactive: hidden
+//	                               └── RemoveAfter ──────► removed: its content is gone
+type PollConfig = liveness.PollConfig
 
 // Config configures an indexer. DataDir and Key are required. An API whose listener is nil is not served.
 type Config struct {
@@ -211,7 +229,7 @@ type Indexer struct {
 	jobs          *storeJobs
 	meter         *meter
 	checkpoints   *checkpoints
-	book          *publisherBook
+	liveness      *liveness.Tracker
 	restored      *restored
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
@@ -299,7 +317,14 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.inventory = openInventory(st, ix.cfg, ix.policy.Allowed, ix.log)
-	if ix.book, err = openBook(st, ix.policy.Admit, ix.cfg.Polling, ix.log, ix.registry, time.Now); err != nil {
+	ix.liveness, err = liveness.Open(liveness.Config{
+		Store:      st,
+		Admit:      ix.policy.Admit,
+		Polling:    ix.cfg.Polling,
+		Log:        ix.log,
+		Registerer: ix.registry,
+	})
+	if err != nil {
 		return err
 	}
 	if err := ix.openMirrors(); err != nil {
@@ -324,7 +349,7 @@ func (ix *Indexer) open() error {
 		Allowance:   ix.cfg.PublisherAllowance,
 		Allow:       ix.policy.Admit,
 		MayPublish:  ix.policy.MayPublish,
-		Reached:     ix.book.reached,
+		Reached:     ix.liveness.Reached,
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
 		MemoryBytes: ix.cfg.IngestMemory,
@@ -334,7 +359,8 @@ func (ix *Indexer) open() error {
 	if err != nil {
 		return err
 	}
-	ix.book.syncs, ix.closers = ix.ingester, append(ix.closers, ix.ingester.Close)
+	ix.closers = append(ix.closers, ix.ingester.Close)
+	ix.liveness.SetSyncer(ix.ingester)
 	ix.lag = lag.New(lag.Config{
 		Publishers: st.Publishers,
 		Progress:   st.ProgressSummary,
@@ -407,13 +433,13 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		g.Go(func() error { return every(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
 		g.Go(func() error { return every(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
 	}
-	g.Go(func() error { return every(ctx, lookMin, ix.thaw) })
+	g.Go(func() error { return every(ctx, minPause, ix.thaw) })
 	if ix.cfg.AwayFor > 0 {
 		g.Go(func() error { ix.leave(ctx); return nil })
 	}
 	g.Go(func() error { return ix.board.Run(ctx) })
-	g.Go(func() error { return ix.book.run(ctx) })
-	g.Go(func() error { return every(ctx, lookMin, ix.restored.look) })
+	g.Go(func() error { return ix.liveness.Run(ctx) })
+	g.Go(func() error { return every(ctx, minPause, ix.restored.look) })
 	g.Go(func() error {
 		var taken growth.Forecast
 		return every(ctx, lag.Interval, func() {
@@ -480,7 +506,7 @@ func (ix *Indexer) end() (err error) {
 // blocked.
 func (ix *Indexer) policyChanged(change policy.Change) {
 	ix.inventory.adoptSoon()
-	for _, id := range change.Blocked(maps.Keys(ix.book.snapshot())) {
-		ix.book.forget(id)
+	for _, id := range change.Blocked(maps.Keys(ix.liveness.Snapshot())) {
+		ix.liveness.Forget(id)
 	}
 }

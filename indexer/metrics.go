@@ -4,21 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/internal/metrics"
-	"github.com/signpost-index/signpost/store"
 )
-
-// pollMetrics are the metrics of publisherBook.
-type pollMetrics struct {
-	publishers *prometheus.GaugeVec `metric:"signpost_indexer_publishers" labels:"state" help:"Publishers that this indexer knows, by state: active, inactive (unresponsive, so its providers are hidden), removed or returning. If inactive grows, publishers are unreachable or this indexer has lost connectivity."`
-	polls      prometheus.Counter   `metric:"signpost_indexer_polls_total" help:"Polls of publishers that have not been heard from."`
-	removed    prometheus.Counter   `metric:"signpost_indexer_publishers_removed_total" help:"Publishers whose content was removed because they were unresponsive for too long (--remove-after)."`
-}
-
-func (m *pollMetrics) show(phases map[store.Phase]int) {
-	for p := store.PhaseActive; p <= store.PhaseReturning; p++ {
-		m.publishers.WithLabelValues(p.String()).Set(float64(phases[p]))
-	}
-}
 
 // newAnnounceMetrics returns the counter of received announces, by transport ("direct" is HTTP) and result.
 func newAnnounceMetrics(r prometheus.Registerer) *prometheus.CounterVec {

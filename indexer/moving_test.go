@@ -144,7 +144,7 @@ func TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater(t *testing.T) {
 	a.index(n)
 	n.eventually("the new address is stored", func() bool { return len(n.ix.store.PublisherAddrs(a.info.ID)) == 2 })
 	stopOld()
-	n.ix.book.sync(peer.AddrInfo{ID: a.info.ID})
+	n.ix.liveness.Sync(peer.AddrInfo{ID: a.info.ID})
 	n.waitUses(a)
 }
 
@@ -227,7 +227,7 @@ func TestStatusRecoversAfterAMove(t *testing.T) {
 	a.publish("content", "m")
 	a.index(n)
 	a.away.Store(true)
-	n.ix.book.sync(peer.AddrInfo{ID: a.info.ID})
+	n.ix.liveness.Sync(peer.AddrInfo{ID: a.info.ID})
 	n.wantStatus(a, "sync with the publisher failed")
 	a.moveToHTTP("")
 	a.index(n)

@@ -52,5 +52,5 @@ func (n local) Unfreeze(context.Context) error {
 	if err := n.ix.disk.Unfreeze(); err != nil {
 		return err
 	}
-	return n.ix.book.revisitLeaning()
+	return n.ix.liveness.SyncRevisits()
 }

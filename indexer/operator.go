@@ -67,7 +67,7 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 		if err := o.ix.store.AddRevisit(p, store.Revisit{All: true}); err != nil {
 			return done, err
 		}
-		o.ix.book.sync(peer.AddrInfo{ID: p})
+		o.ix.liveness.Sync(peer.AddrInfo{ID: p})
 		done.Publishers++
 	}
 	if err := o.ix.store.Sync(); err != nil {

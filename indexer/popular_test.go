@@ -175,7 +175,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 			model.extended[c.provider] = randomSet()
 		}
 		c.write(store.EffectNone, "", nil, model.extended[c.provider])
-		ix.book.reached(c.publisher, nil)
+		ix.liveness.Reached(c.publisher, nil)
 		model.addrs[c.provider] = c.addrs
 		chains = append(chains, c)
 		peers = append(peers, c.provider)
@@ -211,7 +211,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 			}
 		case 3:
 			model.failing[c.provider] = rng.IntN(2) == 0
-			ix.book.reached(c.publisher, map[bool]error{true: errors.New("no response")}[model.failing[c.provider]])
+			ix.liveness.Reached(c.publisher, map[bool]error{true: errors.New("no response")}[model.failing[c.provider]])
 		case 4:
 			c.addrs = []string{[]string{"/ip4/10.0.0.1/tcp/1", "/ip4/1.1.1.1/udp/1/quic-v1", "/dns4/example.org/tcp/443/https"}[rng.IntN(3)]}
 			c.write(store.EffectNone, "", nil, nil)

@@ -20,7 +20,7 @@ type publisherStatus struct {
 // publisherStatus adds to a sync status what is needed to explain why content is not found.
 func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publisherStatus {
 	status := publisherStatus{SyncStatus: syncs}
-	if phase := ix.book.state(id).Phase; phase == store.PhaseInactive || phase == store.PhaseRemoved {
+	if phase := ix.liveness.State(id).Phase; phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		status.Hidden = phase.String()
 	}
 	reading := judge.Reading{Indexer: ix.id, Frozen: ix.store.Frozen()}

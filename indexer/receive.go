@@ -48,10 +48,10 @@ func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result
 	if err := ix.policy.Admit(a.Publisher.ID); err != nil {
 		return "", err
 	}
-	if ix.book.isReachable(a.Publisher.ID) && ix.usesAddrs(a.Publisher) && ix.settled(a.Publisher.ID, a.Head) {
+	if ix.liveness.IsReachable(a.Publisher.ID) && ix.usesAddrs(a.Publisher) && ix.settled(a.Publisher.ID, a.Head) {
 		return "repeated", nil
 	}
-	ix.book.announced(a.Publisher)
+	ix.liveness.Announced(a.Publisher)
 	if a.Direct {
 		err = ix.ingester.Announce(ctx, a.Publisher, a.Head)
 	} else {

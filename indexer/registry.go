@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,7 +42,7 @@ func (r local) Block(_ context.Context, id peer.ID) error {
 }
 
 func (r local) Publishers(context.Context) ([]admin.Publisher, error) {
-	states := r.ix.book.snapshot()
+	states := r.ix.liveness.Snapshot()
 	out := make([]admin.Publisher, 0, len(states))
 	now := time.Now()
 	for id, st := range states {
@@ -52,7 +53,7 @@ func (r local) Publishers(context.Context) ([]admin.Publisher, error) {
 }
 
 func (r local) Publisher(_ context.Context, id peer.ID) (admin.Publisher, error) {
-	st, ok := r.ix.book.knownState(id)
+	st, ok := r.ix.liveness.KnownState(id)
 	if !ok {
 		return admin.Publisher{}, fmt.Errorf("publisher %w", admin.ErrNotFound)
 	}
@@ -75,12 +76,11 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 	if len(p.Addrs) == 0 {
 		p.Addrs = st.Addrs
 	}
-	if p.State == store.PhaseActive.String() && unanswered(st) {
+	if p.State == store.PhaseActive.String() && liveness.Unanswered(st) {
 		p.State = "polled"
 	}
-	action, when := nextPoll(st, ix.book.cfg.of(st), now)
-	if p.Allowed && (action == pollWait || action == pollAsk) {
-		p.NextPoll = when.UTC()
+	if p.Allowed {
+		p.NextPoll = ix.liveness.NextPoll(st, now).UTC()
 	}
 	last := st.LastAd
 	if newest, ok, err := ix.store.Newest(id); err == nil && ok {
@@ -101,7 +101,7 @@ func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error 
 				admin.ErrBadRequest, d)
 		}
 	}
-	known, err := r.ix.book.setPolling(id, time.Duration(p.Interval), time.Duration(p.Retry))
+	known, err := r.ix.liveness.SetPolling(id, time.Duration(p.Interval), time.Duration(p.Retry))
 	if err == nil && !known {
 		err = fmt.Errorf("publisher %w", admin.ErrNotFound)
 	}

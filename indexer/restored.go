@@ -52,10 +52,10 @@ func openRestored(ix *Indexer) *restored {
 	for _, a := range ix.store.Assignments() { // includes publishers that were never fetched
 		r.all = append(r.all, a.Publisher)
 	}
-	for id, st := range ix.book.snapshot() {
+	for id, st := range ix.liveness.Snapshot() {
 		r.all = append(r.all, id)
 		if err == nil && st.Phase == store.PhaseActive && st.Contact.Before(file.ModTime()) {
-			ix.book.assigned(id) // the time since the snapshot must not count as unresponsiveness
+			ix.liveness.Assigned(id) // the time since the snapshot must not count as unresponsiveness
 		}
 	}
 	slices.Sort(r.all)
@@ -71,7 +71,7 @@ func (r *restored) look() {
 	if before == nil {
 		return
 	}
-	states := r.ix.book.snapshot()
+	states := r.ix.liveness.Snapshot()
 	left := slices.DeleteFunc(slices.Clone(r.all), func(id peer.ID) bool { return r.settled(id, states[id].Phase) })
 	if len(left) == 0 {
 		r.end("it has caught up with all publishers")

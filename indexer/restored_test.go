@@ -16,7 +16,6 @@ import (
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
@@ -195,9 +194,10 @@ func TestARestoredIndexerWaitsForNoPublisherInVain(t *testing.T) {
 			return n.roleClient().MarkWhole(t.Context(), false)
 		},
 		"inactive": func(n *node) error {
-			n.ix.book.mu.Lock()
-			defer n.ix.book.mu.Unlock()
-			n.ix.book.entries[g.info.ID].st.Phase = store.PhaseInactive
+			n.eventually("the publisher is inactive", func() bool {
+				n.ix.liveness.SetSilence(g.info.ID, 10*day)
+				return n.ix.liveness.IsInactive(g.info.ID)
+			})
 			return nil
 		},
 		"handed off": func(n *node) error { _, err := n.roleClient().Close(t.Context(), []peer.ID{g.info.ID}); return err },

@@ -90,7 +90,7 @@ func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 	}
 	return recordOrigin{
 		visible:     p.known && !f.ix.hidden(v.Provider, p.publisher),
-		unreachable: f.ix.book.isFailing(p.publisher),
+		unreachable: f.ix.liveness.IsFailing(p.publisher),
 		info:        p.info,
 		chain:       p.chain,
 		contextual:  p.contextual,

@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -129,8 +130,8 @@ func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error
 	for n, err := range r.ix.store.Open(allowed, time.Now()) {
 		id := allowed[n]
 		if errs[id] = err; err == nil {
-			r.ix.book.assigned(id)
-			r.ix.book.sync(peer.AddrInfo{ID: id})
+			r.ix.liveness.Assigned(id)
+			r.ix.liveness.Sync(peer.AddrInfo{ID: id})
 			r.ix.log.Info("publisher owned", "publisher", id)
 		}
 	}
@@ -172,7 +173,7 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 		errs[id] = r.release(ctx, id, byPublisher[id])
 	}
 	r.ix.inventory.sweepSoon()
-	if err := r.ix.book.revisitLeaning(); err != nil {
+	if err := r.ix.liveness.SyncRevisits(); err != nil {
 		r.ix.log.Warn("cannot start reprocessing the publishers that depended on released ones; will retry", "err", err)
 	}
 	return errs, nil
@@ -182,9 +183,9 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 // cannot add one in between. Another sync may start before the store has released the publisher, so release repeats
 // until nothing remains.
 func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
-	r.ix.book.forget(id)
+	r.ix.liveness.Forget(id)
 	gone := func(p peer.ID) bool { return p == id }
-	providers, err := servedOnlyBy(ctx, r.ix.store, candidates, gone)
+	providers, err := liveness.ServedOnlyBy(ctx, r.ix.store, candidates, gone)
 	if err != nil {
 		return err
 	}
@@ -200,7 +201,7 @@ func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) er
 			}
 			return nil
 		}
-		r.ix.book.forget(id)
+		r.ix.liveness.Forget(id)
 	}
 }
 

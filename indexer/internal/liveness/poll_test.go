@@ -1,4 +1,4 @@
-package indexer
+package liveness
 
 import (
 	"fmt"
@@ -51,7 +51,7 @@ func TestNextPollDecides(t *testing.T) {
 		{"to be removed", active(15*day, at(15*day)), c, at(15 * day), pollRemove, at(15 * day)},
 		{"removed", removed, c, at(15 * day), pollWait, at(16 * day)},
 		{"removed, asked now and then", removed, c, at(16 * day), pollAsk, at(16 * day)},
-		{"grace is over", removed, c, at(45 * day), pollBury, at(45 * day)},
+		{"grace is over", removed, c, at(45 * day), pollForget, at(45 * day)},
 		{"nothing left to ask", buried, c, at(16 * day), pollWait, time.Time{}},
 		{"returned", returning, c, at(15 * day), pollReindex, at(15 * day)},
 		{"returned and silent again", store.PublisherState{Phase: store.PhaseReturning, Silent: 15 * day}, c, at(60 * day), pollRemove, at(60 * day)},
@@ -97,7 +97,7 @@ func TestSilenceIsWhatWasTriedInVain(t *testing.T) {
 		{"not asked for a week", h(0), h(39 + 7*24), 78 * time.Hour},
 		{"started anew after it", h(1000), h(999), 78 * time.Hour},
 	} {
-		st = unreached(st, c, step.from, step.now)
+		st = afterFailure(st, c, step.from, step.now)
 		if st.Silent != step.silent || !st.Tried.Equal(step.now) {
 			t.Errorf("%s: silent %v, want %v", step.name, st.Silent, step.silent)
 		}
@@ -123,11 +123,11 @@ func TestSilenceCountsOnlyWhileHalfAreReached(t *testing.T) {
 		"less than half":   {[]store.PublisherState{o(5, true), o(5, false), o(6, false)}, false},
 		"long ago":         {[]store.PublisherState{o(0, true), o(0, true), o(5, false)}, false},
 	} {
-		b := publisherBook{cfg: PollConfig{Interval: time.Hour}, entries: make(map[peer.ID]*publisherEntry)}
+		b := Tracker{cfg: PollConfig{Interval: time.Hour}, entries: make(map[peer.ID]*publisherEntry)}
 		for n, o := range test.outcomes {
 			b.entries[peer.ID(fmt.Sprint(n))] = &publisherEntry{st: o}
 		}
-		if got := silenceCounts(b.lately(pollStart.Add(6 * time.Hour))); got != test.want {
+		if got := silenceCounts(b.countRecent(pollStart.Add(6 * time.Hour))); got != test.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package indexer
+package liveness
 
 import (
 	"cmp"
@@ -19,12 +19,8 @@ const (
 	defaultGraceRetry = 24 * time.Hour
 )
 
-// PollConfig determines when the indexer polls, hides and removes an unresponsive publisher. Contact means a successful
-// fetch of the publisher's signed head. For each duration, zero selects the default and a negative value means never.
-//
-//	last contact ── Interval ──► polled every Retry
-//	                               ├── DeactivateAfter ──► inactive: hidden
-//	                               └── RemoveAfter ──────► removed: its content is gone
+// PollConfig is the polling schedule. It is public as indexer.PollConfig, which documents it, so its exported fields
+// and its comparability must be kept.
 type PollConfig struct {
 	Interval time.Duration
 	// Retry is the time between polls. If it is negative, Interval is used.
@@ -58,7 +54,7 @@ func (c PollConfig) of(st store.PublisherState) PollConfig {
 // recent returns how long the outcome of an attempt remains evidence about this indexer's own connectivity. Within that
 // time, every reachable publisher is polled again and gets one retry, allowing for a few late scheduler rounds.
 func (c PollConfig) recent() time.Duration {
-	return c.Interval + c.Retry + 3*lookMin
+	return c.Interval + c.Retry + 3*minPassInterval
 }
 
 // pollAction is the next action for a publisher.
@@ -70,7 +66,7 @@ const (
 	pollDeactivate                   // hide its providers
 	pollRemove                       // remove its content
 	pollReindex                      // index its chain from the first ad
-	pollBury                         // forget the addresses of a removed publisher
+	pollForget                       // forget the addresses of a removed publisher
 )
 
 // nextPoll returns the action that is due for a publisher. With pollWait, it also returns when to check again, where
@@ -86,7 +82,7 @@ func nextPoll(st store.PublisherState, c PollConfig, now time.Time) (pollAction,
 	case st.Phase == store.PhaseRemoved && len(st.Addrs) == 0:
 		return pollWait, time.Time{}
 	case st.Phase == store.PhaseRemoved && !now.Before(st.Removed.Add(c.grace)):
-		return pollBury, now
+		return pollForget, now
 	case st.Phase == store.PhaseRemoved:
 		return askAt(st.Tried.Add(c.graceRetry), now)
 	case c.RemoveAfter > 0 && st.Silent >= c.Interval+c.RemoveAfter:
@@ -95,7 +91,7 @@ func nextPoll(st store.PublisherState, c PollConfig, now time.Time) (pollAction,
 		return pollReindex, now
 	case st.Phase == store.PhaseActive && c.DeactivateAfter > 0 && st.Silent >= c.Interval+c.DeactivateAfter:
 		return pollDeactivate, now
-	case unanswered(st):
+	case Unanswered(st):
 		return askAt(st.Tried.Add(c.Retry), now)
 	}
 	return askAt(st.Contact.Add(c.Interval), now)
@@ -108,28 +104,28 @@ func askAt(due, now time.Time) (pollAction, time.Time) {
 	return pollAsk, now
 }
 
-// unanswered reports whether the last attempt to reach a publisher failed.
-func unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
+// Unanswered reports whether the last attempt to reach a publisher failed.
+func Unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
 
 // resumed returns a stored state with its times on the monotonic clock. Times in the future become now,
 // because polling would otherwise pause until then. The outcome of the last attempt is preserved.
 func resumed(st store.PublisherState, now time.Time) store.PublisherState {
-	failed := unanswered(st)
+	failed := Unanswered(st)
 	st.Contact = wait.Past(st.Contact, now)
 	st.Tried = wait.Past(st.Tried, now)
 	st.Removed = wait.Past(st.Removed, now)
-	if failed && !unanswered(st) {
+	if failed && !Unanswered(st) {
 		st.Contact = st.Tried.Add(-time.Nanosecond)
 	}
 	return st
 }
 
-// unreached returns a publisher's state after an attempt that failed at now. It adds the time since the last attempt or
+// afterFailure returns a publisher's state after an attempt that failed at now. It adds the time since the last attempt or
 // contact to st.Silent, with two limits:
 //
 //   - Time before from is excluded, because this indexer may have been offline. If from is zero, nothing is added.
 //   - At most twice the polling interval is added, because a longer pause means that the indexer was not polling.
-func unreached(st store.PublisherState, c PollConfig, from, now time.Time) store.PublisherState {
+func afterFailure(st store.PublisherState, c PollConfig, from, now time.Time) store.PublisherState {
 	if !from.IsZero() {
 		for _, t := range []time.Time{st.Contact, st.Tried} {
 			if t.After(from) {

@@ -1,0 +1,27 @@
+package indexer
+
+import (
+	"context"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// Bounds of the pause between two calls of a periodic function.
+const (
+	minPause = time.Second
+	maxPause = time.Minute
+)
+
+// every calls f until ctx ends, pausing for at least the given time between calls. The pause grows to twenty times the
+// duration of the last call, which bounds the share of CPU that f uses, but only up to maxPause, so that one stall does
+// not suspend f for hours.
+func every(ctx context.Context, least time.Duration, f func()) error {
+	for {
+		start := time.Now()
+		f()
+		if !wait.For(ctx, max(least, min(20*time.Since(start), maxPause))) {
+			return nil
+		}
+	}
+}

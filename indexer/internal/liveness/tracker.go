@@ -1,0 +1,503 @@
+// Package liveness polls publishers that have stopped announcing, and hides and eventually removes the content of those
+// that stay unresponsive.
+//
+// An unresponsive publisher goes from the active phase to inactive (hidden from lookups), and then to removed. If it
+// responds again, an inactive publisher becomes active immediately, and a removed one is in the returning phase until
+// its chain has been reindexed. No publisher is hidden or removed while fewer than half of the recently tried
+// publishers are reachable, because the fault is then probably in the indexer's own network.
+//
+// A [Tracker] keeps the state in memory and saves it as the store's publisher states. Only [Tracker.Run] removes
+// publishers and changes their phases, except that [Tracker.Reached] revives them. The schedule itself is a pure
+// function, nextPoll.
+package liveness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store"
+)
+
+const (
+	// maxPolls limits the concurrent polls. A poll that has no result after pollTimeout is assumed to have turned
+	// into a sync and no longer occupies a slot. It is repeated after twice that time.
+	maxPolls    = 32
+	pollTimeout = 2 * time.Minute
+	// maxSyncFailures is the number of consecutive failures after which the sync of an unresponsive publisher is
+	// stopped. Ingest would retry every few minutes, whereas polling retries only every PollConfig.Retry.
+	maxSyncFailures = 4
+	// retryAnnounceFor is how long after an announce ingest keeps retrying, regardless of maxSyncFailures.
+	retryAnnounceFor = time.Hour
+	// minPassInterval and maxPassInterval are the minimum and maximum interval between passes over all publishers.
+	minPassInterval = time.Second
+	maxPassInterval = time.Minute
+	// pausePerPublisher extends minPassInterval on an indexer with more than 20,000 publishers.
+	pausePerPublisher = 50 * time.Microsecond
+	// maxRemovals limits the removals in one pass.
+	maxRemovals = 256
+)
+
+// Syncer is the part of ingest.Ingester that Tracker uses.
+type Syncer interface {
+	Notify(info peer.AddrInfo, head cid.Cid) error
+	Sync(publisher peer.ID, o ingest.SyncOptions) error
+	Syncing() []peer.ID
+	Forget(publisher peer.ID)
+}
+
+// Config configures a Tracker.
+type Config struct {
+	Store      *store.Store
+	Admit      func(peer.ID) error // publishers for which it fails are neither polled nor removed
+	Polling    PollConfig
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Tracker tracks the liveness of all publishers of one indexer. It is safe for concurrent use. mu is never held during a
+// call to the store or to the Syncer.
+type Tracker struct {
+	store   *store.Store
+	syncs   Syncer
+	allow   func(peer.ID) error
+	cfg     PollConfig
+	log     *slog.Logger
+	metrics *pollMetrics
+	now     func() time.Time
+	wake    chan struct{} // capacity 1; triggers another pass
+
+	// inactive is the set of hidden publishers, and failing the set of those that did not respond to the last attempt.
+	// Lookups read both without mu.
+	inactive, failing sync.Map
+
+	mu      sync.Mutex
+	entries map[peer.ID]*publisherEntry
+	changed map[peer.ID]bool // entries that need to be saved
+
+	// majorityReachableSince is the time since which at least half of the tried publishers have been reachable. It is
+	// zero while fewer are.
+	majorityReachableSince time.Time
+
+	// These are safe for concurrent use.
+	loadFailures, saveFailures, removeFailures, reindexFailures wait.Streak
+}
+
+// publisherEntry is the in-memory state of one publisher.
+type publisherEntry struct {
+	st        store.PublisherState
+	failures  int       // consecutive failed attempts
+	asked     time.Time // start of the poll in progress; zero if there is none
+	notBefore time.Time // no action is started before this time
+	reindexed bool      // a reindex has been requested
+
+	// announcedAddrs and announcedAt describe the last announce since the publisher was last reached.
+	announcedAddrs []string
+	announcedAt    time.Time
+}
+
+// Open loads the publisher states from the store. The caller must call SetSyncer before Run, Sync or Forget.
+func Open(cfg Config) (*Tracker, error) { return open(cfg, time.Now) }
+
+func open(cfg Config, now func() time.Time) (*Tracker, error) {
+	t := &Tracker{
+		store:   cfg.Store,
+		allow:   cfg.Admit,
+		cfg:     cfg.Polling.withDefaults(),
+		log:     cfg.Log,
+		metrics: newMetrics(cfg.Registerer),
+		now:     now,
+		wake:    make(chan struct{}, 1),
+		changed: make(map[peer.ID]bool),
+	}
+	return t, t.load()
+}
+
+// SetSyncer connects the Tracker to the ingester. That is a separate step because the ingester is opened later, with
+// Reached as its callback.
+func (t *Tracker) SetSyncer(syncer Syncer) { t.syncs = syncer }
+
+// load replaces the entries with the publisher states and pending announces on disk.
+func (t *Tracker) load() error {
+	states, err := t.store.PublisherStates()
+	if err != nil {
+		return err
+	}
+	announces, err := t.store.Announced()
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.now()
+	for id := range t.entries {
+		if _, stored := states[id]; !stored {
+			t.publish(id, &publisherEntry{})
+		}
+	}
+	t.entries = make(map[peer.ID]*publisherEntry, len(states))
+	for id, st := range states {
+		t.entries[id] = &publisherEntry{st: resumed(st, now)}
+		t.publish(id, t.entries[id])
+	}
+	for _, a := range announces {
+		if e := t.entries[a.Publisher]; e != nil {
+			e.announcedAddrs = a.Addrs
+			e.announcedAt = wait.Past(a.Time, now)
+		}
+	}
+	t.showPhases()
+	return nil
+}
+
+// entry returns a publisher's entry. For an unknown publisher, it creates one with now as the last contact. The caller
+// holds mu.
+func (t *Tracker) entry(id peer.ID, now time.Time) *publisherEntry {
+	e := t.entries[id]
+	if e == nil {
+		e = &publisherEntry{st: store.PublisherState{Contact: now}}
+		t.entries[id] = e
+	}
+	return e
+}
+
+// Reached records the result of fetching a publisher's head. Failures of unknown publishers are ignored, because an
+// attacker can announce any peer ID.
+func (t *Tracker) Reached(id peer.ID, err error) {
+	if errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFailed) {
+		return // not the publisher's fault
+	}
+	now := t.now()
+	t.mu.Lock()
+	if err == nil {
+		t.recordContact(id, t.entry(id, now), now)
+	} else if e := t.entries[id]; e != nil {
+		e.asked = time.Time{}
+		e.failures++
+		e.st = afterFailure(e.st, t.cfg.of(e.st), t.majorityReachableSince, now)
+		t.changed[id] = true
+		t.publish(id, e)
+	}
+	t.mu.Unlock()
+	wait.Wake(t.wake)
+}
+
+// recordContact records a successful contact, and revives an inactive or removed publisher. The caller holds mu.
+func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
+	e.asked, e.failures = time.Time{}, 0
+	e.announcedAddrs = nil
+	e.announcedAt = time.Time{}
+	e.st.Contact, e.st.Silent = now, 0
+	t.changed[id] = true
+	switch e.st.Phase {
+	case store.PhaseInactive:
+		e.st.Phase = store.PhaseActive
+		t.log.Info("inactive publisher is responding again", "publisher", id)
+	case store.PhaseRemoved:
+		e.st.Phase = store.PhaseReturning
+		t.log.Info("removed publisher has returned; re-indexing its chain", "publisher", id)
+	}
+	t.publish(id, e)
+}
+
+// countRecent counts the publishers that were tried recently, and those among them whose last attempt succeeded. A new
+// publisher is counted as reached. The caller holds mu.
+func (t *Tracker) countRecent(now time.Time) (tried, reached int) {
+	since := now.Add(-t.cfg.recent())
+	for _, e := range t.entries {
+		switch {
+		case e.st.Phase == store.PhaseRemoved:
+		case Unanswered(e.st) && !e.st.Tried.Before(since):
+			tried++
+		case !Unanswered(e.st) && !e.st.Contact.Before(since):
+			tried, reached = tried+1, reached+1
+		}
+	}
+	return tried, reached
+}
+
+// updateMajority updates t.majorityReachableSince, which determines whether failures are held against publishers. The caller holds mu.
+func (t *Tracker) updateMajority(now time.Time) {
+	ok := silenceCounts(t.countRecent(now))
+	switch {
+	case !ok && !t.majorityReachableSince.IsZero():
+		t.log.Warn(
+			"fewer than half of the contacted publishers were reachable; publishers are not deactivated or removed until that changes")
+		t.majorityReachableSince = time.Time{}
+	case ok && t.majorityReachableSince.IsZero():
+		t.majorityReachableSince = now
+	}
+}
+
+// showPhases updates the metric that counts the publishers in each phase. The caller holds mu.
+func (t *Tracker) showPhases() {
+	phases := make(map[store.Phase]int)
+	for _, e := range t.entries {
+		phases[e.st.Phase]++
+	}
+	t.metrics.show(phases)
+}
+
+// publish updates the sets that lookups read, after a publisher's phase or the time of its last contact or failure has
+// changed. The caller holds mu.
+func (t *Tracker) publish(id peer.ID, e *publisherEntry) {
+	setMember(&t.inactive, id, e.st.Phase == store.PhaseInactive)
+	setMember(&t.failing, id, Unanswered(e.st))
+}
+
+func setMember(set *sync.Map, id peer.ID, member bool) {
+	if member {
+		set.Store(id, true)
+	} else {
+		set.Delete(id)
+	}
+}
+
+// IsFailing reports whether the last attempt to reach a publisher failed.
+func (t *Tracker) IsFailing(publisher peer.ID) bool {
+	_, failing := t.failing.Load(publisher)
+	return failing
+}
+
+// IsInactive reports whether a publisher is inactive, which hides its content from lookups.
+func (t *Tracker) IsInactive(publisher peer.ID) bool {
+	_, inactive := t.inactive.Load(publisher)
+	return inactive
+}
+
+// State returns a publisher's state. For an unknown publisher it returns the zero value: active, with no failures.
+func (t *Tracker) State(publisher peer.ID) (st store.PublisherState) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[publisher]; e != nil {
+		st = e.st
+	}
+	return st
+}
+
+// IsReachable reports whether a publisher is active and responded to the last attempt. If not, its announces are
+// processed even if they contain nothing new, because they may mean that it is back.
+func (t *Tracker) IsReachable(publisher peer.ID) bool {
+	st := t.State(publisher)
+	return st.Phase == store.PhaseActive && !Unanswered(st)
+}
+
+// Announced remembers the addresses of a known publisher's announce until the publisher is reached.
+// Polls try them too, because a new address may not work yet when it is announced.
+func (t *Tracker) Announced(info peer.AddrInfo) {
+	var addrs []string
+	for _, addr := range info.Addrs[:min(len(info.Addrs), store.MaxAnnouncedAddrs)] {
+		if text := addr.String(); len(text) <= store.MaxAnnouncedAddrBytes {
+			addrs = append(addrs, text)
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[info.ID]; e != nil {
+		e.announcedAddrs = addrs
+		e.announcedAt = t.now()
+	}
+}
+
+// IsGone reports whether a publisher is removed, or has returned and is not indexed again yet.
+func (t *Tracker) IsGone(publisher peer.ID) bool {
+	phase := t.State(publisher).Phase
+	return phase == store.PhaseRemoved || phase == store.PhaseReturning
+}
+
+// Assigned resets a newly assigned publisher's time without contact, because the indexer was not polling it before.
+func (t *Tracker) Assigned(id peer.ID) { t.SetSilence(id, 0) }
+
+// SetSilence sets for how long a publisher counts as unresponsive. Further time is counted from now on.
+func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.now()
+	e := t.entry(id, now)
+	e.st.Contact = now
+	e.st.Silent = silent
+	t.changed[id] = true
+	t.publish(id, e)
+	wait.Wake(t.wake)
+}
+
+// NextPoll returns when a publisher in the given state is polled next. It returns the zero time if the publisher is
+// never polled again, or if a phase change is due first.
+func (t *Tracker) NextPoll(st store.PublisherState, now time.Time) time.Time {
+	action, when := nextPoll(st, t.cfg.of(st), now)
+	if action != pollWait && action != pollAsk {
+		return time.Time{}
+	}
+	return when
+}
+
+// Forget cancels a publisher's sync, poll and reindex. The reindex restarts once the policy and the assignments allow
+// the publisher again.
+func (t *Tracker) Forget(id peer.ID) {
+	t.mu.Lock()
+	if e := t.entries[id]; e != nil {
+		e.reindexed, e.asked = false, time.Time{}
+	}
+	t.mu.Unlock()
+	t.syncs.Forget(id)
+}
+
+// poll tells ingest to fetch a publisher's head. Ingest reports the result by calling Reached.
+func (t *Tracker) poll(info peer.AddrInfo) error {
+	if len(info.Addrs) == 0 && len(t.store.PublisherAddrs(info.ID)) == 0 {
+		return ingest.ErrUnknownPublisher
+	}
+	return t.syncs.Notify(info, cid.Undef)
+}
+
+// Sync starts a sync of a publisher if an address is known.
+func (t *Tracker) Sync(info peer.AddrInfo) {
+	if err := t.poll(info); err != nil {
+		t.log.Debug("sync not started; the next announce starts it", "publisher", info.ID, "err", err)
+	}
+}
+
+// SetPolling sets one publisher's poll and retry intervals. The change is durable if err is nil. known is false if
+// there is no such publisher.
+func (t *Tracker) SetPolling(id peer.ID, interval, retry time.Duration) (known bool, err error) {
+	t.addNewPublishers(t.now())
+	t.mu.Lock()
+	e := t.entries[id]
+	if e != nil {
+		e.st.PollInterval, e.st.PollRetry = interval, retry
+	}
+	t.mu.Unlock()
+	if e == nil {
+		return false, nil
+	}
+	_, err = t.store.UpdatePublisherState(id, func(st *store.PublisherState) {
+		st.PollInterval, st.PollRetry = interval, retry // only the run loop writes the other fields
+	})
+	if err == nil {
+		err = t.store.Sync()
+	}
+	wait.Wake(t.wake)
+	return true, err
+}
+
+// Snapshot returns the states of all known publishers.
+func (t *Tracker) Snapshot() map[peer.ID]store.PublisherState {
+	t.addNewPublishers(t.now())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := make(map[peer.ID]store.PublisherState, len(t.entries))
+	for id, e := range t.entries {
+		all[id] = e.st
+	}
+	return all
+}
+
+// KnownState returns Snapshot()[id], without visiting the other publishers if this one already has an entry.
+func (t *Tracker) KnownState(id peer.ID) (st store.PublisherState, ok bool) {
+	t.mu.Lock()
+	e := t.entries[id]
+	if e != nil {
+		st = e.st
+	}
+	t.mu.Unlock()
+	if e != nil {
+		return st, true
+	}
+	st, ok = t.Snapshot()[id]
+	return st, ok
+}
+
+// addNewPublishers creates entries for the publishers that are new in the store.
+func (t *Tracker) addNewPublishers(now time.Time) {
+	publishers := t.store.Publishers()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, id := range publishers {
+		t.entry(id, now)
+	}
+}
+
+// Run reviews the publishers and saves their states until ctx is canceled.
+func (t *Tracker) Run(ctx context.Context) error {
+	recovered := t.store.Recovered()
+	for {
+		next := t.review(ctx, t.now())
+		t.save()
+		least := t.minPause()
+		rest := min(max(next.Sub(t.now()), least), maxPassInterval)
+		if !wait.For(ctx, least) || !wait.Or(ctx, rest-least, t.wake) {
+			t.save()
+			return nil
+		}
+		select {
+		case <-recovered:
+			again := t.store.Recovered()
+			err := t.load() // the recovery discarded changes that were not durable
+			level := t.loadFailures.Level(err, slog.LevelError)
+			if err != nil {
+				t.log.Log(ctx, level, "cannot read the publishers after a store recovery; will retry", "err", err)
+				continue
+			}
+			recovered = again
+		default:
+		}
+	}
+}
+
+// minPause returns the minimum time between two passes, however often wake is signalled. A pass visits every
+// publisher, and after a restart every publisher signals wake, so a constant pause would make the total cost quadratic.
+func (t *Tracker) minPause() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return min(max(time.Duration(len(t.entries))*pausePerPublisher, minPassInterval), maxPassInterval)
+}
+
+// save writes the changed entries to the store. Only the run loop calls it.
+func (t *Tracker) save() {
+	t.mu.Lock()
+	changed := t.changed
+	t.changed = make(map[peer.ID]bool)
+	t.mu.Unlock()
+	for id := range changed {
+		_, err := t.store.UpdatePublisherState(id, func(st *store.PublisherState) {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			if e := t.entries[id]; e != nil {
+				*st = e.st
+			}
+		})
+		level := t.saveFailures.Level(err, slog.LevelError)
+		if err == nil {
+			delete(changed, id)
+			continue
+		}
+		if !errors.Is(err, store.ErrClosed) {
+			t.log.Log(context.Background(), level, "cannot save publisher states; will retry", "err", err)
+		}
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		maps.Copy(t.changed, changed)
+		return
+	}
+}
+
+// CheckReachable is the health check that fails if fewer than half of the recently contacted publishers responded.
+func (t *Tracker) CheckReachable(now time.Time) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	tried, reached := t.countRecent(now)
+	if tried == 0 || silenceCounts(tried, reached) {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d responded to the last attempt", reached, tried)
+}
