@@ -95,8 +95,9 @@ func TestManyWritersOfOnePublisher(t *testing.T) {
 	if err != nil || err2 != nil || a.LastAd != b.LastAd || !slices.Equal(a.Addrs, b.Addrs) {
 		t.Errorf("provider %+v, want %+v", a, b)
 	}
-	if s.state.Totals.Records != oracle.state.Totals.Records || s.state.Totals.Postings != oracle.state.Totals.Postings {
-		t.Errorf("counts %+v, want %+v", s.state.Totals, oracle.state.Totals)
+	counts, wantCounts := s.state.ShownCounts(), oracle.state.ShownCounts()
+	if counts.Records != wantCounts.Records || counts.Postings != wantCounts.Postings {
+		t.Errorf("counts %+v, want %+v", counts, wantCounts)
 	}
 	storetest.Must(t, s.Close())
 }

@@ -237,7 +237,7 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 			return err
 		}
 		w.verdict = e.Verdict
-		if w.verdict == rows.SkippedFrozen && !known && t.State.Latched {
+		if w.verdict == rows.SkippedFrozen && !known && t.Committed().Frozen() {
 			t.ChangePublisher(ad.Publisher).LeftOut++
 		}
 	}

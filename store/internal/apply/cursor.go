@@ -57,7 +57,7 @@ func (w *AdWriter) Resume() (cursor []byte, err error) {
 }
 
 func resume(t *state.Tx, w *AdWriter) ([]byte, error) {
-	if t.State.Cursors == 0 { // fast path: small ads have no cursors
+	if t.Cursors() == 0 { // fast path: small ads have no cursors
 		return nil, nil
 	}
 	row, ok, err := engine.GetRow(t.Batch, rows.PeerPosKey(rows.PrefixCursor, w.ad.Publisher, w.ad.Pos), rows.Decode[rows.Cursor])

@@ -38,10 +38,10 @@ func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 			return err
 		}
 		if !known && isUnknown(t, a.Publisher) {
-			if len(c.s.Announced) >= MaxAnnounced {
+			if t.UnknownAnnounced() >= MaxAnnounced {
 				return rows.ErrFull
 			}
-			t.After(func() { c.s.Announced[a.Publisher] = true })
+			t.UnknownAnnouncedAdded(a.Publisher)
 		}
 		return t.Put(a.Publisher, &a)
 	})
@@ -73,7 +73,7 @@ func (c *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 		if err != nil || !ok || (head.Defined() && !a.Head.Equals(head)) {
 			return err
 		}
-		t.After(func() { delete(c.s.Announced, publisher) })
+		t.AnnouncedDeleted(publisher)
 		return t.Delete(rows.Key(&a, publisher))
 	})
 }

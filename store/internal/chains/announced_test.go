@@ -58,8 +58,13 @@ func TestAnnouncedHeadIsKeptUntilDropped(t *testing.T) {
 		t.Errorf("kept: %v", got)
 	}
 	storetest.Must(t, chains.On(s).DropAnnounced("a", storetest.CID(2)), chains.On(s).DropAnnounced("b", cid.Undef), storetest.Sound(s))
-	if got := announcedOf(t, s); len(got) != 0 || len(s.Announced) != 0 {
-		t.Errorf("kept: %v, counted %d", got, len(s.Announced))
+	var counted int
+	storetest.Must(t, s.Read(func(tx *state.Tx) error {
+		counted = tx.UnknownAnnounced()
+		return nil
+	}))
+	if got := announcedOf(t, s); len(got) != 0 || counted != 0 {
+		t.Errorf("kept: %v, counted %d", got, counted)
 	}
 }
 

@@ -63,7 +63,7 @@ func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 		err = errors.Join(err, unset(t, rows.PrefixPending, pub, row.Pos), set(t, rows.PrefixAgain, pub, row.Pos, false, &row))
 	}
 	if len(pending) > limit {
-		t.After(func() { finishLater(t.State, pub) })
+		t.ScheduleMove(pub)
 	}
 	return len(pending) <= limit, err
 }

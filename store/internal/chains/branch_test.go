@@ -191,7 +191,7 @@ func TestABranchHasThePlacesOfItsOwnChain(t *testing.T) {
 			t.Errorf("place of %d: %+v, want %+v", pos, at, want)
 		}
 	}
-	height := func() uint64 { return s.Publisher("pub").Progress.Height }
+	height := func() uint64 { return s.Known("pub").Progress.Height }
 	if height() != 7 {
 		t.Errorf("%d ads up to the mark, want 7", height())
 	}

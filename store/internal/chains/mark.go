@@ -90,7 +90,7 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 			return false, err
 		}
 		if moved++; moved > cmp.Or(t.State.Config.MoveRows, moveRows) {
-			t.After(func() { finishLater(t.State, pub) })
+			t.ScheduleMove(pub)
 			return false, nil
 		}
 		err = markPasses(t, pub, row.AdRef)

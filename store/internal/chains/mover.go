@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -16,48 +14,30 @@ import (
 )
 
 // A background task advances progress marks when a move is too long for one transaction, or was blocked by a
-// chain walk. State.Moving lists the publishers that need it.
-
-// finishLater asks the background task to advance a publisher's progress mark. The caller must hold s.Mu.
-func finishLater(s *state.State, pub peer.ID) {
-	s.Moving[pub] = true
-	s.Moves.Soon()
-}
+// chain walk. Transactions request it with Tx.ScheduleMove.
 
 // ResumeMoves finds progress marks whose move was interrupted by a crash, and schedules them for the background
 // task.
 func ResumeMoves(s *state.State) error {
-	s.Moving = make(map[peer.ID]bool)
-	return s.Read(func(t *state.Tx) (errs error) {
-		for pub := range s.Publishers {
-			_, more, err := nextAbove(t, pub)
-			if errs = errors.Join(errs, err); more {
-				finishLater(s, pub)
-			}
-		}
-		return errs
+	return s.ResetMoves(func(t *state.Tx, pub peer.ID) (bool, error) {
+		_, ok, err := nextAbove(t, pub)
+		return ok, err
 	})
 }
 
-// MoveMarks is the background task that advances the progress marks of the publishers in s.Moving.
+// MoveMarks is the background task that advances the progress marks that are scheduled to move.
 func MoveMarks(ctx context.Context, s *state.State) error {
 	var errs []error
-	s.Mu.Lock()
-	marks := slices.Collect(maps.Keys(s.Moving))
-	s.Mu.Unlock()
+	marks := s.ScheduledMoves()
 	for _, pub := range marks {
 		for more := true; more; {
 			if err := errors.Join(ctx.Err(), s.Disk.Err()); err != nil {
 				return err
 			}
-			_, err := s.Update(func(t *state.Tx) error {
-				t.After(func() { delete(s.Moving, pub) })
-				err := advanceOnce(t, pub)
-				t.After(func() { more = s.Moving[pub] })
-				return err
-			})
+			var err error
+			more, err = s.RunMove(pub, advanceOnce)
 			if err != nil {
-				errs, more = append(errs, fmt.Errorf("move mark of %s: %w", pub, err)), false
+				errs = append(errs, fmt.Errorf("move mark of %s: %w", pub, err))
 			}
 		}
 	}
@@ -76,7 +56,7 @@ func advanceOnce(t *state.Tx, pub peer.ID) error {
 	if err := errors.Join(markPasses(t, pub, next), moveMark(t, pub, next, time.Now())); err != nil {
 		return err
 	}
-	t.After(func() { finishLater(t.State, pub) }) // the mark may be able to advance further
+	t.ScheduleMove(pub) // the mark may be able to advance further
 	return nil
 }
 

@@ -273,21 +273,21 @@ func CheckEpoch(t *state.Tx, ad records.Ad) error {
 func SetCursor(t *state.Tx, pub peer.ID, pos rows.Position, row rows.Cursor) (known bool, err error) {
 	key := rows.PeerPosKey(rows.PrefixCursor, pub, pos)
 	if known, err = t.Has(key); !known {
-		t.After(func() { t.State.Cursors++ })
+		t.CursorAdded()
 	}
 	return known, errors.Join(err, t.Set(key, rows.Encode(&row)))
 }
 
 // DropCursor deletes the resume point of the ad at pos, and reports whether it existed.
 func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err error) {
-	if t.State.Cursors == 0 { // fast path: small ads have no cursors
+	if t.Cursors() == 0 { // fast path: small ads have no cursors
 		return false, nil
 	}
 	key := rows.PeerPosKey(rows.PrefixCursor, pub, pos)
 	if known, err = t.Has(key); err != nil || !known {
 		return false, err
 	}
-	t.After(func() { t.State.Cursors-- })
+	t.CursorDeleted()
 	return true, t.Delete(key)
 }
 
@@ -295,7 +295,7 @@ func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err er
 func DropCursors(t *state.Tx, pub peer.ID, to rows.Position) error {
 	end := rows.KeyEnd(rows.PeerPosKey(rows.PrefixCursor, pub, to))
 	return engine.Scan(t.Batch, rows.PeerKey(rows.PrefixCursor, pub), end, func(k, _ []byte) error {
-		t.After(func() { t.State.Cursors-- })
+		t.CursorDeleted()
 		return t.Delete(k)
 	})
 }

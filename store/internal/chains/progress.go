@@ -116,13 +116,13 @@ func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
 
 // Publishers returns all publishers that the store knows, in unspecified order.
 func (c *Store) Publishers() (ids []peer.ID) {
-	c.s.View.RLock()
-	defer c.s.View.RUnlock()
-	for id, p := range c.s.Publishers {
-		if p.Known {
-			ids = append(ids, id)
+	c.s.View(func(v state.View) {
+		for id, p := range v.Publishers() {
+			if p.Known {
+				ids = append(ids, id)
+			}
 		}
-	}
+	})
 	return ids
 }
 

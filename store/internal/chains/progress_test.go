@@ -153,10 +153,11 @@ func TestChainsAreReadFromRowsOfOneMoment(t *testing.T) {
 	inBetween := func(change func(), look func()) {
 		before := s.Known("pub")
 		change()
-		after := s.Known("pub")
-		s.Publishers["pub"] = before
+		inMemory := s.Known("pub")
+		after := *inMemory
+		*inMemory = *before
 		look()
-		s.Publishers["pub"] = after
+		*inMemory = after
 	}
 	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{ad.AdRef}))
 	inBetween(func() { storetest.Write(t, s, ad, storetest.Address) }, func() {

@@ -120,17 +120,17 @@ func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	})
 }
 
-// each calls fn for every publisher while holding View, so that no publisher changes during the iteration.
+// each calls fn for every publisher within one View, so that no publisher changes during the iteration.
 func (c *Store) each(fn func(peer.ID, *state.Publisher)) error {
 	if err := c.s.Enter(); err != nil {
 		return err
 	}
 	defer c.s.Exit()
-	c.s.View.RLock()
-	defer c.s.View.RUnlock()
-	for id, p := range c.s.Publishers {
-		fn(id, p)
-	}
+	c.s.View(func(v state.View) {
+		for id, p := range v.Publishers() {
+			fn(id, p)
+		}
+	})
 	return nil
 }
 

@@ -108,7 +108,7 @@ func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) err
 // called when a chain walk ends, or when an ad or walk fails, because either may have been blocking the move.
 func noLongerWaits(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
-		t.After(func() { finishLater(t.State, pub) })
+		t.ScheduleMove(pub)
 	}
 }
 

@@ -26,7 +26,7 @@ type RecordLog struct {
 // memoryPerLogEntry sizes the log, which has one 8-byte entry per memoryPerLogEntry bytes of Config.MemoryBytes.
 const memoryPerLogEntry = 1 << 10
 
-// add appends the IDs of a transaction that is about to be applied. The caller must hold DB.Mu.
+// add appends the IDs of a transaction that is about to be applied. The caller must hold DB.txMu.
 func (l *RecordLog) add(ids []uint64) {
 	for i, id := range ids {
 		if i == 0 || id != ids[i-1] {
@@ -74,7 +74,7 @@ func (v *ProviderVersions) ChangedSince(id peer.ID, version uint64) bool {
 	return v.slot(id).Load() > version
 }
 
-// change invalidates a provider after its rows have been modified. The caller must hold DB.Mu.
+// change invalidates a provider after its rows have been modified. The caller must hold DB.txMu.
 func (v *ProviderVersions) change(id peer.ID) { v.slot(id).Store(v.current.Add(1)) }
 
 // changeAll invalidates all providers. No transaction may be running.

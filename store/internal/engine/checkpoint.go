@@ -28,8 +28,8 @@ func (s *DB) checkpoint(dir string) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	s.Tidying.Lock()
-	defer s.Tidying.Unlock()
+	s.truncation.Lock()
+	defer s.truncation.Unlock()
 	if err := disk.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}

@@ -19,9 +19,9 @@ func (c *Store) Condition() (now Condition) {
 	now.NoSpace = c.s.Space.err()
 	err := c.s.Enter()
 	if err != nil {
-		c.s.life.RLock()
+		c.s.lifecycle.RLock()
 		now.Failed = c.s.down
-		c.s.life.RUnlock()
+		c.s.lifecycle.RUnlock()
 		return now
 	}
 	defer c.s.Exit()

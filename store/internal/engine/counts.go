@@ -23,7 +23,7 @@ func (c *Store) Counts() (Counts, error) {
 
 // ShownCounts is like Counts, but the caller must have called Enter.
 func (s *DB) ShownCounts() Counts {
-	s.View.RLock()
-	defer s.View.RUnlock()
-	return Counts{Postings: s.Totals.Postings, Records: s.Totals.Records, Garbage: s.Totals.Dead}
+	s.view.RLock()
+	defer s.view.RUnlock()
+	return Counts{Postings: s.totals.Postings, Records: s.totals.Records, Garbage: s.totals.Dead}
 }

@@ -68,7 +68,7 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 			return s.lostBefore(pos, seq)
 		case kind == KindRows && len(payload) >= 8:
 			next := binary.BigEndian.Uint64(payload)
-			if next > s.RowSeq+1 {
+			if next > s.rowSeq+1 {
 				return ErrStop
 			}
 			seq, s.damaged.rows = next, pos
@@ -88,7 +88,7 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 // if the index had not flushed everything before pos, and the row database contains batches newer than seq.
 // Such rows may refer to postings that were in the gap.
 func (s *DB) lostBefore(pos wal.Pos, seq uint64) error {
-	if s.Index == nil || s.RowSeq <= seq || uint64(pos) <= s.Index.Flushed()+1 || s.Index.LostShare() == 1 {
+	if s.Index == nil || s.rowSeq <= seq || uint64(pos) <= s.Index.Flushed()+1 || s.Index.LostShare() == 1 {
 		return nil
 	}
 	return s.Index.MarkLost()

@@ -21,13 +21,7 @@ import (
 // DB is the row database and the postings index, with their shared write-ahead log. It is safe for concurrent
 // use.
 //
-// Locks must be acquired in this order:
-//
-//  1. life, which every method holds for reading. Close and recovery hold it for writing.
-//  2. Mu, which serializes transactions on rows.
-//  3. View, which protects the in-memory state that readers see.
-//
-// The layers above also use Mu and View to protect their own state.
+// Its locks, and the order in which to acquire them, are described in locks.go.
 type DB struct {
 	Store
 	Config  Config
@@ -52,7 +46,7 @@ type DB struct {
 	load  func() error // loads the in-memory state of the layers above, once per incarnation
 	tasks []*Task      // tasks of the layers above, and log truncation
 
-	life      sync.RWMutex
+	lifecycle sync.RWMutex
 	closed    bool
 	Lives     uint64        // number of recoveries so far
 	down      error         // wraps ErrFailed while a recovery has closed the databases; otherwise nil
@@ -62,19 +56,23 @@ type DB struct {
 	stopWatch context.CancelFunc
 	watcher   sync.WaitGroup
 
-	Mu     sync.Mutex
-	ids    idAllocator
-	RowSeq uint64 // sequence number of the last batch of rows
+	txMu     sync.Mutex
+	spinner  sync.Mutex   // held by the single goroutine that is allowed to spin on txMu
+	lockedAt atomic.Int64 // when the latest transaction acquired txMu, in nanoseconds since clockStart
 
-	posting sync.Mutex // ensures that postings are added to the index in log order
-	Tidying sync.Mutex // held to truncate the log, or to prevent truncation
+	// Guarded by txMu.
+	ids    idAllocator
+	rowSeq uint64 // sequence number of the last batch of rows
+
+	posting    sync.Mutex // ensures that postings are added to the index in log order
+	truncation sync.Mutex // held to truncate the log, or to prevent truncation
 
 	damaged   *damagedLog // nil except in SalvageLog
 	stopTasks context.CancelFunc
 	running   sync.WaitGroup // the tasks and the syncer
 
-	View   sync.RWMutex
-	Totals rows.Totals // written under Mu and View
+	view   sync.RWMutex
+	totals rows.Totals // written under txMu and view
 }
 
 // Store provides the public methods that concern durability, the disk and the stream of index keys.
@@ -300,7 +298,7 @@ func (s *DB) beginLife() (lost Seq) {
 	return lost
 }
 
-// endLife stops the syncer and the background tasks, and closes the databases. The caller must hold s.life.
+// endLife stops the syncer and the background tasks, and closes the databases. The caller must hold s.lifecycle.
 func (s *DB) endLife() error {
 	s.stopTasks()
 	s.running.Wait()
@@ -309,9 +307,9 @@ func (s *DB) endLife() error {
 
 // loadCounts loads the totals and the state of the record ID allocator.
 func (s *DB) loadCounts() (err error) {
-	s.View.Lock()
-	defer s.View.Unlock()
-	if s.Totals, _, err = GetRow(s.Rows, []byte(rows.KeyTotals), rows.Decode[rows.Totals]); err != nil {
+	s.view.Lock()
+	defer s.view.Unlock()
+	if s.totals, _, err = GetRow(s.Rows, []byte(rows.KeyTotals), rows.Decode[rows.Totals]); err != nil {
 		return err
 	}
 	return s.ids.load(s.Rows)
@@ -321,9 +319,9 @@ func (s *DB) loadCounts() (err error) {
 func (s *DB) Close() error {
 	s.tail.close()
 	s.stopWatch()
-	s.watcher.Wait() // must come first, because the watcher acquires s.life
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.watcher.Wait() // must come first, because the watcher acquires s.lifecycle
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	if s.closed {
 		return nil
 	}
@@ -343,44 +341,6 @@ func (s *DB) Close() error {
 	err = errors.Join(err, s.unlock())
 	s.Config.Logger.Info("closed store", "dir", s.Config.Dir, "elapsed", time.Since(start), "err", err)
 	return err
-}
-
-// Enter prevents the databases from being closed or reopened until Exit is called. It returns an error if they
-// are not open. Every method that uses the databases must call it first.
-func (s *DB) Enter() error {
-	s.life.RLock()
-	err := s.down
-	if s.closed {
-		err = ErrClosed
-	}
-	if err != nil {
-		s.life.RUnlock()
-	}
-	return err
-}
-
-// EnterWrite is like Enter, but also returns an error if the disk has failed.
-func (s *DB) EnterWrite() error {
-	if err := s.Enter(); err != nil {
-		return err
-	}
-	if err := s.Disk.Err(); err != nil {
-		s.Exit()
-		return err
-	}
-	return nil
-}
-
-// Exit releases the lock acquired by a successful Enter or EnterWrite.
-func (s *DB) Exit() { s.life.RUnlock() }
-
-// Write runs fn between EnterWrite and Exit, and wraps its error with Named.
-func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
-	if err := s.EnterWrite(); err != nil {
-		return err
-	}
-	defer s.Exit()
-	return Named(what, of, fn())
 }
 
 // Named prefixes err with the operation (what) and the peer or ad that it concerns (of, which may be nil). It

@@ -19,10 +19,10 @@ import (
 type deadSet struct {
 	mu    sync.Mutex                  // serializes modifications
 	pages atomic.Pointer[[]*deadPage] // copy-on-write
-	Epoch atomic.Uint64               // incremented before IDs are added
+	epoch atomic.Uint64               // incremented before IDs are added
 
-	// Hold prevents IDs from being added while a lookup holds it for reading.
-	Hold sync.RWMutex
+	// hold prevents IDs from being added while a lookup holds it for reading.
+	hold sync.RWMutex
 	// Keep disables Forget. It is set when a bulk load starts, because the load may still add postings for
 	// records that have since been removed.
 	Keep atomic.Bool
@@ -51,16 +51,16 @@ func (d *deadSet) has(id uint64) bool {
 // alive implements postings.Config.Alive.
 func (d *deadSet) alive(id uint64) bool { return !d.has(id) }
 
-// add marks IDs as dead. It waits for any lookups that hold d.Hold.
+// add marks IDs as dead. It waits for any lookups that hold d.hold.
 func (d *deadSet) add(ids []uint64) {
 	if len(ids) == 0 {
 		return
 	}
-	d.Hold.Lock()
-	defer d.Hold.Unlock()
+	d.hold.Lock()
+	defer d.hold.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.Epoch.Add(1)
+	d.epoch.Add(1)
 	for _, id := range ids {
 		p := d.page(id / deadPageIDs)
 		if p == nil {
@@ -70,6 +70,35 @@ func (d *deadSet) add(ids []uint64) {
 		w := &p.bits[id%deadPageIDs/64]
 		if old := w.Or(1 << (id % 64)); old&(1<<(id%64)) == 0 {
 			p.n++
+		}
+	}
+}
+
+// maxAttempts limits the attempts of Retry. A read restarts if IDs become dead while it runs, which happens at most
+// once per sync. The last attempt prevents IDs from becoming dead, so that even a slow read succeeds.
+const maxAttempts = 4
+
+// Attempt is one attempt of a read that is invalid if IDs become dead while it runs.
+type Attempt struct {
+	First bool // there was no earlier attempt
+	set   *deadSet
+	epoch uint64
+}
+
+// Valid reports whether no ID has become dead since the attempt started.
+func (a Attempt) Valid() bool { return a.set.epoch.Load() == a.epoch }
+
+// Retry calls read until it returns true or an error. After a few attempts, Retry keeps IDs from becoming dead until it
+// returns, which delays syncs but guarantees that the attempt is valid.
+func (d *deadSet) Retry(read func(Attempt) (done bool, err error)) error {
+	for n := 1; ; n++ {
+		if n == maxAttempts {
+			d.hold.RLock()
+			defer d.hold.RUnlock()
+		}
+		done, err := read(Attempt{First: n == 1, set: d, epoch: d.epoch.Load()})
+		if done || err != nil {
+			return err
 		}
 	}
 }

@@ -16,9 +16,9 @@ func TestDeadSet(t *testing.T) {
 	for range 4000 {
 		n := id()
 		if rng.IntN(3) > 0 {
-			epoch := d.Epoch.Load()
+			epoch := d.epoch.Load()
 			d.add([]uint64{n})
-			if d.Epoch.Load() == epoch {
+			if d.epoch.Load() == epoch {
 				t.Fatal("an ID became dead in the same epoch")
 			}
 			want[n] = true
@@ -42,6 +42,33 @@ func TestDeadSet(t *testing.T) {
 		if d.page(uint64(i)) != nil {
 			t.Errorf("page %d is kept although it is empty", i)
 		}
+	}
+}
+
+// TestRetryUnderEndlessRemovals checks that a read ends with a valid attempt even if an ID becomes dead during every
+// attempt that allows it.
+func TestRetryUnderEndlessRemovals(t *testing.T) {
+	var d deadSet
+	attempts := 0
+	err := d.Retry(func(a Attempt) (bool, error) {
+		attempts++
+		if attempts > maxAttempts {
+			t.Fatalf("got more than %d attempts", maxAttempts)
+		}
+		if a.First != (attempts == 1) {
+			t.Errorf("attempt %d: First is %v", attempts, a.First)
+		}
+		if d.hold.TryLock() { // otherwise add would block
+			d.hold.Unlock()
+			d.add([]uint64{uint64(attempts)})
+		}
+		return a.Valid(), nil
+	})
+	if err != nil || attempts != maxAttempts {
+		t.Errorf("got %d attempts and error %v, want %d and nil", attempts, err, maxAttempts)
+	}
+	if !d.hold.TryLock() {
+		t.Error("IDs are still kept from becoming dead after Retry")
 	}
 }
 

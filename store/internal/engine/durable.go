@@ -32,7 +32,7 @@ type syncer struct {
 	one      sync.Mutex // serializes syncs
 	followed uint64     // all followers have the keys numbered below this; guarded by one
 
-	seq      Seq // last commit; guarded by DB.Mu
+	seq      Seq // last commit; guarded by DB.txMu
 	unsynced atomic.Int64
 	kick     chan struct{}   // requests an immediate sync
 	hasten   chan struct{}   // like kick, but limited to one sync per hastenEvery
@@ -124,7 +124,7 @@ func (y *syncer) wrote(n int) {
 }
 
 // committed assigns a sequence number to a commit that was just applied, and records the IDs that become dead
-// once it is durable. The caller must hold DB.Mu.
+// once it is durable. The caller must hold DB.txMu.
 func (y *syncer) committed(dead []uint64) Seq {
 	y.seq++
 	y.mu.Lock()
@@ -162,8 +162,8 @@ func (y *syncer) Sync() error {
 // capture returns the last commit and a snapshot of the rows for a sync to cover. Every change in the snapshot
 // has already been appended to the log.
 func (y *syncer) capture() (Seq, *pebble.Snapshot) {
-	y.s.Mu.Lock()
-	defer y.s.Mu.Unlock()
+	y.s.txMu.Lock()
+	defer y.s.txMu.Unlock()
 	y.unsynced.Store(0)
 	y.mu.Lock()
 	defer y.mu.Unlock()

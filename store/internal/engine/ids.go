@@ -11,7 +11,7 @@ import (
 
 // idAllocator allocates record IDs, starting at 1. It reserves them in blocks, and logs each reservation no
 // later than the first use of the block. Because recovery replays a prefix of the log, an ID that is on disk is
-// never allocated again. DB.Mu guards the allocator.
+// never allocated again. DB.txMu guards the allocator.
 type idAllocator struct {
 	next, reserved uint64
 }

@@ -48,10 +48,10 @@ func (s *DB) logConfig() wal.Config {
 // CorruptFrame returns the error for a malformed log frame at pos.
 func CorruptFrame(pos wal.Pos) error { return fmt.Errorf("log frame at %d: %w", pos, rows.ErrCorrupt) }
 
-// logRows appends a batch to the log and applies it to the row database. The caller must hold s.Mu, so that
+// logRows appends a batch to the log and applies it to the row database. The caller must hold s.txMu, so that
 // batches are logged in the order in which they are applied.
 func (s *DB) logRows(b *pebble.Batch) error {
-	seq := s.RowSeq + 1
+	seq := s.rowSeq + 1
 	if err := b.Set([]byte(rows.KeyLogSeq), binary.BigEndian.AppendUint64(nil, seq), nil); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (s *DB) logRows(b *pebble.Batch) error {
 	if _, err := s.Log.Append(KindRows, head[:], b.Repr()); err != nil {
 		return err
 	}
-	s.RowSeq = seq
+	s.rowSeq = seq
 	return s.Rows.Apply(b, pebble.NoSync)
 }
 
@@ -116,10 +116,10 @@ func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 
 // replayRows applies the logged batches that are missing from the row database.
 func (s *DB) replayRows() (err error) {
-	if s.RowSeq, _, err = GetRow(s.Rows, []byte(rows.KeyLogSeq), rows.DecodeSeq); err != nil {
+	if s.rowSeq, _, err = GetRow(s.Rows, []byte(rows.KeyLogSeq), rows.DecodeSeq); err != nil {
 		return inPart("rows", err)
 	}
-	inTables, last, from := s.RowSeq, uint64(0), wal.Pos(0)
+	inTables, last, from := s.rowSeq, uint64(0), wal.Pos(0)
 	if inTables == 0 {
 		from = 1 // nothing was flushed, so the log must be complete
 	}
@@ -132,11 +132,11 @@ func (s *DB) replayRows() (err error) {
 		}
 		seq := binary.BigEndian.Uint64(payload)
 		last = seq
-		if seq <= s.RowSeq {
+		if seq <= s.rowSeq {
 			return nil
 		}
-		if seq != s.RowSeq+1 {
-			return fmt.Errorf("rows %d after %d: %w", seq, s.RowSeq, CorruptFrame(pos))
+		if seq != s.rowSeq+1 {
+			return fmt.Errorf("rows %d after %d: %w", seq, s.rowSeq, CorruptFrame(pos))
 		}
 		b := s.Rows.NewBatch()
 		if err := b.SetRepr(append([]byte(nil), payload[8:]...)); err != nil {
@@ -145,12 +145,12 @@ func (s *DB) replayRows() (err error) {
 		if err := s.Rows.Apply(b, pebble.NoSync); err != nil {
 			return err
 		}
-		s.RowSeq = seq
+		s.rowSeq = seq
 		return b.Close()
 	})
 	missing := last < inTables && (last > 0 || s.Log.Next() == 1)
 	switch {
-	case inTables == 0 && errors.Is(err, wal.ErrMissing), s.RowSeq == 0 && s.damaged != nil:
+	case inTables == 0 && errors.Is(err, wal.ErrMissing), s.rowSeq == 0 && s.damaged != nil:
 		return inPart("rows", fmt.Errorf("all tables are missing: %w", rows.ErrCorrupt))
 	case err == nil && missing && s.damaged == nil:
 		return inPart("log", errLogLacks)

@@ -43,8 +43,8 @@ const (
 // ErrFailed). As after a restart, commits that were not durable are then lost, so the caller must discard any
 // state that it read earlier.
 func (c *Store) Recovered() <-chan struct{} {
-	c.s.life.RLock()
-	defer c.s.life.RUnlock()
+	c.s.lifecycle.RLock()
+	defer c.s.lifecycle.RUnlock()
 	return c.s.recovered
 }
 
@@ -79,14 +79,14 @@ func (s *DB) watch(ctx context.Context) {
 
 // pause quiesces a failed store, so that it only serves lookups.
 //
-// It first halts the index, which releases blocked Puts. It then acquires Mu to wait for the running
+// It first halts the index, which releases blocked Puts. It then acquires txMu to wait for the running
 // transaction; no new one can start on a failed disk. At that point no writer is waiting for a compaction, so
 // compactions can be blocked. Otherwise they could write gigabytes of output to memory.
 func (s *DB) pause() {
 	s.Index.Halt()
-	s.Mu.Lock()
-	//lint:ignore SA2001 the last holder of Mu has left, and Begin lets none in
-	s.Mu.Unlock()
+	s.txMu.Lock()
+	//lint:ignore SA2001 the last holder of txMu has left, and Begin lets none in
+	s.txMu.Unlock()
 	s.Disk.pause()
 }
 
@@ -143,8 +143,8 @@ func (s *DB) probe(cause error) error {
 // succeeds.
 func (s *DB) reopen(cause error) error {
 	s.Disk.endPause()
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	start := time.Now()
 	if s.down == nil {
 		s.down = cause
@@ -166,7 +166,7 @@ func (s *DB) reopen(cause error) error {
 	s.recovered = make(chan struct{})
 	s.Metrics.failed.Set(0)
 	s.Metrics.recoveries.Inc()
-	s.Config.Logger.Info("reopened store", "dir", s.Config.Dir, "records", s.Totals.Records, "mhs", s.Totals.Postings,
+	s.Config.Logger.Info("reopened store", "dir", s.Config.Dir, "records", s.totals.Records, "mhs", s.totals.Postings,
 		"lost", lost, "elapsed", time.Since(start))
 	return nil
 }

@@ -31,8 +31,8 @@ const (
 // TidyLog flushes the row database and drops the prefix of the log that both databases have flushed. If force
 // is true, it also flushes the index, so that the entire log becomes redundant.
 func (s *DB) TidyLog(ctx context.Context, force bool) error {
-	s.Tidying.Lock()
-	defer s.Tidying.Unlock()
+	s.truncation.Lock()
+	defer s.truncation.Unlock()
 	if force {
 		// Start a new segment, so that the current one can be dropped too.
 		if s.Log.Size() >= smallLog {
@@ -46,9 +46,9 @@ func (s *DB) TidyLog(ctx context.Context, force bool) error {
 			return err
 		}
 	}
-	s.Mu.Lock()
+	s.txMu.Lock()
 	rows := s.Log.Next() // every batch below this position has been applied to the row database
-	s.Mu.Unlock()
+	s.txMu.Unlock()
 	if err := s.Rows.Flush(); err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Tx is a transaction on the row database. It reads its own writes and is applied as one atomic batch. It may
-// be used only while DB.Mu is held.
+// be used only within DB.Transact.
 type Tx struct {
 	Batch   *Batch
 	ids     idAllocator
@@ -43,19 +43,19 @@ func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 	return b.Batch.Get(key)
 }
 
-// Begin starts a transaction. The caller must hold s.Mu until Commit returns.
+// Begin starts a transaction. Begin and Commit must be called within one call to Transact.
 func (s *DB) Begin(t *Tx) error {
 	if err := s.Disk.Err(); err != nil {
 		return err // pause relies on no transaction starting after a failure
 	}
-	t.Batch, t.ids, t.Totals = s.NewBatch(), s.ids, s.Totals
+	t.Batch, t.ids, t.Totals = s.NewBatch(), s.ids, s.totals
 	return nil
 }
 
 // Commit applies a transaction as one batch and returns its sequence number. The result is visible immediately,
 // and becomes durable with the next sync. If err is not nil, Commit discards the transaction and returns err.
 func (s *DB) Commit(t *Tx, err error) (Seq, error) {
-	if err == nil && t.Totals != s.Totals {
+	if err == nil && t.Totals != s.totals {
 		err = t.Set([]byte(rows.KeyTotals), rows.Encode(&t.Totals))
 	}
 	if err != nil {
@@ -73,17 +73,17 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.View.Lock()
-	s.ids, s.Totals = t.ids, t.Totals
+	s.view.Lock()
+	s.ids, s.totals = t.ids, t.Totals
 	for _, f := range t.applied {
 		f()
 	}
-	s.View.Unlock()
+	s.view.Unlock()
 	return s.Syncer.committed(t.Dead), nil
 }
 
 // apply logs, applies and closes a batch. A disk failure may be reported only by the next call. The caller must
-// hold s.Mu.
+// hold s.txMu.
 func (s *DB) apply(b *pebble.Batch) error {
 	n := b.Len()
 	if err := cmp.Or(s.logRows(b), b.Close(), s.Disk.Err()); err != nil {
@@ -93,7 +93,7 @@ func (s *DB) apply(b *pebble.Batch) error {
 	return nil
 }
 
-// After registers f to run after the transaction is applied. f runs with DB.Mu and DB.View held.
+// After registers f to run after the transaction is applied. f runs with the transaction lock and the view lock held.
 func (t *Tx) After(f func()) { t.applied = append(t.applied, f) }
 
 func (t *Tx) Set(key, value []byte) error {

@@ -56,13 +56,13 @@ func (c Store) Adopt(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, e
 
 // publishers returns the publishers that match, in ascending order.
 func (c Store) publishers(match func(*state.Publisher) bool) (ids []peer.ID) {
-	c.s.View.RLock()
-	defer c.s.View.RUnlock()
-	for id, p := range c.s.Publishers {
-		if match(p) {
-			ids = append(ids, id)
+	c.s.View(func(v state.View) {
+		for id, p := range v.Publishers() {
+			if match(p) {
+				ids = append(ids, id)
+			}
 		}
-	}
+	})
 	slices.Sort(ids)
 	return ids
 }
@@ -99,7 +99,7 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
 // own makes the store the owner of a publisher that has no role.
 func own(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
-	if p := t.Publisher(id); t.State.Latched && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
+	if p := t.Publisher(id); t.Committed().Frozen() && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
 		// A freeze records content above the mark only for owners, so assume that there is some.
 		above, err := chains.ListRefs(t.Batch, rows.PrefixAbove, id, p.Progress.Mark.Pos, 1)
 		if err != nil {
@@ -122,7 +122,7 @@ func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 		if err := chains.PlaceMark(t, id, mark); err != nil {
 			return err
 		}
-		if t.State.Latched {
+		if t.Committed().Frozen() {
 			info := t.Publisher(id).Info
 			info.Frozen = t.Stand(id)
 			if err := t.SetInfo(id, info); err != nil {
@@ -131,7 +131,7 @@ func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 		}
 	}
 	end := t.Stand(id).Ad
-	if t.State.Latched {
+	if t.Committed().Frozen() {
 		end = t.Publisher(id).Info.Frozen.Ad
 	}
 	p := t.ChangePublisher(id)

@@ -201,15 +201,14 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 		if l.next.cursor == nil {
 			l.next, l.newest.cursor = l.newest, nil
 		}
-		if l.next.cursor == nil || l.next.number > l.s.Index.Loaded() || !l.s.Tidying.TryLock() {
+		if l.next.cursor == nil || l.next.number > l.s.Index.Loaded() {
 			return nil
 		}
-		defer l.s.Tidying.Unlock()
-		return l.write()
+		return l.s.TryWithoutTruncation(l.write)
 	})
 }
 
-// write stores the next cursor, whose postings must already be durable. The caller must hold Tidying, so that
+// write stores the next cursor, whose postings must already be durable. It must run in WithoutTruncation, so that
 // Checkpoint cannot copy the cursor without its postings.
 func (l *loader) write() error {
 	if l.next.cursor == nil {
@@ -228,12 +227,12 @@ func (l *loader) Flush() error {
 		if err := l.s.Index.Flush(context.Background()); err != nil {
 			return err
 		}
-		l.s.Tidying.Lock()
-		defer l.s.Tidying.Unlock()
-		if l.newest.cursor != nil {
-			l.next, l.newest.cursor = l.newest, nil
-		}
-		return errors.Join(l.write(), l.s.Syncer.Sync())
+		return l.s.WithoutTruncation(func() error {
+			if l.newest.cursor != nil {
+				l.next, l.newest.cursor = l.newest, nil
+			}
+			return errors.Join(l.write(), l.s.Syncer.Sync())
+		})
 	})
 }
 

@@ -89,7 +89,7 @@ func inRun(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	switch {
 	case a.Role == rows.RoleHolder:
 		stand = a.Stop
-	case t.State.Latched:
+	case t.Committed().Frozen():
 		stand = t.Publisher(a.Publisher).Info.Frozen
 	}
 	from := a.Run()[0].From

@@ -7,8 +7,6 @@ import (
 )
 
 // What tests use of the inside of this package.
-const MaxFindTries = maxFindTries
-
 type Lookup = lookup
 
 // FindInRows is Find without the records in memory.

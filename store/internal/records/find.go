@@ -127,11 +127,6 @@ const defaultMaxFound = 16384
 
 func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxFound) }
 
-// maxFindTries limits the attempts of a lookup. A lookup restarts if record IDs become dead while it runs,
-// which happens at most once per sync. The last attempt prevents IDs from becoming dead, so that even a slow
-// lookup succeeds.
-const maxFindTries = 4
-
 // atOneMoment calls find, and retries until it has seen a consistent point-in-time view.
 //
 // The point in time is that of a snapshot of the rows, taken before the index is read. Postings added later are
@@ -142,25 +137,16 @@ const maxFindTries = 4
 // The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid
 // if no row changed between its start and the snapshot, or its end if it needed no snapshot.
 func atOneMoment(s *state.State, find func(l *lookup) error) error {
-	for try := 1; ; try++ {
-		if try == maxFindTries {
-			s.Dead.Hold.RLock()
-			defer s.Dead.Hold.RUnlock()
-		}
-		epoch := s.Dead.Epoch.Load()
+	return s.Dead.Retry(func(attempt engine.Attempt) (bool, error) {
 		l := newLookup(s)
-		if try > 1 {
+		if !attempt.First {
 			l.fix()
 		}
 		err := find(l)
-		whole := l.whole()
-		if err = errors.Join(err, l.close()); err != nil {
-			return err
-		}
-		if whole && s.Dead.Epoch.Load() == epoch {
-			return nil
-		}
-	}
+		consistent := l.whole()
+		err = errors.Join(err, l.close())
+		return consistent && attempt.Valid(), err
+	})
 }
 
 // lookup is one attempt to read records as of a single point in time.

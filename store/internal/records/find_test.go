@@ -249,24 +249,24 @@ func TestFindBatchAnswersAsFind(t *testing.T) {
 	}
 }
 
-// TestFindUnderEndlessRemovals: IDs that become dead under every try of a lookup
-// do not make it give up being exact: it holds them up and ends.
+// TestFindUnderEndlessRemovals checks that a lookup starts over when IDs become dead while it runs. The engine's tests
+// check that the number of attempts is limited.
 func TestFindUnderEndlessRemovals(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
+	const removals = 3
 	tries := 0
 	err := records.AtOneMoment(s, func(*records.Lookup) error {
-		if tries++; tries < records.MaxFindTries {
-			s.Dead.Epoch.Add(1) // as if one had become dead
-		} else if s.Dead.Hold.TryLock() {
-			t.Error("the last try does not hold up what it depends on")
+		tries++
+		if tries > removals {
+			return nil
 		}
-		return nil
+		if _, err := s.Update(func(tx *state.Tx) error { tx.Dead = []uint64{uint64(tries)}; return nil }); err != nil {
+			return err
+		}
+		return s.Syncer.Sync()
 	})
-	if err != nil || tries != records.MaxFindTries {
-		t.Errorf("%d tries, %v", tries, err)
-	}
-	if !s.Dead.Hold.TryLock() {
-		t.Error("IDs are still kept from becoming dead")
+	if err != nil || tries != removals+1 {
+		t.Errorf("got %d attempts and error %v, want %d and nil", tries, err, removals+1)
 	}
 }
 

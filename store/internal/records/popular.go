@@ -252,24 +252,21 @@ func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary,
 
 // snapshotAndPostings takes a snapshot of the rows, and then reads the postings. It sets next.puts. Like atOneMoment, it
 // starts over if IDs become dead in between.
-func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (*engine.Snapshot, []uint64, error) {
+func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (snap *engine.Snapshot, ids []uint64, err error) {
 	s := c.s
-	for try := 1; ; try++ {
-		if try == maxFindTries {
-			s.Dead.Hold.RLock()
-			defer s.Dead.Hold.RUnlock()
-		}
-		epoch := s.Dead.Epoch.Load()
-		snap := s.Rows.NewSnapshot()
+	err = s.Dead.Retry(func(attempt engine.Attempt) (done bool, err error) {
+		snap = s.Rows.NewSnapshot()
 		next.puts = e.watch.Puts.Load()
-		ids, err := s.Index.Find(e.watch.Hash)
-		if err == nil && s.Dead.Epoch.Load() == epoch {
-			return snap, ids, nil
+		ids, err = s.Index.Find(e.watch.Hash)
+		if err == nil && attempt.Valid() {
+			return true, nil
 		}
-		if err = errors.Join(err, snap.Close()); err != nil {
-			return nil, nil, err
-		}
+		return false, errors.Join(err, snap.Close())
+	})
+	if err != nil {
+		return nil, nil, err
 	}
+	return snap, ids, nil
 }
 
 // popularRecords implements bulk.Popular.

@@ -310,15 +310,20 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		}
 		return err
 	}))
-	s.View.RLock()
-	defer s.View.RUnlock()
-	known := s.Publisher(p.Publisher)
+	var known *state.Publisher
+	var frozen bool
+	var frozenAt time.Time
+	s.View(func(v state.View) {
+		known = v.Publisher(p.Publisher)
+		frozen = s.Frozen.Load()
+		frozenAt, _ = v.LastFreeze()
+	})
 	p.PublisherAddrs, p.LastError, p.LastErrorTime = known.Info.Addrs, known.Info.LastError, known.Info.LastErrorTime
 	switch {
 	case a.Role == rows.RoleHolder && a.Stop.Ad.Defined():
 		p.FrozenAt, p.FrozenAtTime = a.Stop.Ad, a.Time
-	case s.Frozen.Load():
-		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, s.FrozenTime
+	case frozen:
+		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, frozenAt
 	case revisit.Skipped:
 		p.SkippedAbove = &revisit.Floor
 	case known.Revisit.Skipped: // the store has just been unfrozen

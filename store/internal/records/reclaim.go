@@ -53,9 +53,11 @@ func ReclaimRemoved(ctx context.Context, s *state.State) error {
 }
 
 // reclaim runs one pass, which drops the postings of all records removed before the call.
-func reclaim(ctx context.Context, s *state.State) (err error) {
-	s.Reclaiming.Lock()
-	defer s.Reclaiming.Unlock()
+func reclaim(ctx context.Context, s *state.State) error {
+	return s.SerializeReclaim(func() error { return reclaimPass(ctx, s) })
+}
+
+func reclaimPass(ctx context.Context, s *state.State) (err error) {
 	start := time.Now()
 	if err := changeEach(ctx, s, s.Rows, rows.PrefixTombstone, adoptRemoval); err != nil {
 		return err

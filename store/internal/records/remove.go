@@ -49,17 +49,10 @@ func removeProvider(t *state.Tx, p peer.ID) (known bool, err error) {
 	if err != nil || !holds {
 		return known, err
 	}
-	next, err := t.NewNumber(p)
-	if err != nil {
+	if err := t.RenumberProvider(p, n); err != nil {
 		return false, err
 	}
-	t.After(func() {
-		t.State.Peers.Providers.Add(p, next)
-		t.State.Peers.SetRemoved(n, true)
-	})
-	w := rows.Number(next)
-	return true,
-		errors.Join(t.Set(rows.PeerKey(rows.PrefixRenumbered, p), rows.Encode(&w)), t.Set(rows.NumberKey(rows.PrefixRemoved, n), nil))
+	return true, nil
 }
 
 // sweepRecords is the maximum number of records that one transaction deletes, so that a sweep does not starve
@@ -101,8 +94,7 @@ func sweepProvider(t *state.Tx, n uint32) (done bool, err error) {
 	if err != nil || swept > sweepRecords {
 		return false, err
 	}
-	t.After(func() { t.State.Peers.SetRemoved(n, false) })
-	return true, t.Delete(rows.NumberKey(rows.PrefixRemoved, n))
+	return true, t.ForgetRemoved(n)
 }
 
 func sweepRecord(t *state.Tx, id uint64) error {

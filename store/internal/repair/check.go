@@ -78,9 +78,10 @@ func MarkWhole(s *state.State) error {
 }
 
 func checkLog(s *state.State) []Damage {
-	s.Tidying.Lock() // prevent truncation while the log is being read
-	defer s.Tidying.Unlock()
-	if err := s.Log.Replay(0, func(wal.Pos, byte, []byte) error { return nil }); err != nil {
+	err := s.WithoutTruncation(func() error {
+		return s.Log.Replay(0, func(wal.Pos, byte, []byte) error { return nil })
+	})
+	if err != nil {
 		return []Damage{{Part: "log", What: "frames", Err: err}}
 	}
 	return nil

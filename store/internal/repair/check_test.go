@@ -50,7 +50,7 @@ func TestCheckNamesDamagedRows(t *testing.T) {
 		}, `row "i\x00\x00\x00\x00\x00\x00\x00\a"`},
 		"is missing": {func(s *state.State) error { return s.Rows.Delete(rows.IDKey(rows.PrefixRecord, 7), pebble.NoSync) }, `row "k`},
 		"is not counted": {func(s *state.State) error {
-			w := s.Publishers["pub"].Progress
+			w := s.Known("pub").Progress
 			w.Pending = 3
 			return s.Rows.Set(rows.PeerKey(rows.PrefixProgress, "pub"), rows.Encode(&w), pebble.NoSync)
 		}, `row "m\x03pub"`},

@@ -31,9 +31,7 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 	err := c.s.Administer("close", func() error {
 		// Wait for running Puts, as setLatch does. An ad that is skipped because its publisher is closed is
 		// then always above the reported progress, and follows this change in the log.
-		c.s.Latch.Lock()
-		defer c.s.Latch.Unlock()
-		_, err := c.s.Update(func(t *state.Tx) error {
+		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
 			result := engine.ErrStop
 			for n, pub := range publishers {
 				a := t.Publisher(pub).Assignment
@@ -48,7 +46,6 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 			}
 			return result
 		})
-		return err
 	})
 	if err != nil {
 		return nil, err

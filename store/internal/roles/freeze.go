@@ -21,12 +21,12 @@ func (c *Store) Frozen() bool { return c.s.Frozen.Load() }
 // FrozenSince returns the time of the freeze and the reason passed to FreezeFor. It returns zero values if the
 // store is not frozen.
 func (c *Store) FrozenSince() (at time.Time, why string) {
-	c.s.View.RLock()
-	defer c.s.View.RUnlock()
-	if !c.s.Frozen.Load() {
-		return time.Time{}, ""
-	}
-	return c.s.FrozenTime, c.s.FrozenWhy
+	c.s.View(func(v state.View) {
+		if c.s.Frozen.Load() {
+			at, why = v.LastFreeze()
+		}
+	})
+	return at, why
 }
 
 // Freeze is like FreezeFor with an empty reason.
@@ -39,10 +39,8 @@ func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 // its publisher, and all content up to that point is durable too. After an error, the store is not frozen, and
 // the call can be retried.
 func (c *Store) FreezeFor(at time.Time, why string) error {
-	s, reason := c.s, rows.Why{Text: rows.CutReason(why)}
 	return c.setLatch("freeze", true, func(t *state.Tx) error {
-		t.After(func() { s.FrozenTime, s.FrozenWhy = at, reason.Text })
-		for id, p := range s.Publishers {
+		for id, p := range t.Committed().Publishers() {
 			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true))
 			// Ads that are reprocessed during the freeze are skipped, so the request's chain walk must restart
 			// when the store accepts content again.
@@ -55,17 +53,15 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 				return err
 			}
 		}
-		return errors.Join(t.SetOrDelete([]byte(rows.KeyWhy), why != "", rows.Encode(&reason)),
-			t.Set([]byte(rows.KeyFrozen), rows.Encode(&rows.Latch{Time: at})))
+		return t.Freeze(at, rows.CutReason(why))
 	})
 }
 
 // Unfreeze ends the freeze, and requests reprocessing of the ads that were skipped during it, except for
 // publishers that have been closed for handoff. The change is durable when Unfreeze returns nil.
 func (c *Store) Unfreeze() error {
-	s := c.s
 	return c.setLatch("unfreeze", false, func(t *state.Tx) error {
-		for id, p := range s.Publishers {
+		for id, p := range t.Committed().Publishers() {
 			if p.Assignment.Role != rows.RoleHolder {
 				if err := revisitSkipped(t, id, p.Info.Frozen); err != nil {
 					return err
@@ -75,11 +71,11 @@ func (c *Store) Unfreeze() error {
 				return err
 			}
 		}
-		return errors.Join(t.Delete([]byte(rows.KeyWhy)), t.Delete([]byte(rows.KeyFrozen)))
+		return t.Unfreeze()
 	})
 }
 
-// setLatch durably freezes or unfreezes the store, running change in the same transaction. It waits for running
+// setLatch runs change, which must freeze or unfreeze the store, and makes it durable. It waits for running
 // Puts, and later Puts see the new state only after its row has been logged. An ad that is skipped because of
 // the freeze is therefore always above FrozenAt, and follows the freeze in the log.
 func (c *Store) setLatch(what string, frozen bool, change func(*state.Tx) error) error {
@@ -88,12 +84,7 @@ func (c *Store) setLatch(what string, frozen bool, change func(*state.Tx) error)
 		if s.Frozen.Load() == frozen {
 			return engine.ErrStop
 		}
-		s.Latch.Lock()
-		_, err := s.Update(func(t *state.Tx) error {
-			t.After(func() { s.Latched = frozen })
-			return change(t)
-		})
-		s.Latch.Unlock()
+		err := s.UpdateWithoutPuts(change)
 		if err == nil {
 			err = s.Syncer.Sync()
 		}

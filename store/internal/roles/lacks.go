@@ -21,7 +21,7 @@ func FetchLacking(s *state.State) error {
 	return s.Administer("fetch what another indexer has", func() error {
 		_, err := s.Update(func(t *state.Tx) error {
 			result := engine.ErrStop
-			for _, p := range s.Publishers {
+			for _, p := range t.Committed().Publishers() {
 				if len(p.Assignment.Lacks) > 0 {
 					if result = fetchLacking(t, p.Assignment); result != nil {
 						return result

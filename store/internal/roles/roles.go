@@ -55,16 +55,15 @@ func assignmentOf(w rows.Assignment) Assignment {
 }
 
 // Assignments returns the assignments of all publishers that the store owns or holds, in unspecified order.
-func (c *Store) Assignments() []Assignment {
-	s := c.s
-	s.View.RLock()
-	defer s.View.RUnlock()
-	as := make([]Assignment, 0, len(s.Publishers))
-	for _, p := range s.Publishers {
-		if isHere(p.Assignment) {
-			as = append(as, assignmentOf(p.Assignment))
+func (c *Store) Assignments() (as []Assignment) {
+	c.s.View(func(v state.View) {
+		as = make([]Assignment, 0, v.NumPublishers())
+		for _, p := range v.Publishers() {
+			if isHere(p.Assignment) {
+				as = append(as, assignmentOf(p.Assignment))
+			}
 		}
-	}
+	})
 	return as
 }
 
@@ -88,18 +87,18 @@ type PutCount struct {
 const steadyPending = 64
 
 // PutCounts returns the counts of the publishers that the store owns or holds.
-func (c *Store) PutCounts() map[peer.ID]PutCount {
-	s := c.s
-	s.View.RLock()
-	defer s.View.RUnlock()
-	counts := make(map[peer.ID]PutCount, len(s.Publishers))
-	for id, p := range s.Publishers {
-		if !p.Known || !isHere(p.Assignment) {
-			continue
+func (c *Store) PutCounts() (counts map[peer.ID]PutCount) {
+	c.s.View(func(v state.View) {
+		counts = make(map[peer.ID]PutCount, v.NumPublishers())
+		for id, p := range v.Publishers() {
+			if !p.Known || !isHere(p.Assignment) {
+				continue
+			}
+			accepts := p.Assignment.Role == rows.RoleOwner && !v.Frozen()
+			caughtUp := !rows.BearsOnMark(p.Revisit) && p.Progress.Pending <= steadyPending && p.Progress.Scans == 0
+			counts[id] = PutCount{Multihashes: p.Progress.Multihashes, Steady: accepts && caughtUp}
 		}
-		w, takes := p.Progress, p.Assignment.Role == rows.RoleOwner && !s.Latched
-		counts[id] = PutCount{w.Multihashes, takes && !rows.BearsOnMark(p.Revisit) && w.Pending <= steadyPending && w.Scans == 0}
-	}
+	})
 	return counts
 }
 

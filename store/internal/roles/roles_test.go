@@ -577,7 +577,7 @@ func TestAnIndexerTellsWhatThePublisherNoLongerServes(t *testing.T) {
 					t.Errorf("one store has %q of it, another %q, the same: %v", names, got, same)
 				}
 			}
-			runs, err := rows.Decode[rows.Runs](rows.Encode(&s.Publisher("pub").Runs))
+			runs, err := rows.Decode[rows.Runs](rows.Encode(&s.Known("pub").Runs))
 			if err != nil || runs.LeftTo() == 0 {
 				t.Errorf("on disk it is not known any more (%v)", err)
 			}

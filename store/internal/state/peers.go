@@ -1,6 +1,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -24,12 +25,12 @@ import (
 // from the row database.
 const peersCached = 1 << 16
 
-// PeerTable maps between peer IDs and peer numbers. The names cache can be used without locks. State.Mu guards
-// numbers and Providers.
+// PeerTable maps between peer IDs and peer numbers. The names cache can be used without locks. The transaction
+// lock guards numbers and providers.
 type PeerTable struct {
 	names     *lru.Cache[uint32, peer.ID]
 	numbers   *lru.Cache[peer.ID, uint32]
-	Providers *lru.Cache[peer.ID, uint32]
+	providers *lru.Cache[peer.ID, uint32]
 	// Removed is the set of removed providers' numbers whose records have not been deleted yet. The map is
 	// copy-on-write.
 	Removed atomic.Pointer[map[uint32]bool]
@@ -40,7 +41,7 @@ func newPeerTable() *PeerTable {
 	// New fails only for a size that is not positive.
 	t.names, _ = lru.New[uint32, peer.ID](peersCached)
 	t.numbers, _ = lru.New[peer.ID, uint32](peersCached)
-	t.Providers, _ = lru.New[peer.ID, uint32](peersCached)
+	t.providers, _ = lru.New[peer.ID, uint32](peersCached)
 	t.Removed.Store(&map[uint32]bool{})
 	return t
 }
@@ -56,9 +57,9 @@ func (t *PeerTable) load(r engine.Reader) error {
 	return err
 }
 
-// SetRemoved adds a provider number to Removed, or deletes it from Removed. The caller must hold State.View for
+// setRemoved adds a provider number to Removed, or deletes it from Removed. The caller must hold the view lock for
 // writing.
-func (t *PeerTable) SetRemoved(n uint32, is bool) {
+func (t *PeerTable) setRemoved(n uint32, is bool) {
 	removed := maps.Clone(*t.Removed.Load())
 	if is {
 		removed[n] = true
@@ -123,7 +124,7 @@ func (t *Tx) NewNumber(p peer.ID) (uint32, error) {
 
 // ProviderNumber returns the number that a peer currently has as a provider, or 0 if it has none.
 func (t *Tx) ProviderNumber(p peer.ID) (uint32, error) {
-	if n, ok := t.State.Peers.Providers.Get(p); ok {
+	if n, ok := t.State.Peers.providers.Get(p); ok {
 		return n, nil
 	}
 	w, ok, err := engine.GetRow(t.Batch, rows.PeerKey(rows.PrefixRenumbered, p), rows.Decode[rows.Number])
@@ -132,7 +133,29 @@ func (t *Tx) ProviderNumber(p peer.ID) (uint32, error) {
 		n, err = t.Number(p)
 	}
 	if err == nil && n != 0 {
-		t.After(func() { t.State.Peers.Providers.Add(p, n) })
+		t.After(func() { t.State.Peers.providers.Add(p, n) })
 	}
 	return n, err
+}
+
+// RenumberProvider gives a provider a new number, and lists its old number as removed.
+func (t *Tx) RenumberProvider(p peer.ID, old uint32) error {
+	next, err := t.NewNumber(p)
+	if err != nil {
+		return err
+	}
+	t.After(func() {
+		t.State.Peers.providers.Add(p, next)
+		t.State.Peers.setRemoved(old, true)
+	})
+	w := rows.Number(next)
+	return errors.Join(
+		t.Set(rows.PeerKey(rows.PrefixRenumbered, p), rows.Encode(&w)),
+		t.Set(rows.NumberKey(rows.PrefixRemoved, old), nil))
+}
+
+// ForgetRemoved stops listing a provider number as removed. Call it after deleting all records with that number.
+func (t *Tx) ForgetRemoved(n uint32) error {
+	t.After(func() { t.State.Peers.setRemoved(n, false) })
+	return t.Delete(rows.NumberKey(rows.PrefixRemoved, n))
 }

@@ -17,42 +17,40 @@ import (
 // State combines the engine with the in-memory state: the progress, role and reprocessing request of each
 // publisher, and the peer numbers.
 //
-// Locks must be acquired in this order:
+// Its locks and the fields that they guard are unexported. Other packages read them through a View, and change them
+// through a Tx. Locks must be acquired in this order:
 //
-//  1. admin, which serializes role changes and freezes until they are durable.
-//  2. The lock acquired by Enter.
-//  3. Latch, which is held for reading while postings are written.
-//  4. The engine's Mu, and then its View.
-//
-// A field that is written with both Mu and View held may be read with either one held.
+//  1. admin (Administer), which serializes role changes and freezes until they are durable.
+//  2. The engine's lifecycle lock (Enter).
+//  3. admission, which Admit holds for reading while postings are written, and UpdateWithoutPuts for writing; or
+//     reclaiming (SerializeReclaim).
+//  4. The engine's transaction lock (Update, Read), and then its view lock (View).
 type State struct {
 	*engine.DB
 	KeySecret rows.KeySecret
 	Peers     *PeerTable
 	Records   *RecordCache
+	Frozen    atomic.Bool // the store is frozen, and the freeze is durable
 
-	admin    sync.Mutex
-	spinner  sync.Mutex   // held by the single goroutine that is allowed to spin on Mu
-	lockedAt atomic.Int64 // when the latest transaction acquired Mu, in nanoseconds since clockStart
+	// Background tasks, which are set before the store is opened.
+	Reclaims *engine.Task
+	Moves    *engine.Task
 
-	Latch  sync.RWMutex
-	Frozen atomic.Bool // the store is frozen, and the freeze is durable
+	admin      sync.Mutex
+	admission  sync.RWMutex
+	reclaiming sync.Mutex
 
-	// Written with both Mu and View held.
-	Publishers map[peer.ID]*Publisher // the values are copy-on-write
-	Latched    bool                   // a freeze is committed, but may not be durable yet
-	FrozenTime time.Time
-	FrozenWhy  string
+	// Written with both the transaction lock and the view lock held, so either one suffices for reading.
+	publishers      map[peer.ID]*Publisher // the values are copy-on-write
+	freezeCommitted bool                   // a freeze is committed, but may not be durable yet
+	freezeTime      time.Time
+	freezeReason    string
 
-	// Guarded by Mu.
-	Moving    map[peer.ID]bool // publishers whose progress mark the Moves task must advance
-	Announced map[peer.ID]bool // unknown publishers with a row under PrefixAnnounced
-	Cursors   int              // number of rows under PrefixCursor
+	// Guarded by the transaction lock.
+	moving    map[peer.ID]bool // publishers whose progress mark the Moves task must advance
+	announced map[peer.ID]bool // unknown publishers with a row under PrefixAnnounced
+	cursors   int              // number of rows under PrefixCursor
 	rowCache  *rowcache.Cache
-
-	Reclaiming sync.Mutex // serializes reclaim passes
-	Reclaims   *engine.Task
-	Moves      *engine.Task
 }
 
 // Publisher is the in-memory copy of a publisher's rows. A missing row is represented by its zero value.
@@ -92,28 +90,30 @@ func New(e *engine.DB) *State {
 // Load rebuilds the in-memory state from the rows. After an error, the store must not be used, except to read
 // the previously loaded publishers and roles.
 func (s *State) Load() error {
-	s.View.Lock() // some methods read the state without calling Enter
-	defer s.View.Unlock()
+	return s.WriteView(s.load) // the lock is needed because some methods read the state without calling Enter
+}
+
+func (s *State) load() error {
 	s.Peers, s.Records = newPeerTable(), newRecordCache(s.Config.MemoryBytes)
 	s.rowCache = rowcache.New(min(s.Config.MemoryBytes/rowCacheDivisor, maxRowCacheBytes))
-	next := &State{Publishers: make(map[peer.ID]*Publisher), Announced: make(map[peer.ID]bool)}
+	next := &State{publishers: make(map[peer.ID]*Publisher), announced: make(map[peer.ID]bool)}
 	latch, frozen, err := engine.GetRow(s.Rows, []byte(rows.KeyFrozen), rows.Decode[rows.Latch])
 	why, _, whyErr := engine.GetRow(s.Rows, []byte(rows.KeyWhy), rows.Decode[rows.Why])
 	if err := errors.Join(err, whyErr, s.Peers.load(s.Rows), next.loadPublishers(s.Rows)); err != nil {
 		return err
 	}
-	s.Publishers, s.Announced, s.Cursors = next.Publishers, next.Announced, next.Cursors
-	s.Latched, s.FrozenTime, s.FrozenWhy = frozen, latch.Time, why.Text
+	s.publishers, s.announced, s.cursors = next.publishers, next.announced, next.cursors
+	s.freezeCommitted, s.freezeTime, s.freezeReason = frozen, latch.Time, why.Text
 	s.Frozen.Store(frozen)
 	return nil
 }
 
 func (s *State) loadPublishers(r engine.Reader) error {
 	of := func(id peer.ID) *Publisher {
-		if s.Publishers[id] == nil {
-			s.Publishers[id] = &Publisher{}
+		if s.publishers[id] == nil {
+			s.publishers[id] = &Publisher{}
 		}
-		return s.Publishers[id]
+		return s.publishers[id]
 	}
 	known := func(id peer.ID) *Publisher {
 		of(id).Known = true
@@ -132,49 +132,19 @@ func (s *State) loadPublishers(r engine.Reader) error {
 			return nil
 		}),
 		engine.Each(r, func(id peer.ID, _ rows.Announced) error {
-			if len(s.Publisher(id).Info.Addrs) == 0 { // only unknown publishers are limited by chains.MaxAnnounced
-				s.Announced[id] = true
+			if len(s.publisher(id).Info.Addrs) == 0 { // only unknown publishers are limited by chains.MaxAnnounced
+				s.announced[id] = true
 			}
 			return nil
 		}),
-		engine.ScanPrefix(r, []byte{rows.PrefixCursor}, func(_, _ []byte) error { s.Cursors++; return nil }))
+		engine.ScanPrefix(r, []byte{rows.PrefixCursor}, func(_, _ []byte) error { s.cursors++; return nil }))
 }
 
-// Publisher returns the state of a publisher, which is empty if the publisher is unknown. The caller must hold
-// Mu or View, and must not modify the result.
-func (s *State) Publisher(id peer.ID) *Publisher {
-	if p := s.Publishers[id]; p != nil {
+// publisher returns the state of a publisher, which is empty if the publisher is unknown. The caller must hold the
+// transaction lock or the view lock.
+func (s *State) publisher(id peer.ID) *Publisher {
+	if p := s.publishers[id]; p != nil {
 		return p
 	}
 	return &Publisher{}
-}
-
-// Known is like Publisher, but acquires View itself.
-func (s *State) Known(id peer.ID) *Publisher {
-	s.View.RLock()
-	defer s.View.RUnlock()
-	return s.Publisher(id)
-}
-
-// Takes reports whether the store accepts content from a publisher. The result reflects committed changes that
-// may not be durable yet. This is safe because content accepted after such a change follows it in the log.
-func (s *State) Takes(publisher peer.ID) bool {
-	s.View.RLock()
-	defer s.View.RUnlock()
-	return !s.Latched && s.Publisher(publisher).Assignment.Role != rows.RoleHolder
-}
-
-// Admit calls put if the store accepts the given number of bytes of content from a publisher. Otherwise it
-// returns ErrFrozen or ErrNoSpace. The store cannot freeze or close the publisher for handoff while put is
-// running.
-func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
-	s.Latch.RLock()
-	defer s.Latch.RUnlock()
-	if !s.Takes(publisher) {
-		return engine.ErrFrozen
-	}
-	if err := s.Space.Admit(bytes); err != nil {
-		return err
-	}
-	return put()
 }

@@ -18,18 +18,6 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// memory is what a state keeps in memory, but for caches.
-type memory struct {
-	Publishers map[peer.ID]*state.Publisher
-	Latched    bool
-	Announced  map[peer.ID]bool
-	Cursors    int
-}
-
-func memoryOf(s *state.State) memory {
-	return memory{s.Publishers, s.Latched, s.Announced, s.Cursors}
-}
-
 var sameMemory = cmp.Options{cmp.Comparer(func(a, b cid.Cid) bool { return a.Equals(b) }), cmp.Exporter(func(reflect.Type) bool { return true }),
 	cmpopts.EquateEmpty()}
 
@@ -50,7 +38,7 @@ func TestMemoryIsWhatTheRowsSay(t *testing.T) {
 	_, err := s.Update(change)
 	storetest.Must(t, err, s.Close())
 	again := storetest.Open(t, fs)
-	if diff := cmp.Diff(memoryOf(s), memoryOf(again), sameMemory); diff != "" || len(again.Publishers) != 1 {
+	if diff := cmp.Diff(state.MemoryOf(s), state.MemoryOf(again), sameMemory); diff != "" || len(state.MemoryOf(again).Publishers) != 1 {
 		t.Errorf("opened anew (-before +after):\n%s", diff)
 	}
 }
@@ -64,7 +52,7 @@ func TestChangeThatFailsChangesNothing(t *testing.T) {
 		t.Fatalf("update: %v, want its own error", err)
 	}
 	for range 2 {
-		if m := memoryOf(s); len(m.Publishers) > 0 {
+		if m := state.MemoryOf(s); len(m.Publishers) > 0 {
 			t.Errorf("left in memory: %+v", m)
 		}
 		storetest.Must(t, s.Close())

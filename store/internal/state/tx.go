@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -21,18 +20,18 @@ type Tx struct {
 	changed map[peer.ID]*Publisher
 }
 
-// lockSpin is how long a transaction may have run before lock stops spinning for it. It exceeds the time needed to
-// commit one ad.
-const lockSpin = 60 * time.Microsecond
-
-// clockStart is the origin of State.lockedAt.
-var clockStart = time.Now()
-
 // Update runs fn as a transaction and returns the commit's sequence number. If fn returns an error, nothing is
 // changed. The result is visible immediately, and becomes durable with the next sync.
-func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
-	s.lock()
-	defer s.Mu.Unlock()
+func (s *State) Update(fn func(*Tx) error) (seq engine.Seq, err error) {
+	err = s.Transact(func() (err error) {
+		seq, err = s.update(fn)
+		return err
+	})
+	return seq, err
+}
+
+// update implements Update. The caller must hold the transaction lock.
+func (s *State) update(fn func(*Tx) error) (engine.Seq, error) {
 	t := &Tx{State: s}
 	if err := s.Begin(&t.Tx); err != nil {
 		return 0, err
@@ -52,39 +51,15 @@ func (s *State) Update(fn func(*Tx) error) (engine.Seq, error) {
 	return seq, err
 }
 
-// lock acquires s.Mu for a transaction.
-func (s *State) lock() {
-	if !s.Mu.TryLock() && !s.spin() {
-		s.Mu.Lock()
-	}
-	s.lockedAt.Store(int64(time.Since(clockStart)))
-}
-
-// spin tries to acquire s.Mu without blocking, because waking a sleeping CPU takes longer than a typical transaction.
-// Only one goroutine spins, and only while the current transaction is young: an older one is long or has lost its CPU,
-// so spinning would waste time. The goroutine does not yield, because on a busy machine it might not be scheduled again
-// for many milliseconds.
-func (s *State) spin() (locked bool) {
-	if !s.spinner.TryLock() {
-		return false
-	}
-	defer s.spinner.Unlock()
-	deadline := time.Duration(s.lockedAt.Load()) + lockSpin
-	for !locked && time.Since(clockStart) < deadline {
-		locked = s.Mu.TryLock()
-	}
-	return locked
-}
-
 // Read runs fn as a read-only transaction on the committed rows. It discards any writes, and does not run
 // functions registered with After.
 func (s *State) Read(fn func(*Tx) error) error {
-	s.lock()
-	defer s.Mu.Unlock()
-	t := &Tx{State: s, Tx: engine.Tx{Batch: s.NewBatch()}}
-	t.Batch = s.rowCache.Wrap(t.Tx.Batch)
-	defer t.Batch.Rollback()
-	return errors.Join(fn(t), t.Batch.Close())
+	return s.Transact(func() error {
+		t := &Tx{State: s, Tx: engine.Tx{Batch: s.NewBatch()}}
+		t.Batch = s.rowCache.Wrap(t.Tx.Batch)
+		defer t.Batch.Rollback()
+		return errors.Join(fn(t), t.Batch.Close())
+	})
 }
 
 // Has reports whether a row exists.
@@ -94,7 +69,7 @@ func (t *Tx) Has(key []byte) (bool, error) { return engine.Has(t.Batch, key) }
 // may update them many times. It also schedules the in-memory updates.
 func (t *Tx) finish() error {
 	for id, p := range t.changed {
-		before := t.State.Publisher(id)
+		before := t.State.publisher(id)
 		if p.Progress != before.Progress {
 			if err := t.Put(id, &p.Progress); err != nil {
 				return err
@@ -111,7 +86,7 @@ func (t *Tx) finish() error {
 		t.After(func() { t.State.Records.drop(t.Records) })
 	}
 	if len(t.changed) > 0 {
-		t.After(func() { maps.Copy(t.State.Publishers, t.changed) })
+		t.After(func() { maps.Copy(t.State.publishers, t.changed) })
 	}
 	return nil
 }
@@ -128,7 +103,7 @@ func (t *Tx) Publisher(id peer.ID) *Publisher {
 	if p := t.changed[id]; p != nil {
 		return p
 	}
-	return t.State.Publisher(id)
+	return t.State.publisher(id)
 }
 
 // ChangePublisher returns a modifiable copy of a publisher's state. Changes to its Progress and Runs are
@@ -142,7 +117,7 @@ func (t *Tx) ChangePublisher(id peer.ID) *Publisher {
 func (t *Tx) change(id peer.ID) *Publisher {
 	p := t.changed[id]
 	if p == nil {
-		p = new(*t.State.Publisher(id))
+		p = new(*t.State.publisher(id))
 		if t.changed == nil {
 			t.changed = make(map[peer.ID]*Publisher)
 		}
@@ -205,7 +180,7 @@ func (t *Tx) Unassign(pub peer.ID) error {
 
 // Takes reports whether the store accepts content from a publisher.
 func (t *Tx) Takes(publisher peer.ID) bool {
-	return !t.State.Latched && t.Publisher(publisher).Assignment.Role != rows.RoleHolder
+	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Role != rows.RoleHolder
 }
 
 // Stand returns the progress to report for a publisher; see rows.StandOf.

@@ -13,10 +13,11 @@ import (
 // Sound verifies that all rows are valid and consistent, and that the in-memory count of cursors matches the
 // rows.
 func Sound(s *state.State) error {
-	s.Mu.Lock()
-	cursors := -s.Cursors
-	err := engine.ScanPrefix(s.Rows, []byte{rows.PrefixCursor}, func(_, _ []byte) error { cursors++; return nil })
-	s.Mu.Unlock()
+	var cursors int
+	err := s.Read(func(t *state.Tx) error {
+		cursors = -t.Cursors()
+		return engine.ScanPrefix(s.Rows, []byte{rows.PrefixCursor}, func(_, _ []byte) error { cursors++; return nil })
+	})
 	if err != nil || cursors != 0 {
 		return fmt.Errorf("%d more cursors than were counted: %w", cursors, err)
 	}

@@ -1,0 +1,129 @@
+package engine
+
+import (
+	"fmt"
+	"time"
+)
+
+// The engine's locks are unexported. The layers above hold them through the methods in this file, and must acquire
+// them in this order:
+//
+//  1. lifecycle (Enter, EnterWrite, Write) keeps the databases open. Every method that uses them holds it for reading.
+//     Close and recovery hold it for writing.
+//  2. truncation (WithoutTruncation) keeps the log from being truncated.
+//  3. The transaction lock, txMu (Transact, BetweenTransactions), serializes transactions on rows.
+//  4. The view lock (ReadView, WriteView) protects the in-memory state that is read outside transactions.
+//
+// Commit holds both txMu and the view lock while it updates the in-memory state, so either one suffices to read it.
+// Package state uses the same two locks for its own fields. None of the locks is reentrant.
+
+// Enter prevents the databases from being closed or reopened until Exit is called. It returns an error if they
+// are not open. Every method that uses the databases must call it first.
+func (s *DB) Enter() error {
+	s.lifecycle.RLock()
+	err := s.down
+	if s.closed {
+		err = ErrClosed
+	}
+	if err != nil {
+		s.lifecycle.RUnlock()
+	}
+	return err
+}
+
+// EnterWrite is like Enter, but also returns an error if the disk has failed.
+func (s *DB) EnterWrite() error {
+	if err := s.Enter(); err != nil {
+		return err
+	}
+	if err := s.Disk.Err(); err != nil {
+		s.Exit()
+		return err
+	}
+	return nil
+}
+
+// Exit releases the lock acquired by a successful Enter or EnterWrite.
+func (s *DB) Exit() { s.lifecycle.RUnlock() }
+
+// Write runs fn between EnterWrite and Exit, and wraps its error with Named.
+func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
+	if err := s.EnterWrite(); err != nil {
+		return err
+	}
+	defer s.Exit()
+	return Named(what, of, fn())
+}
+
+// WithoutTruncation calls fn and returns its error. It waits for a running truncation of the log or checkpoint, and
+// no other starts until fn returns.
+func (s *DB) WithoutTruncation(fn func() error) error {
+	s.truncation.Lock()
+	defer s.truncation.Unlock()
+	return fn()
+}
+
+// TryWithoutTruncation is like WithoutTruncation, but returns nil without calling fn if it would have to wait.
+func (s *DB) TryWithoutTruncation(fn func() error) error {
+	if !s.truncation.TryLock() {
+		return nil
+	}
+	defer s.truncation.Unlock()
+	return fn()
+}
+
+// Transact calls fn with the transaction lock held, and returns its error. fn may call Begin and Commit.
+func (s *DB) Transact(fn func() error) error {
+	if !s.txMu.TryLock() && !s.spin() {
+		s.txMu.Lock()
+	}
+	defer s.txMu.Unlock()
+	s.lockedAt.Store(int64(time.Since(clockStart)))
+	return fn()
+}
+
+// lockSpin is how long a transaction may have run before Transact stops spinning for it. It exceeds the time needed to
+// commit one ad.
+const lockSpin = 60 * time.Microsecond
+
+// clockStart is the origin of DB.lockedAt.
+var clockStart = time.Now()
+
+// spin tries to acquire s.txMu without blocking, because waking a sleeping CPU takes longer than a typical transaction.
+// Only one goroutine spins, and only while the current transaction is young: an older one is long or has lost its CPU,
+// so spinning would waste time. The goroutine does not yield, because on a busy machine it might not be scheduled again
+// for many milliseconds.
+func (s *DB) spin() (locked bool) {
+	if !s.spinner.TryLock() {
+		return false
+	}
+	defer s.spinner.Unlock()
+	deadline := time.Duration(s.lockedAt.Load()) + lockSpin
+	for !locked && time.Since(clockStart) < deadline {
+		locked = s.txMu.TryLock()
+	}
+	return locked
+}
+
+// BetweenTransactions calls fn with the transaction lock held. Unlike Transact, it never spins, so it suits background
+// work.
+func (s *DB) BetweenTransactions(fn func()) {
+	s.txMu.Lock()
+	defer s.txMu.Unlock()
+	fn()
+}
+
+// ReadView calls fn with the view lock held for reading. Commits wait for fn, so it must be quick.
+func (s *DB) ReadView(fn func()) {
+	s.view.RLock()
+	defer s.view.RUnlock()
+	fn()
+}
+
+// WriteView calls fn with the view lock held for writing, and returns its error. It is meant for loading the in-memory
+// state while no transaction can run. A transaction uses Tx.After instead.
+func (s *DB) WriteView(fn func() error) error {
+	s.view.Lock()
+	defer s.view.Unlock()
+	return fn()
+}

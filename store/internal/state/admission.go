@@ -1,0 +1,50 @@
+package state
+
+import (
+	"errors"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// Admit calls put if the store accepts the given number of bytes of content from a publisher. Otherwise it
+// returns ErrFrozen or ErrNoSpace. The store cannot freeze or close the publisher for handoff while put is
+// running.
+func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
+	s.admission.RLock()
+	defer s.admission.RUnlock()
+	if !s.Takes(publisher) {
+		return engine.ErrFrozen
+	}
+	if err := s.Space.Admit(bytes); err != nil {
+		return err
+	}
+	return put()
+}
+
+// UpdateWithoutPuts is like Update, for a transaction that changes which content the store accepts. It waits for
+// running calls to Admit, and later calls proceed only after the transaction has been logged.
+func (s *State) UpdateWithoutPuts(fn func(*Tx) error) error {
+	s.admission.Lock()
+	defer s.admission.Unlock()
+	_, err := s.Update(fn)
+	return err
+}
+
+// Freeze writes the rows that record a freeze. The transaction must be run by UpdateWithoutPuts.
+func (t *Tx) Freeze(at time.Time, reason string) error {
+	s := t.State
+	t.After(func() { s.freezeCommitted, s.freezeTime, s.freezeReason = true, at, reason })
+	return errors.Join(
+		t.SetOrDelete([]byte(rows.KeyWhy), reason != "", rows.Encode(&rows.Why{Text: reason})),
+		t.Set([]byte(rows.KeyFrozen), rows.Encode(&rows.Latch{Time: at})))
+}
+
+// Unfreeze deletes the rows that record a freeze. The transaction must be run by UpdateWithoutPuts.
+func (t *Tx) Unfreeze() error {
+	t.After(func() { t.State.freezeCommitted = false })
+	return errors.Join(t.Delete([]byte(rows.KeyWhy)), t.Delete([]byte(rows.KeyFrozen)))
+}

@@ -1,0 +1,24 @@
+package state
+
+import "github.com/libp2p/go-libp2p/core/peer"
+
+// Two kinds of row are counted in memory, so that transactions do not have to scan them. A transaction that adds or
+// deletes such a row must report it. The counts change when the transaction commits.
+
+// Cursors returns the number of committed rows under PrefixCursor.
+func (t *Tx) Cursors() int { return t.State.cursors }
+
+// CursorAdded counts a new row under PrefixCursor.
+func (t *Tx) CursorAdded() { t.After(func() { t.State.cursors++ }) }
+
+// CursorDeleted counts the deletion of a row under PrefixCursor.
+func (t *Tx) CursorDeleted() { t.After(func() { t.State.cursors-- }) }
+
+// UnknownAnnounced returns the number of unknown publishers that have a committed row under PrefixAnnounced.
+func (t *Tx) UnknownAnnounced() int { return len(t.State.announced) }
+
+// UnknownAnnouncedAdded counts a new row under PrefixAnnounced for an unknown publisher.
+func (t *Tx) UnknownAnnouncedAdded(pub peer.ID) { t.After(func() { t.State.announced[pub] = true }) }
+
+// AnnouncedDeleted counts the deletion of a row under PrefixAnnounced, whether or not its publisher was unknown.
+func (t *Tx) AnnouncedDeleted(pub peer.ID) { t.After(func() { delete(t.State.announced, pub) }) }

@@ -1,0 +1,60 @@
+package state
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// This file contains the state of the background tasks, Moves and Reclaims.
+
+// ScheduleMove asks the Moves task to advance a publisher's progress mark after the transaction commits.
+func (t *Tx) ScheduleMove(pub peer.ID) { t.After(func() { t.State.scheduleMove(pub) }) }
+
+func (s *State) scheduleMove(pub peer.ID) {
+	s.moving[pub] = true
+	s.Moves.Soon()
+}
+
+// ScheduledMoves returns the publishers whose progress mark the Moves task must advance.
+func (s *State) ScheduledMoves() (publishers []peer.ID) {
+	s.BetweenTransactions(func() { publishers = slices.Collect(maps.Keys(s.moving)) })
+	return publishers
+}
+
+// RunMove runs step as a transaction that completes a publisher's scheduled move. It reports whether step scheduled
+// the move again. After an error, more is false and the move remains scheduled.
+func (s *State) RunMove(pub peer.ID, step func(*Tx, peer.ID) error) (more bool, err error) {
+	_, err = s.Update(func(t *Tx) error {
+		t.After(func() { delete(s.moving, pub) })
+		err := step(t, pub)
+		t.After(func() { more = s.moving[pub] })
+		return err
+	})
+	return more, err
+}
+
+// ResetMoves replaces the scheduled moves with those of the publishers for which canMove returns true. canMove runs in
+// a read-only transaction. ResetMoves must be called after each Load.
+func (s *State) ResetMoves(canMove func(*Tx, peer.ID) (bool, error)) error {
+	return s.Read(func(t *Tx) (errs error) {
+		s.moving = make(map[peer.ID]bool)
+		for pub := range s.publishers {
+			ok, err := canMove(t, pub)
+			errs = errors.Join(errs, err)
+			if ok {
+				s.scheduleMove(pub)
+			}
+		}
+		return errs
+	})
+}
+
+// SerializeReclaim runs a reclaim pass, after waiting for any other pass to finish.
+func (s *State) SerializeReclaim(pass func() error) error {
+	s.reclaiming.Lock()
+	defer s.reclaiming.Unlock()
+	return pass()
+}
