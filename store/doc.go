@@ -2,6 +2,25 @@
 // providers and publishers, tracks how much of each publisher's chain is applied, and records which publishers
 // the indexer owns and whether it is frozen. It does no networking and does not decode advertisements (ads).
 //
+// # Finding a method
+//
+// [Open] returns a [Store]. Its methods are grouped by subject, with one source file for each:
+//
+//   - Lookups: [Store.Find], [Store.FindBatch].
+//   - Writing content: [Store.Begin] applies an ad, and [Store.Relay] stores content without one.
+//   - The provider registry: [Store.Provider], [Store.Providers], [Store.Register], [Store.RemoveProvider].
+//   - The progress of a chain: [Store.Progress], [Store.DurableProgress], [Store.AdState], [Store.SetMark].
+//   - The backlog of ads and chain walks: [Store.AddScanned], [Store.Backlog], [Store.Scans].
+//   - Reprocessing ads: [Store.AddRevisit], [Store.AddAgain], [Store.AgainBacklog].
+//   - Publishers: [Store.Publishers], [Store.PublisherStates], [Store.SetAnnounced], [Store.RetirePublisher].
+//   - Roles and handoff: [Store.Assignments], [Store.Open], [Store.CloseRoles], [Store.TakeOver], [Store.Release].
+//   - Freezing: [Store.FreezeFor], [Store.Unfreeze], [Store.Frozen].
+//   - Durability: [Store.Sync], [Store.WaitDurable], [Store.Recovered].
+//   - Following the index keys, for the filters of frontends: [Store.OpenKeys], [Store.FollowKeys].
+//   - Status: [Store.Condition], [Store.Counts], [Store.Stats].
+//   - Maintenance: [Store.Compact], [Store.Checkpoint].
+//   - Checks and repair: [Store.Check], [Store.Repair].
+//
 // # Guarantees
 //
 //  1. For each publisher, the result is the same as applying its ads from oldest to newest, regardless of the
@@ -55,7 +74,7 @@
 // # Layers
 //
 // This package defines the public API. The implementation is in internal/, where each layer calls only the
-// layers below it. Store embeds the methods of engine, records, chains and roles.
+// layers below it. Store's methods are documented here, and delegate to those layers.
 //
 //	load       bulk import and export
 //	inventory  reconciliation of records with roles

@@ -3,11 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multihash"
-
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/inventory"
@@ -16,25 +12,19 @@ import (
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/state"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Store is an open data directory. It is safe for concurrent use. In addition to the methods listed here, it
-// has the methods of [engine.Store], [records.Store], [chains.Store] and [roles.Store].
+// Store is an open data directory. It is safe for concurrent use. The package documentation lists its methods by
+// subject.
 type Store struct {
-	engineMethods
-	recordMethods
-	chainMethods
-	roleMethods
 	state *state.State
-}
 
-type (
-	engineMethods = engine.Store
-	recordMethods = records.Store
-	chainMethods  = chains.Store
-	roleMethods   = roles.Store
-)
+	// The layers that implement most methods. All of them refer to state.
+	engine  engine.Store
+	records records.Store
+	chains  chains.Store
+	roles   roles.Store
+}
 
 // Open opens the store in cfg.Dir, creating it if necessary. If Open returns ErrNewerFormat, ErrOldFormat,
 // ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have been created.
@@ -46,7 +36,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := roles.FetchLacking(s); err != nil && !errors.Is(err, ErrFailed) {
 		return nil, errors.Join(err, s.Close())
 	}
-	return &Store{s.Store, *records.On(s), *chains.On(s), *roles.On(s), s}, nil
+	return &Store{state: s, engine: s.Store, records: *records.On(s), chains: *chains.On(s), roles: *roles.On(s)}, nil
 }
 
 func init() {
@@ -55,49 +45,9 @@ func init() {
 	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }
 }
 
-// Begin returns a writer for an ad. It writes nothing and does not retain the slices in ad. It returns
-// ErrInvalid if the ad's publisher, CIDs or position are invalid. Provider, ContextID and Metadata are
-// validated later, when Put or Commit uses them.
-func (s *Store) Begin(ad Ad) (*AdWriter, error) { return apply.Begin(s.state, ad) }
-
-// Turn is a worker's permission to use a CPU while lookups are being served.
-type Turn = postings.Turn
-
-// Turn returns a Turn for a new worker. A worker that decodes and puts a lot of content should take its turn
-// before each unit of work, so that CPUs remain available for lookups.
-func (s *Store) Turn() Turn {
-	if s.state.Enter() != nil {
-		return Turn{}
-	}
-	defer s.state.Exit()
-	return s.state.Index.Turn()
-}
-
-// Relay stores part of another indexer's index. It adds multihashes to the record of (provider, contextID) and
-// replaces the record's metadata. If mhs is empty, it only updates the metadata of an existing record. Relay is
-// idempotent.
-//
-// Relayed records are separate from records created by ads. They do not affect the order of ads, progress marks
-// or roles, and do not add the provider to the registry.
-//
-// The change is visible immediately, and is durable once WaitDurable returns nil for the returned Seq. Relay
-// returns ErrInvalid for invalid arguments. It returns ErrFrozen or ErrNoSpace only if mhs is not empty.
-func (s *Store) Relay(provider peer.ID, contextID, metadata []byte, mhs []multihash.Multihash) (Seq, error) {
-	return apply.Relay(s.state, provider, contextID, metadata, mhs)
-}
-
 // Close makes all commits durable and closes the store. It waits for calls in progress; later calls return
 // ErrClosed. Close may be called more than once.
 func (s *Store) Close() error { return s.state.Close() }
-
-// Probe checks that the store and its disk accept writes. It writes, reads and deletes a row, and then syncs
-// the log.
-func (s *Store) Probe() error { return s.state.Probe() }
-
-// Changes returns a counter that callers can use to validate cached reads. Every modification, other than
-// adding postings, changes the counter before the modifying method returns. Data read after a call to Changes
-// remains valid for as long as Changes returns the same value.
-func (s *Store) Changes() uint64 { return s.state.Changes.Load() }
 
 // CheckFormat returns ErrNewerFormat or ErrOldFormat if Open does not support the given format number.
 func CheckFormat(number int) error { return engine.CheckFormat(number) }

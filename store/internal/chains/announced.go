@@ -23,9 +23,7 @@ const (
 	MaxAnnouncedAddrBytes = 1 << 10
 )
 
-// SetAnnounced stores an announced head, replacing the publisher's previous one. The change is durable once
-// Durable reaches the returned Seq. SetAnnounced returns ErrFull if the publisher is unknown and heads are
-// already stored for MaxAnnounced unknown publishers.
+// SetAnnounced implements store.Store.SetAnnounced.
 func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 	err := cmp.Or(rows.CheckPeer("publisher", a.Publisher), rows.CheckCID("head", a.Head),
 		rows.CheckAddrsWithin(a.Addrs, MaxAnnouncedAddrs, MaxAnnouncedAddrBytes))
@@ -53,7 +51,7 @@ func isUnknown(t *state.Tx, pub peer.ID) bool {
 	return !p.Progress.Chain() && len(p.Info.Addrs) == 0
 }
 
-// Announced returns all stored announced heads, ordered by publisher.
+// Announced implements store.Store.Announced.
 func (c *Store) Announced() (all []rows.Announced, err error) {
 	err = c.s.Look("list announced heads", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(pub peer.ID, a rows.Announced) error {
@@ -65,8 +63,7 @@ func (c *Store) Announced() (all []rows.Announced, err error) {
 	return all, err
 }
 
-// DropAnnounced deletes a publisher's announced head if it equals head. If head is undefined, it deletes the
-// announced head unconditionally.
+// DropAnnounced implements store.Store.DropAnnounced.
 func (c *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 	return c.s.Change("delete announced head of", publisher, func(t *state.Tx) error {
 		a, ok, err := engine.Get[rows.Announced](t.Batch, publisher)

@@ -77,11 +77,7 @@ func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) er
 	return SetLedger(t, pub, ad, v, "")
 }
 
-// AdState returns the processing status of an ad. ok is false if the store does not know the ad.
-//
-// If the ad is in the chains of several publishers, the status is normally that of the latest commit. However,
-// an Applied or Superseded status is kept for as long as the ad remains done in the chain of the publisher that
-// produced it.
+// AdState implements store.Store.AdState.
 func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	// Read from one snapshot, because a concurrent commit changes the ledger entry and deletes the pending row.
 	err = c.s.Look("read state of ad", ad, func(r engine.Reader) (err error) {
@@ -97,8 +93,7 @@ func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	return st, ok && err == nil, err
 }
 
-// InChain reports whether AdState would attribute an ad to the chain of publisher. A walk calls it for each ad. It reads
-// within a transaction, so that the row is still cached when the walk records the ad.
+// InChain implements store.Store.InChain.
 func (c *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return false, err
@@ -156,10 +151,7 @@ func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, er
 	return st, true, nil
 }
 
-// Stands reports whether the store has applied this exact ad and still has its content. If so, it also returns
-// the publisher in whose chain the ad was applied. It may return false for an ad without multihashes.
-//
-// Deprecated: use Plan, which returns all the work that remains for an ad.
+// Stands implements store.Store.Stands.
 func (c *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.ID, ok bool, err error) {
 	err = c.s.Look("look for content of ad", ad, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) (err error) {

@@ -141,10 +141,7 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed 
 	return t.Batch.DeleteRange(start, rows.KeyEnd(rows.PeerPosKey(prefix, pub, w.Mark.Pos)), nil)
 }
 
-// SetMark declares that the ad mark and all older ads of a publisher are done, whether or not they were
-// applied. It drops the pending ads and chain walks at or below mark, and then advances the mark over any
-// completed ads that follow. Ads queued by AddAgain remain queued. SetMark can also move the mark backward, and
-// clears it if mark.Ad is undefined.
+// SetMark implements store.Store.SetMark.
 func (c *Store) SetMark(publisher peer.ID, mark rows.AdRef) error {
 	if err := CheckMark(publisher, mark); err != nil {
 		return err

@@ -13,9 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AddPending records ads that are known but not applied yet. It ignores ads that are already done or are at or
-// below the progress mark, and is idempotent. An ad stops being pending when it is committed or SetMark skips
-// it.
+// AddPending implements store.Store.AddPending.
 func (c *Store) AddPending(publisher peer.ID, ads []rows.AdRef) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
@@ -61,12 +59,7 @@ func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, replaces bool) error {
 	return ledgerIfUnknown(t, pub, ad, rows.Pending)
 }
 
-// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads
-// that are pending, and is idempotent. An ad leaves the queue when an ad at its position is committed, but not
-// when the progress mark passes it.
-//
-// If setPending is true, the outcome of each ad is reset to Pending, unless it is Applied (the content is still
-// present) or was recorded for another publisher.
+// AddAgain implements store.Store.AddAgain.
 func (c *Store) AddAgain(publisher peer.ID, ads []rows.AdRef, setPending bool) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
@@ -101,14 +94,12 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 	return nil
 }
 
-// Backlog returns up to limit pending ads of a publisher, in ascending order. It returns only ads above both
-// the position after and the progress mark.
+// Backlog implements store.Store.Backlog.
 func (c *Store) Backlog(publisher peer.ID, after rows.Position, limit int) ([]rows.PendingAd, error) {
 	return c.backlog(rows.PrefixPending, publisher, after, limit)
 }
 
-// AgainBacklog returns up to limit ads that AddAgain has queued for a publisher, in ascending order. It returns
-// only ads above the position after.
+// AgainBacklog implements store.Store.AgainBacklog.
 func (c *Store) AgainBacklog(publisher peer.ID, after rows.Position, limit int) ([]rows.PendingAd, error) {
 	return c.backlog(rows.PrefixAgain, publisher, after, limit)
 }
@@ -163,8 +154,7 @@ func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, li
 	return refs, err
 }
 
-// SetTrouble stores the retry state of an ad that is pending or queued for reprocessing. The zero Trouble
-// clears it. SetTrouble does nothing for any other ad.
+// SetTrouble implements store.Store.SetTrouble.
 func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Trouble) error {
 	if err := rows.CheckRef(ad); err != nil {
 		return err
@@ -190,10 +180,7 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 	})
 }
 
-// DropAgain empties a publisher's reprocessing queue. Ads whose outcome AddAgain reset to Pending are then
-// reported as MarkedDone.
-//
-// Deprecated: use GiveUpAgain, which removes a single ad from the queue.
+// DropAgain implements store.Store.DropAgain.
 func (c *Store) DropAgain(publisher peer.ID) error {
 	return c.s.Change("dequeue reprocessed ads of", publisher, func(t *state.Tx) error {
 		w := t.ChangeProgress(publisher)

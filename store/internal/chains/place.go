@@ -112,9 +112,7 @@ func SetPlace(t *state.Tx, pub peer.ID, pos rows.Position, place rows.Place) {
 	p.Runs = p.Runs.Before(pos, pos).With(pos, rows.Run{Pos: pos, Place: place})
 }
 
-// PlaceOf returns the chain and height for a position of a publisher, such as Value.Pos. It returns the zero
-// Place if the position is above the progress mark or its place is unknown. Places are unknown after a mark set
-// by SetMark, and for ads older than the last 1,024 walks that covered several ads.
+// PlaceOf implements store.Store.PlaceOf.
 func (c *Store) PlaceOf(publisher peer.ID, pos rows.Position) rows.Place {
 	p := c.s.Known(publisher)
 	if pos > p.Progress.Mark.Pos {

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store provides the public methods that concern publishers and their chains.
+// Store implements the methods of store.Store that concern publishers and their chains.
 type Store struct{ s *state.State }
 
 // On returns the Store for s.
@@ -36,27 +36,22 @@ type Progress struct {
 	Scans []rows.Scan
 }
 
-// Progress returns a publisher's committed progress, which matches what Find sees. It returns the zero Progress
-// for an unknown publisher. If the rows cannot be read, it logs the error and also returns the zero Progress.
-//
-// Listing Applied and Holes is expensive while the publisher has a backlog. Use ProgressSummary if they are not needed.
+// Progress implements store.Store.Progress.
 func (c *Store) Progress(publisher peer.ID) Progress {
 	return c.progress(publisher, c.committed, readProgress)
 }
 
-// DurableProgress is like Progress, but returns the state that would survive a power loss. Use it to report
-// progress to other components of the pool.
+// DurableProgress implements store.Store.DurableProgress.
 func (c *Store) DurableProgress(publisher peer.ID) Progress {
 	return c.progress(publisher, c.durable, readProgress)
 }
 
-// ProgressSummary is like Progress, but leaves Applied and Holes empty. Its cost does not depend on the backlog.
+// ProgressSummary implements store.Store.ProgressSummary.
 func (c *Store) ProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.committed, readSummary)
 }
 
-// DurableProgressSummary is like DurableProgress, but leaves Applied and Holes empty. Its cost does not depend on the
-// backlog.
+// DurableProgressSummary implements store.Store.DurableProgressSummary.
 func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.durable, readSummary)
 }
@@ -114,7 +109,7 @@ func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
 	return p, err
 }
 
-// Publishers returns all publishers that the store knows, in unspecified order.
+// Publishers implements store.Store.Publishers.
 func (c *Store) Publishers() (ids []peer.ID) {
 	c.s.View(func(v state.View) {
 		for id, p := range v.Publishers() {
@@ -126,8 +121,7 @@ func (c *Store) Publishers() (ids []peer.ID) {
 	return ids
 }
 
-// Newest returns a publisher's known ad with the highest position. This is the progress mark, a completed ad
-// above it, or a pending ad. ok is false if no ad is known.
+// Newest implements store.Store.Newest.
 func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error) {
 	err = c.s.Look("find newest ad of", publisher, func(r engine.Reader) error {
 		if w := &c.s.Known(publisher).Progress; w.Above == 0 && w.Pending == 0 { // fast path for most publishers
@@ -147,9 +141,7 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 	return newest, newest.Ad.Defined(), err
 }
 
-// LastPending returns a publisher's pending ad with the highest position. ok is false if no ad is pending.
-//
-// Deprecated: use Newest, or Backlog to list all pending ads.
+// LastPending implements store.Store.LastPending.
 func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
 	err = c.s.Look("find last pending ad of", publisher, func(r engine.Reader) (err error) {
 		ref, err = last(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos)
@@ -168,8 +160,7 @@ func last(r engine.Reader, prefix byte, pub peer.ID, after rows.Position) (ad ro
 	return ad, err
 }
 
-// Top returns the highest position in use for a publisher, including positions from before a reset of its
-// progress.
+// Top implements store.Store.Top.
 func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 	err = c.s.Look("find highest position of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PublisherStates returns the stored polling state of each publisher.
+// PublisherStates implements store.Store.PublisherStates.
 func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	states := make(map[peer.ID]rows.PublisherState)
 	return states, c.s.Look("list publisher states", nil, func(r engine.Reader) error {
@@ -18,8 +18,7 @@ func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	})
 }
 
-// UpdatePublisherState calls change with a publisher's polling state, which is zero if none is stored. It
-// stores and returns the result. Updates are serialized, and become durable with the next sync.
+// UpdatePublisherState implements store.Store.UpdatePublisherState.
 func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.PublisherState)) (st rows.PublisherState, err error) {
 	err = c.s.Change("update state of", publisher, func(t *state.Tx) error {
 		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
@@ -34,14 +33,13 @@ func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.Publis
 	return st, err
 }
 
-// PublisherError returns the last error that SetError stored for a publisher.
+// PublisherError implements store.Store.PublisherError.
 func (c *Store) PublisherError(publisher peer.ID) (text string, at time.Time) {
 	info := c.s.Known(publisher).Info
 	return info.LastError, info.LastErrorTime
 }
 
-// SetError stores a publisher's last error, which is reported with each of its providers. An empty text clears
-// it.
+// SetError implements store.Store.SetError.
 func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	if text == "" {
 		at = time.Time{}
@@ -51,13 +49,12 @@ func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	})
 }
 
-// PublisherAddrs returns the addresses at which a publisher was last reached, or nil if they are unknown. The
-// caller must not modify the slice.
+// PublisherAddrs implements store.Store.PublisherAddrs.
 func (c *Store) PublisherAddrs(publisher peer.ID) []string {
 	return c.s.Known(publisher).Info.Addrs
 }
 
-// SetPublisherAddrs stores the addresses at which a publisher can be reached.
+// SetPublisherAddrs implements store.Store.SetPublisherAddrs.
 func (c *Store) SetPublisherAddrs(publisher peer.ID, addrs []string) error {
 	if err := rows.CheckAddrs(addrs); err != nil {
 		return err

@@ -56,8 +56,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 	w.Number++
 }
 
-// AddRevisit merges request into a publisher's reprocessing request. The change becomes durable with the next
-// sync. AddRevisit returns ErrFull if the merged request lists more than MaxRevisitAds ads.
+// AddRevisit implements store.Store.AddRevisit.
 func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 	if err := rows.CheckRevisit(request); err != nil {
 		return err
@@ -80,8 +79,7 @@ func NoteRevisit(t *state.Tx, publisher peer.ID, request rows.Revisit) error {
 	return t.SetRevisit(publisher, w)
 }
 
-// Revisit returns a publisher's reprocessing request. ok is false if there is none. The caller must not modify
-// request.Ads.
+// Revisit implements store.Store.Revisit.
 func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return request, false, err
@@ -91,7 +89,7 @@ func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err e
 	return request, !rows.EmptyRevisit(request), nil
 }
 
-// Revisits returns the publishers that have an unfinished reprocessing request, in ascending order.
+// Revisits implements store.Store.Revisits.
 func (c *Store) Revisits() (ids []peer.ID, err error) {
 	err = c.each(func(id peer.ID, p *state.Publisher) {
 		if !rows.EmptyRevisit(p.Revisit) && !onlyLost(p) {
@@ -102,15 +100,13 @@ func (c *Store) Revisits() (ids []peer.ID, err error) {
 	return ids, err
 }
 
-// Reapplying returns the number of publishers that have ads queued for reprocessing, or an unfinished request
-// to reprocess all ads (Revisit.All).
+// Reapplying implements store.Store.Reapplying.
 func (c *Store) Reapplying() (int, error) {
 	left, err := c.ReapplyingOf()
 	return len(left), err
 }
 
-// ReapplyingOf returns the publishers that Reapplying counts. The map value is true if reprocessing is stuck
-// because the publisher no longer serves some ads. The postings of those ads remain lost.
+// ReapplyingOf implements store.Store.ReapplyingOf.
 func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	left := make(map[peer.ID]bool)
 	return left, c.each(func(id peer.ID, p *state.Publisher) {
@@ -139,15 +135,12 @@ func onlyLost(p *state.Publisher) bool {
 	return p.Revisit.Lost && p.Revisit.Walked && p.Progress.Again == 0
 }
 
-// RevisitWalked records that the chain walk for the request with the given number has finished, and that
-// AddAgain has queued all requested ads. The request remains until those ads are applied.
+// RevisitWalked implements store.Store.RevisitWalked.
 func (c *Store) RevisitWalked(publisher peer.ID, number uint64) error {
 	return c.endRevisit(publisher, number, func(w *rows.Revisit) { w.Ads, w.Walked = nil, true })
 }
 
-// RevisitGivenUp abandons the chain walk for the request with the given number. The store reports the
-// publisher's progress mark again instead of the request's Floor, and leaves its ranges unchanged. Ads that are
-// already queued, including those for Revisit.Follow, are still applied.
+// RevisitGivenUp implements store.Store.RevisitGivenUp.
 func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return c.endRevisit(publisher, number, func(w *rows.Revisit) {
 		w.Skipped, w.Floor = false, rows.Stand{}
@@ -159,9 +152,7 @@ func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	})
 }
 
-// DropRevisit deletes the request with the given number. It does not affect a newer request.
-//
-// Deprecated: use RevisitGivenUp, after which queued ads are still applied.
+// DropRevisit implements store.Store.DropRevisit.
 func (c *Store) DropRevisit(publisher peer.ID, number uint64) error {
 	return c.endRevisit(publisher, number, func(w *rows.Revisit) { *w = rows.Revisit{} })
 }
@@ -257,9 +248,7 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 	return true, DropAgainAt(t, pub, ad.Pos)
 }
 
-// GiveUpAgain removes an ad from AgainBacklog because the publisher no longer serves its entries. The ad's
-// existing content is kept. If the store does not have that content, GiveUpAgain changes nothing and returns
-// false.
+// GiveUpAgain implements store.Store.GiveUpAgain.
 func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err error) {
 	err = c.s.Change("abandon reprocessing an ad of", publisher, func(t *state.Tx) error {
 		kept, err = MissAgain(t, publisher, ad, true)
@@ -268,10 +257,7 @@ func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err er
 	return kept, err
 }
 
-// LeansOn records that an ad of publisher was not stored, because the store already has its content from the
-// chain of other. If RetirePublisher or Release later removes other, the ads of publisher are reprocessed.
-//
-// Deprecated: use Plan, after which Commit records the dependency.
+// LeansOn implements store.Store.LeansOn.
 func (c *Store) LeansOn(publisher, other peer.ID) error {
 	return c.s.Change(
 		"record dependency on another publisher for", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })

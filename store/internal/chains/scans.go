@@ -12,11 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AddScanned records the progress of a chain walk. It adds the visited ads, which must be ordered newest first,
-// as AddPending does, and stores the walk's new resume point.
-//
-// from is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil
-// if the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
+// AddScanned implements store.Store.AddScanned.
 func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Position, next *rows.Scan) error {
 	if err := checkScanned(ads, next); err != nil {
 		return err
@@ -112,7 +108,7 @@ func noLongerWaits(t *state.Tx, pub peer.ID) {
 	}
 }
 
-// Scans returns up to MaxListed unfinished chain walks of a publisher, newest first.
+// Scans implements store.Store.Scans.
 func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
 	err = c.s.Look("list scans of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
@@ -149,8 +145,7 @@ func decodeScan(k, v []byte) (rows.Scan, error) {
 	return w, err
 }
 
-// SetScanTrouble stores the retry state of the chain walk that resumes at pos. The zero Trouble clears it.
-// SetScanTrouble does nothing if there is no such walk.
+// SetScanTrouble implements store.Store.SetScanTrouble.
 func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble rows.Trouble) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error {
 		w, ok, err := engine.GetRow(t.Batch, rows.PeerPosKey(rows.PrefixScan, publisher, pos), rows.Decode[rows.Scan])
@@ -163,8 +158,7 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 	})
 }
 
-// DropScan deletes the chain walk that resumes at pos, if there is one. The ads that it has already visited
-// remain pending.
+// DropScan implements store.Store.DropScan.
 func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return moveScan(t, publisher, pos, nil) })
 }

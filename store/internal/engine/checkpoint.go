@@ -9,12 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Checkpoint writes a consistent copy of the store to dir, which must not exist but whose parent must. The copy
-// is equivalent to the state after a crash during the call, and contains all commits made before the call. It
-// does not contain the secret, and must be opened with the same one.
-//
-// The store remains usable during the call. Files are hard-linked if possible, so a copy on the same file
-// system needs little space until the originals are replaced. After an error, the caller must remove dir.
+// Checkpoint implements store.Store.Checkpoint.
 func (c *Store) Checkpoint(dir string) error {
 	return c.s.Write("checkpoint store to "+dir, nil, func() error { return c.s.checkpoint(dir) })
 }

@@ -14,7 +14,7 @@ type Condition struct {
 	DurableLag time.Duration
 }
 
-// Condition returns the store's current problems. For a closed store, it normally returns the zero Condition.
+// Condition implements store.Store.Condition.
 func (c *Store) Condition() (now Condition) {
 	now.NoSpace = c.s.Space.err()
 	err := c.s.Enter()

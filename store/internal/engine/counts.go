@@ -12,7 +12,7 @@ type Counts struct {
 	Garbage uint64
 }
 
-// Counts returns the exact counts.
+// Counts implements store.Store.Counts.
 func (c *Store) Counts() (Counts, error) {
 	if err := c.s.Enter(); err != nil {
 		return Counts{}, err

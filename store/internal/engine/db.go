@@ -75,7 +75,7 @@ type DB struct {
 	totals rows.Totals // written under txMu and view
 }
 
-// Store provides the public methods that concern durability, the disk and the stream of index keys.
+// Store implements the methods of store.Store that concern durability, the disk and the stream of index keys.
 type Store struct{ s *DB }
 
 // New returns an engine that is not open yet.
@@ -361,8 +361,7 @@ func (s *DB) onFailure(err error) {
 		"write to disk failed: lookups continue, and writes resume when the disk recovers", "dir", s.Config.Dir, "err", err)
 }
 
-// DiskUsage returns the size of the store on disk in bytes, including the write-ahead log. It returns 0 if the
-// store is closed.
+// DiskUsage implements store.Store.DiskUsage.
 func (c *Store) DiskUsage() int64 {
 	if c.s.Enter() != nil {
 		return 0

@@ -223,19 +223,14 @@ func (y *syncer) Read(fn func(pebble.Reader) error) error {
 	return fn(y.snap)
 }
 
-// Durable returns the latest commit that would survive a power loss. All earlier commits are also durable,
-// except those lost to a disk failure, for which WaitDurable returns ErrFailed.
+// Durable implements store.Store.Durable.
 func (c *Store) Durable() Seq {
 	c.s.Syncer.mu.RLock()
 	defer c.s.Syncer.mu.RUnlock()
 	return c.s.Syncer.durable
 }
 
-// WaitDurable waits until commit seq is durable. All earlier commits are then durable too, unless a disk
-// failure lost them. WaitDurable does not trigger a sync.
-//
-// It returns ErrFailed if the commit was lost or the disk failed before the commit became durable, ErrClosed if
-// the store was closed, and ctx.Err() if ctx is done.
+// WaitDurable implements store.Store.WaitDurable.
 func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	y := c.s.Syncer
 	for {
@@ -263,20 +258,17 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	}
 }
 
-// SyncSoon requests an immediate sync of all earlier commits, and returns without waiting for it. Callers can
-// then wait with WaitDurable. All commits made while one sync is running share the next sync.
+// SyncSoon implements store.Store.SyncSoon.
 func (c *Store) SyncSoon() { wait.Wake(c.s.Syncer.kick) }
 
-// SyncShortly is like SyncSoon, but is meant for callers that do not wait for the result. The sync starts
-// within 50 ms, and is shared by all calls in that interval.
+// SyncShortly implements store.Store.SyncShortly.
 func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.hasten) }
 
-// Flush writes all earlier commits to the operating system, so that they survive a crash of the process. It
-// does not sync, so they may not survive a power loss; see Durable.
+// Flush implements store.Store.Flush.
 func (c *Store) Flush() error {
 	// The closure defers reading c.s.Log until Write holds the lock, because a recovery replaces the log.
 	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() })
 }
 
-// Sync makes all commits before the call durable.
+// Sync implements store.Store.Sync.
 func (c *Store) Sync() error { return c.s.Write("sync store", nil, c.s.Syncer.Sync) }

@@ -42,9 +42,7 @@ type Keys struct {
 	Entries uint64 // approximate number of keys in the index
 }
 
-// OpenKeys registers a follower of the index keys. ScanKeys returns the keys of the multihashes that were put
-// before this call, and FollowKeys returns all later ones. If the follower is already registered, it starts
-// over.
+// OpenKeys implements store.Store.OpenKeys.
 func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
@@ -60,9 +58,7 @@ func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	return Keys{Epoch: c.s.tail.epoch, From: from, Entries: c.s.Index.Entries()}, nil
 }
 
-// ResumeKeys registers a follower that continues with FollowKeys from the epoch and offset at which an earlier
-// follower stopped. It returns ErrKeysGone if the keys since then are no longer retained, in which case the
-// follower must call OpenKeys.
+// ResumeKeys implements store.Store.ResumeKeys.
 func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
@@ -80,8 +76,7 @@ func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 // KeyRegions is the number of regions into which ScanKeys divides the keys. A key's region is its first byte.
 const KeyRegions = postings.Regions
 
-// ScanKeys calls fn for the keys of a region in ascending order, possibly with duplicates. A key is the first
-// 64 bits of the keyed hash of a multihash. If ScanKeys returns an error, some keys may have been missed.
+// ScanKeys implements store.Store.ScanKeys.
 func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	if region < 0 || region >= KeyRegions {
 		return fmt.Errorf("region %d of %d: %w", region, KeyRegions, rows.ErrInvalid)
@@ -89,8 +84,7 @@ func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	return c.ScanKeysFrom(uint64(region)<<56, func(key uint64) bool { fn(key); return true })
 }
 
-// ScanKeysFrom is like ScanKeys, but starts at the key from and covers the rest of that key's region. It stops
-// early if fn returns false.
+// ScanKeysFrom implements store.Store.ScanKeysFrom.
 func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 	if err := c.s.Enter(); err != nil {
 		return err
@@ -102,15 +96,7 @@ func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 // AwaitFollowers waits until LoadPostings can add keys without overwriting any that a follower still needs.
 func (s *DB) AwaitFollowers() { s.tail.room(s.Disk.failed) }
 
-// FollowKeys returns the keys that were added at or after the offset from, waiting up to half a second for some
-// to arrive. The follower acknowledges them by passing the end offset of this response as from in its next
-// call.
-//
-// lease is how long the follower may rely on its set of keys, measured from the start of the call. It is 0 if
-// more keys remain to be fetched, or if the follower did not acknowledge the previous response. No ad is
-// reported as durable until every follower with a valid lease has its keys.
-//
-// If FollowKeys returns ErrKeysGone, the follower must start over with OpenKeys.
+// FollowKeys implements store.Store.FollowKeys.
 func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
 	if epoch != c.s.tail.epoch {
 		return nil, 0, fmt.Errorf("the store was reopened: %w", ErrKeysGone)

@@ -39,9 +39,7 @@ const (
 	ProbeFile  = "PROBE"
 )
 
-// Recovered returns a channel that is closed the next time the store recovers from a disk failure (see
-// ErrFailed). As after a restart, commits that were not durable are then lost, so the caller must discard any
-// state that it read earlier.
+// Recovered implements store.Store.Recovered.
 func (c *Store) Recovered() <-chan struct{} {
 	c.s.lifecycle.RLock()
 	defer c.s.lifecycle.RUnlock()

@@ -122,6 +122,5 @@ func (w *space) note(free uint64) {
 	}
 }
 
-// MinFree returns the number of bytes that must be free on the store's file system to guarantee that it accepts
-// content. This is slightly more than the reserve, or 0 if there is no reserve.
+// MinFree implements store.Store.MinFree.
 func (c *Store) MinFree() int64 { return int64(c.s.Space.enough()) }

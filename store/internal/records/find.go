@@ -14,17 +14,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store provides the public methods that concern records and providers.
+// Store implements the methods of store.Store that concern records and providers.
 type Store struct{ s *state.State }
 
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Find returns the records that contain a multihash, oldest first. The result reflects a single point in time
-// during the call. Find never writes. Its cost is linear in the number of records of the multihash.
-//
-// If there are more than 16,384 records, Find returns 16,384 of them. It takes one record from each provider in
-// turn. Within a provider, it takes one for each set of retrieval protocols in turn, starting with the newest.
+// Find implements store.Store.Find.
 func (c *Store) Find(mh multihash.Multihash) ([]Value, error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
@@ -84,9 +80,7 @@ func (e *UndecidedError) Error() string {
 // Unwrap returns Err.
 func (e *UndecidedError) Unwrap() error { return e.Err }
 
-// FindBatch is like Find for up to MaxBatch multihashes. The i-th result belongs to mhs[i], and all results
-// reflect the same point in time. If some lookups fail, FindBatch returns an UndecidedError, and the remaining
-// results may each reflect a different point in time.
+// FindBatch implements store.Store.FindBatch.
 func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	if len(mhs) > MaxBatch {
 		return nil, fmt.Errorf("find %d multihashes, at most %d: %w", len(mhs), MaxBatch, rows.ErrInvalid)

@@ -101,9 +101,7 @@ func (c *Change) setExtended(w rows.Extended, set rows.ExtendedSet) error {
 	return c.SetOrDelete(key, w.Held() || len(w.SeenList) > 0, rows.Encode(&w))
 }
 
-// RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last
-// ad, publisher and publisher addresses, unless this store knows a later ad. It also copies the extended
-// providers of contexts that have none in this store. It ignores FrozenAt and LastError.
+// RegisterProvider implements store.Store.RegisterProvider.
 func (c *Store) RegisterProvider(p Provider) error {
 	if err := CheckProvider(p); err != nil {
 		return err
@@ -202,7 +200,7 @@ func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (b
 	return !own.LastAdTime.After(p.LastAdTime), nil
 }
 
-// Provider returns a provider's registry entry. ok is false if there is none.
+// Provider implements store.Store.Provider.
 func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
 	err = c.s.Look("read provider", id, func(r engine.Reader) error {
 		w, known, err := engine.Get[rows.Provider](r, id)
@@ -215,9 +213,7 @@ func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
 	return p, ok && err == nil, err
 }
 
-// ProviderEntry returns a provider's retrieval addresses and the publisher of its last ad, which is empty if it
-// has no ad. ok is false if the provider is not in the registry. ProviderEntry reads only a few rows, whereas
-// Provider may read a thousand.
+// ProviderEntry implements store.Store.ProviderEntry.
 func (c *Store) ProviderEntry(id peer.ID) (addrs []string, publisher peer.ID, ok bool, err error) {
 	v, err := c.ProviderView(id)
 	return v.Addrs, v.Publisher, v.Known, err
@@ -232,7 +228,7 @@ type ProviderView struct {
 	Contextual bool // at least one context has its own extended providers
 }
 
-// ProviderView returns the information about a provider that lookup responses need in addition to its records.
+// ProviderView implements store.Store.ProviderView.
 func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 	err = c.s.Look("read provider", id, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, id)
@@ -255,7 +251,7 @@ func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 	return v, err
 }
 
-// Providers returns all registry entries, ordered by provider ID.
+// Providers implements store.Store.Providers.
 func (c *Store) Providers() (all []Provider, err error) {
 	err = c.s.Look("list providers", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(id peer.ID, w rows.Provider) error {
@@ -267,8 +263,7 @@ func (c *Store) Providers() (all []Provider, err error) {
 	return all, err
 }
 
-// ProvidersByPublisher returns the IDs of all providers in the registry, grouped by the publisher of their last
-// ad.
+// ProvidersByPublisher implements store.Store.ProvidersByPublisher.
 func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	all := make(map[peer.ID][]peer.ID)
 	return all, c.s.Look("list providers by publisher", nil, func(r engine.Reader) error {
@@ -335,8 +330,7 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	return p, err
 }
 
-// Extended returns the extended provider sets that apply to a record: the chain-level set and the set of its
-// context. Each is nil if it does not exist.
+// Extended implements store.Store.Extended.
 func (c *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual *rows.ExtendedSet, err error) {
 	err = c.s.Look("read extended providers of", provider, func(r engine.Reader) (err error) {
 		if chain, err = readExtended(r, provider, nil); err == nil && len(contextID) > 0 {

@@ -140,11 +140,7 @@ func CheckRecord(ad Ad) error {
 		rows.CheckSize("metadata", len(ad.Metadata), 0, rows.MaxMetadataBytes))
 }
 
-// RemovedAt reports whether the store remembers that publisher removed (provider, contextID) at or above pos.
-// If so, an ad at pos has no effect on the record. The store may forget a removal once the progress mark has
-// passed it.
-//
-// Deprecated: use Plan, which returns all the work that remains for an ad.
+// RemovedAt implements store.Store.RemovedAt.
 func (c *Store) RemovedAt(publisher, provider peer.ID, contextID []byte, pos rows.Position) (removed bool, err error) {
 	err = c.s.Look("look for a removal by", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) error {

@@ -21,13 +21,7 @@ var ErrTooMany = errors.New("too many registered providers")
 // The limit is necessary because anyone can generate provider keys for free.
 const MaxRegistered = 10_000
 
-// Register sets a provider's retrieval addresses from a signed request with the sequence number seq, adding the
-// provider to the registry if necessary. A later ad with addresses replaces them. The change is durable when
-// Register returns nil.
-//
-// Register returns ErrOldSequence unless seq is greater than that of the provider's previous request. When
-// MaxRegistered is reached, it evicts providers that have only registered and whose sequence number is below
-// expired. It returns ErrTooMany if there are none to evict.
+// Register implements store.Store.Register.
 func (c *Store) Register(provider peer.ID, addrs []string, seq, expired uint64) error {
 	if err := errors.Join(rows.CheckPeer("provider", provider), rows.CheckAddrs(addrs)); err != nil {
 		return err

@@ -39,8 +39,7 @@ func SetRelayed(t *state.Tx, ad Ad, id, count uint64) error {
 	return writeRecord(t, now, rec)
 }
 
-// RemoveRelayed removes the relayed record for (provider, contextID). As with Relay, the change is durable once
-// WaitDurable returns nil for the returned Seq.
+// RemoveRelayed implements store.Store.RemoveRelayed.
 func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, error) {
 	ad := RelayedAd(provider, contextID, nil)
 	if err := CheckRecord(ad); err != nil {

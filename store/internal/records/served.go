@@ -12,9 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// ServedOnlyBy reports whether gone returns true for every publisher that has contributed to a provider's
-// registry entry or records. It reads the provider's records until it finds a publisher for which gone is
-// false.
+// ServedOnlyBy implements store.Store.ServedOnlyBy.
 func (c *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
 	err = c.s.Look("find the publishers of provider", provider, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, provider)

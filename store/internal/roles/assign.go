@@ -14,8 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Assign makes the store the owner of a publisher. It acts like Open if a.Continued is empty, and otherwise
-// like TakeOver without a mark. The change is durable when Assign returns nil.
+// Assign implements store.Store.Assign.
 func (c *Store) Assign(a Assignment) error {
 	if a.Continued == "" {
 		return c.Open([]peer.ID{a.Publisher}, a.Time)[0]
@@ -23,10 +22,7 @@ func (c *Store) Assign(a Assignment) error {
 	return c.TakeOver([]Takeover{{Publisher: a.Publisher, From: a.Continued, Time: a.Time}})[0]
 }
 
-// AssignWithMark is like Assign, but also takes the ad after which to continue, which may be nil, and the
-// registry entries of the publisher's providers.
-//
-// Deprecated: use TakeOver.
+// AssignWithMark implements store.Store.AssignWithMark.
 func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.Provider) error {
 	if mark == nil && len(provs) == 0 {
 		return c.Assign(a)
@@ -38,11 +34,7 @@ func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.P
 	return c.TakeOver([]Takeover{o})[0]
 }
 
-// Open makes the store the owner of the given publishers, which may be new, currently held or previously owned.
-// It requests reprocessing of any ads that the store skipped after it closed a publisher. Open is idempotent.
-//
-// Open returns one error per publisher, such as ErrFrozen. The change is durable for each publisher whose error
-// is nil.
+// Open implements store.Store.Open.
 func (c *Store) Open(publishers []peer.ID, at time.Time) []error {
 	return c.own("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
 }
@@ -92,9 +84,7 @@ func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, 
 	return errs
 }
 
-// Unassign ends the store's role as owner or holder of a publisher, and does nothing if it is neither. The
-// publisher's content is kept, and is reused if the publisher is assigned again. The change is durable when
-// Unassign returns nil.
+// Unassign implements store.Store.Unassign.
 func (c *Store) Unassign(publisher peer.ID) error {
 	return c.s.AdministerPeer("unassign", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment
@@ -106,11 +96,7 @@ func (c *Store) Unassign(publisher peer.ID) error {
 	})
 }
 
-// Backfill requests the missing ads of a publisher that are older than its newest contiguous ranges. When all
-// of them are done, the ranges extend to the start of the chain. Backfill does nothing if they already do, or
-// if a backfill is in progress. The request is durable when Backfill returns nil.
-//
-// Backfill returns ErrNotFound if the store does not own the publisher, and ErrFrozen if the store is frozen.
+// Backfill implements store.Store.Backfill.
 func (c *Store) Backfill(publisher peer.ID) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment

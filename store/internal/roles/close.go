@@ -20,12 +20,7 @@ type Closed struct {
 	Err        error     // ErrNotFound if the store neither owns nor holds the publisher
 }
 
-// CloseRoles closes publishers for handoff, changing the store's role from owner to holder. Afterward no Put
-// succeeds for their ads, even on existing writers. For a publisher that is already closed, it returns the same
-// result as before.
-//
-// Each publisher's last range ends at its reported progress or, if the store is frozen, at its progress at the
-// time of the freeze. When CloseRoles returns nil, the new role and all content up to that point are durable.
+// CloseRoles implements store.Store.CloseRoles.
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {

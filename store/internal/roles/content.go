@@ -10,20 +10,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// HeldElsewhere always returns false, because the store never omits content that another indexer has.
-//
-// Deprecated: use Plan, which reports whether the store accepts an ad's content.
+// HeldElsewhere implements store.Store.HeldElsewhere.
 func (c *Store) HeldElsewhere(peer.ID, cid.Cid) (bool, error) { return false, nil }
 
-// Takes reports whether the store accepts content from a publisher. It does unless it is frozen or is only a
-// holder of the publisher.
+// Takes implements store.Store.Takes.
 func (c *Store) Takes(publisher peer.ID) bool { return c.s.Takes(publisher) }
 
-// TakesAd reports whether the store accepts the content of an ad. It does if it accepts content from the
-// publisher, unless the ad is applied only for its removals and updates (see Revisit.Follow). again indicates
-// that AddAgain has queued the ad.
-//
-// Deprecated: use Plan, which returns all the work that remains for an ad.
+// TakesAd implements store.Store.TakesAd.
 func (c *Store) TakesAd(publisher peer.ID, pos rows.Position, again bool) bool {
 	return c.s.Takes(publisher) && (!again || !rows.Follows(c.s.Known(publisher).Revisit, pos))
 }
@@ -33,10 +26,7 @@ func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) 
 	return t.Takes(publisher) && (!again || !rows.Follows(t.Revisit(publisher), pos))
 }
 
-// Passed reports whether the ad at pos no longer needs to be applied, because it is at or below the progress
-// mark or the publisher's progress has been reset. Ads queued by AddAgain must be applied regardless.
-//
-// Deprecated: use Plan, which returns all the work that remains for an ad.
+// Passed implements store.Store.Passed.
 func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 	return c.s.Known(publisher).Progress.Passed(pos)
 }

@@ -15,11 +15,10 @@ import (
 // this row also records each publisher's current progress in rows.Publisher, so a crash preserves both or
 // neither.
 
-// Frozen reports whether the store is frozen. It returns true only after the freeze is durable.
+// Frozen implements store.Store.Frozen.
 func (c *Store) Frozen() bool { return c.s.Frozen.Load() }
 
-// FrozenSince returns the time of the freeze and the reason passed to FreezeFor. It returns zero values if the
-// store is not frozen.
+// FrozenSince implements store.Store.FrozenSince.
 func (c *Store) FrozenSince() (at time.Time, why string) {
 	c.s.View(func(v state.View) {
 		if c.s.Frozen.Load() {
@@ -29,15 +28,10 @@ func (c *Store) FrozenSince() (at time.Time, why string) {
 	return at, why
 }
 
-// Freeze is like FreezeFor with an empty reason.
+// Freeze implements store.Store.Freeze.
 func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 
-// FreezeFor freezes the store and records the reason, truncated to 1 KiB. Afterward no Put succeeds, even on
-// existing writers. Freezing a frozen store changes nothing.
-//
-// When FreezeFor returns nil, the freeze is durable. Each provider's FrozenAt is then the reported progress of
-// its publisher, and all content up to that point is durable too. After an error, the store is not frozen, and
-// the call can be retried.
+// FreezeFor implements store.Store.FreezeFor.
 func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setLatch("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
@@ -57,8 +51,7 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	})
 }
 
-// Unfreeze ends the freeze, and requests reprocessing of the ads that were skipped during it, except for
-// publishers that have been closed for handoff. The change is durable when Unfreeze returns nil.
+// Unfreeze implements store.Store.Unfreeze.
 func (c *Store) Unfreeze() error {
 	return c.setLatch("unfreeze", false, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {

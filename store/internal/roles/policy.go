@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Policy returns the policy that SetPolicy last stored, or nil if there is none.
+// Policy implements store.Store.Policy.
 func (c *Store) Policy() (policy []byte, err error) {
 	err = c.s.Look("read policy", nil, func(r engine.Reader) (err error) {
 		policy, _, err = engine.GetRow(r, []byte(rows.KeyPolicy),
@@ -19,8 +19,7 @@ func (c *Store) Policy() (policy []byte, err error) {
 	return policy, err
 }
 
-// SetPolicy stores the caller's policy on which publisher may publish for which provider. The policy must be
-// JSON of at most MaxPolicyBytes. It is durable when SetPolicy returns nil.
+// SetPolicy implements store.Store.SetPolicy.
 func (c *Store) SetPolicy(policy []byte) error {
 	if rows.CheckPolicy(policy) != nil {
 		return fmt.Errorf("policy of %d bytes: %w", len(policy), rows.ErrInvalid)

@@ -13,10 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Release ends the store's role as owner or holder of a publisher, and removes the given providers as
-// RetirePublisher does. It resets the publisher's progress, so the chain is fetched from scratch if the
-// publisher is assigned again. The change is durable when Release returns nil. known reports whether the store
-// knew the publisher.
+// Release implements store.Store.Release.
 func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
 	err = c.s.AdministerPeer("release", publisher, func(t *state.Tx) error {
 		if known = t.Publisher(publisher).Assignment.Role != 0 || t.Progress(publisher).Chain(); !known {
@@ -43,14 +40,7 @@ func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.
 	return chains.RevisitLeaning(t, publisher)
 }
 
-// RetirePublisher removes an unresponsive publisher. It first calls decide with the publisher's current state
-// to confirm the removal, and done reports whether the removal took place. In one transaction, which is durable
-// when RetirePublisher returns nil, it:
-//
-//   - removes each of the given providers as RemoveProvider does, if gone returns true for all of that
-//     provider's publishers;
-//   - clears the publisher's addresses and sets its phase to PhaseRemoved;
-//   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
+// RetirePublisher implements store.Store.RetirePublisher.
 func (c *Store) RetirePublisher(
 	publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(rows.PublisherState) bool,
 ) (st rows.PublisherState, done bool, err error) {

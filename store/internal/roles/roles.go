@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store provides the public methods that concern which publishers the store owns or holds, and whether it
-// accepts content.
+// Store implements the methods of store.Store that concern which publishers the store owns or holds, and
+// whether it accepts content.
 type Store struct{ s *state.State }
 
 // On returns the Store for s.
@@ -54,7 +54,7 @@ func assignmentOf(w rows.Assignment) Assignment {
 	return a
 }
 
-// Assignments returns the assignments of all publishers that the store owns or holds, in unspecified order.
+// Assignments implements store.Store.Assignments.
 func (c *Store) Assignments() (as []Assignment) {
 	c.s.View(func(v state.View) {
 		as = make([]Assignment, 0, v.NumPublishers())
@@ -69,7 +69,7 @@ func (c *Store) Assignments() (as []Assignment) {
 
 func isHere(a rows.Assignment) bool { return a.Role == rows.RoleOwner || a.Role == rows.RoleHolder }
 
-// Assignment returns a publisher's assignment, and reports whether the store owns or holds the publisher.
+// Assignment implements store.Store.Assignment.
 func (c *Store) Assignment(publisher peer.ID) (Assignment, bool) {
 	a := c.s.Known(publisher).Assignment
 	return assignmentOf(a), isHere(a)
@@ -86,7 +86,7 @@ type PutCount struct {
 // steadyPending is the maximum number of pending ads for which a publisher is still considered steady.
 const steadyPending = 64
 
-// PutCounts returns the counts of the publishers that the store owns or holds.
+// PutCounts implements store.Store.PutCounts.
 func (c *Store) PutCounts() (counts map[peer.ID]PutCount) {
 	c.s.View(func(v state.View) {
 		counts = make(map[peer.ID]PutCount, v.NumPublishers())
@@ -134,9 +134,7 @@ type RoleState struct {
 	AppliedAbove uint64
 }
 
-// RoleStates returns the state of all publishers that the store owns or holds, and a version string that
-// changes only when roles or ranges change. If the version equals the argument unless, it returns only the
-// version.
+// RoleStates implements store.Store.RoleStates.
 func (c *Store) RoleStates(unless string) (version string, all []RoleState, err error) {
 	err = c.s.Look("read roles", nil, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
@@ -157,7 +155,7 @@ func (c *Store) RoleStates(unless string) (version string, all []RoleState, err 
 	return version, all, err
 }
 
-// RoleState returns the state of one publisher. ok is false if the store neither owns nor holds it.
+// RoleState implements store.Store.RoleState.
 func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) {
 	err = c.s.Look("read role of", publisher, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {

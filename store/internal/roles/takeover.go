@@ -42,16 +42,7 @@ func (o Takeover) check() error {
 	return rows.CheckAddrs(o.Addrs)
 }
 
-// TakeOver makes the store the owner of publishers, starting after each publisher's Mark. The role, range,
-// progress mark, height and providers of a publisher are written atomically. TakeOver skips publishers that the
-// store already owns and knows an ad of, so it is idempotent.
-//
-// The store may know a chain from an earlier assignment. If it has skipped ads above Mark, it reprocesses them.
-// If it knows the chain but not Mark, it resets its progress and starts at Mark. Ads below Mark that it has not
-// processed are applied only for their removals and updates of existing records (see Revisit.Follow).
-//
-// TakeOver returns one error per publisher, such as ErrFrozen or ErrInvalid. The change is durable for each
-// publisher whose error is nil.
+// TakeOver implements store.Store.TakeOver.
 func (c *Store) TakeOver(batch []Takeover) []error {
 	publishers := make([]peer.ID, len(batch))
 	for n, o := range batch {

@@ -79,8 +79,7 @@ func (s *State) ChangeNow(what string, fn func(*Tx) error) error {
 	return s.durably(what, func() error { _, err := s.Update(fn); return err })
 }
 
-// Probe checks that the store and its disk accept writes. It writes, reads and deletes a row, and then syncs
-// the log.
+// Probe implements store.Store.Probe.
 func (s *State) Probe() error {
 	return s.ChangeNow("probe store", func(t *Tx) error {
 		key := []byte(rows.KeyPolicy + "probe")

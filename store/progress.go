@@ -1,0 +1,69 @@
+package store
+
+import (
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Progress returns a publisher's committed progress, which matches what Find sees. It returns the zero Progress
+// for an unknown publisher. If the rows cannot be read, it logs the error and also returns the zero Progress.
+//
+// Listing Applied and Holes is expensive while the publisher has a backlog. Use ProgressSummary if they are not needed.
+func (s *Store) Progress(publisher peer.ID) Progress { return s.chains.Progress(publisher) }
+
+// ProgressSummary is like Progress, but leaves Applied and Holes empty. Its cost does not depend on the backlog.
+func (s *Store) ProgressSummary(publisher peer.ID) Progress {
+	return s.chains.ProgressSummary(publisher)
+}
+
+// DurableProgress is like Progress, but returns the state that would survive a power loss. Use it to report
+// progress to other components of the pool.
+func (s *Store) DurableProgress(publisher peer.ID) Progress {
+	return s.chains.DurableProgress(publisher)
+}
+
+// DurableProgressSummary is like DurableProgress, but leaves Applied and Holes empty. Its cost does not depend on the
+// backlog.
+func (s *Store) DurableProgressSummary(publisher peer.ID) Progress {
+	return s.chains.DurableProgressSummary(publisher)
+}
+
+// SetMark declares that the ad mark and all older ads of a publisher are done, whether or not they were
+// applied. It drops the pending ads and chain walks at or below mark, and then advances the mark over any
+// completed ads that follow. Ads queued by AddAgain remain queued. SetMark can also move the mark backward, and
+// clears it if mark.Ad is undefined.
+func (s *Store) SetMark(publisher peer.ID, mark AdRef) error {
+	return s.chains.SetMark(publisher, mark)
+}
+
+// Newest returns a publisher's known ad with the highest position. This is the progress mark, a completed ad
+// above it, or a pending ad. ok is false if no ad is known.
+func (s *Store) Newest(publisher peer.ID) (newest AdRef, ok bool, err error) {
+	return s.chains.Newest(publisher)
+}
+
+// Top returns the highest position in use for a publisher, including positions from before a reset of its
+// progress.
+func (s *Store) Top(publisher peer.ID) (Position, error) { return s.chains.Top(publisher) }
+
+// PlaceOf returns the chain and height for a position of a publisher, such as Value.Pos. It returns the zero
+// Place if the position is above the progress mark or its place is unknown. Places are unknown after a mark set
+// by SetMark, and for ads older than the last 1,024 walks that covered several ads.
+func (s *Store) PlaceOf(publisher peer.ID, pos Position) Place {
+	return s.chains.PlaceOf(publisher, pos)
+}
+
+// AdState returns the processing status of an ad. ok is false if the store does not know the ad.
+//
+// If the ad is in the chains of several publishers, the status is normally that of the latest commit. However,
+// an Applied or Superseded status is kept for as long as the ad remains done in the chain of the publisher that
+// produced it.
+func (s *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
+	return s.chains.AdState(ad)
+}
+
+// InChain reports whether AdState would attribute an ad to the chain of publisher. A walk calls it for each ad. It reads
+// within a transaction, so that the row is still cached when the walk records the ad.
+func (s *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
+	return s.chains.InChain(publisher, ad)
+}

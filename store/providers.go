@@ -1,0 +1,72 @@
+package store
+
+import (
+	"context"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Provider returns a provider's registry entry. ok is false if there is none.
+func (s *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
+	return s.records.Provider(id)
+}
+
+// ProviderEntry returns a provider's retrieval addresses and the publisher of its last ad, which is empty if it
+// has no ad. ok is false if the provider is not in the registry. ProviderEntry reads only a few rows, whereas
+// Provider may read a thousand.
+func (s *Store) ProviderEntry(id peer.ID) (addrs []string, publisher peer.ID, ok bool, err error) {
+	return s.records.ProviderEntry(id)
+}
+
+// ProviderView returns the information about a provider that lookup responses need in addition to its records.
+func (s *Store) ProviderView(id peer.ID) (ProviderView, error) {
+	return s.records.ProviderView(id)
+}
+
+// Providers returns all registry entries, ordered by provider ID.
+func (s *Store) Providers() ([]Provider, error) { return s.records.Providers() }
+
+// ProvidersByPublisher returns the IDs of all providers in the registry, grouped by the publisher of their last
+// ad.
+func (s *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
+	return s.records.ProvidersByPublisher()
+}
+
+// Extended returns the extended provider sets that apply to a record: the chain-level set and the set of its
+// context. Each is nil if it does not exist.
+func (s *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual *ExtendedSet, err error) {
+	return s.records.Extended(provider, contextID)
+}
+
+// Register sets a provider's retrieval addresses from a signed request with the sequence number seq, adding the
+// provider to the registry if necessary. A later ad with addresses replaces them. The change is durable when
+// Register returns nil.
+//
+// Register returns ErrOldSequence unless seq is greater than that of the provider's previous request. When
+// MaxRegistered is reached, it evicts providers that have only registered and whose sequence number is below
+// expired. It returns ErrTooMany if there are none to evict.
+func (s *Store) Register(provider peer.ID, addrs []string, seq, expired uint64) error {
+	return s.records.Register(provider, addrs, seq, expired)
+}
+
+// RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last
+// ad, publisher and publisher addresses, unless this store knows a later ad. It also copies the extended
+// providers of contexts that have none in this store. It ignores FrozenAt and LastError.
+func (s *Store) RegisterProvider(p Provider) error { return s.records.RegisterProvider(p) }
+
+// RemoveProvider removes a provider's registry entry, extended providers and records, including relayed
+// records. It takes constant time, and the space is reclaimed in the background. The removal is durable when
+// RemoveProvider returns nil. known reports whether the store had any data for the provider.
+//
+// Progress marks and the outcomes of ads are kept, so the removed content is not ingested again automatically.
+// Ads that are applied or reprocessed later create new records.
+func (s *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
+	return s.records.RemoveProvider(provider)
+}
+
+// ServedOnlyBy reports whether gone returns true for every publisher that has contributed to a provider's
+// registry entry or records. It reads the provider's records until it finds a publisher for which gone is
+// false.
+func (s *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
+	return s.records.ServedOnlyBy(ctx, provider, gone)
+}

@@ -1,0 +1,79 @@
+package store
+
+import (
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Publishers returns all publishers that the store knows, in unspecified order.
+func (s *Store) Publishers() []peer.ID { return s.chains.Publishers() }
+
+// PublisherAddrs returns the addresses at which a publisher was last reached, or nil if they are unknown. The
+// caller must not modify the slice.
+func (s *Store) PublisherAddrs(publisher peer.ID) []string {
+	return s.chains.PublisherAddrs(publisher)
+}
+
+// SetPublisherAddrs stores the addresses at which a publisher can be reached.
+func (s *Store) SetPublisherAddrs(publisher peer.ID, addrs []string) error {
+	return s.chains.SetPublisherAddrs(publisher, addrs)
+}
+
+// PublisherError returns the last error that SetError stored for a publisher.
+func (s *Store) PublisherError(publisher peer.ID) (text string, at time.Time) {
+	return s.chains.PublisherError(publisher)
+}
+
+// SetError stores a publisher's last error, which is reported with each of its providers. An empty text clears
+// it.
+func (s *Store) SetError(publisher peer.ID, text string, at time.Time) error {
+	return s.chains.SetError(publisher, text, at)
+}
+
+// PublisherStates returns the stored polling state of each publisher.
+func (s *Store) PublisherStates() (map[peer.ID]PublisherState, error) {
+	return s.chains.PublisherStates()
+}
+
+// UpdatePublisherState calls change with a publisher's polling state, which is zero if none is stored. It
+// stores and returns the result. Updates are serialized, and become durable with the next sync.
+func (s *Store) UpdatePublisherState(publisher peer.ID, change func(*PublisherState)) (PublisherState, error) {
+	return s.chains.UpdatePublisherState(publisher, change)
+}
+
+// RetirePublisher removes an unresponsive publisher. It first calls decide with the publisher's current state
+// to confirm the removal, and done reports whether the removal took place. In one transaction, which is durable
+// when RetirePublisher returns nil, it:
+//
+//   - removes each of the given providers as RemoveProvider does, if gone returns true for all of that
+//     provider's publishers;
+//   - clears the publisher's addresses and sets its phase to PhaseRemoved;
+//   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
+func (s *Store) RetirePublisher(
+	publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(PublisherState) bool,
+) (st PublisherState, done bool, err error) {
+	return s.roles.RetirePublisher(publisher, providers, gone, at, decide)
+}
+
+// SetAnnounced stores an announced head, replacing the publisher's previous one. The change is durable once
+// Durable reaches the returned Seq. SetAnnounced returns ErrFull if the publisher is unknown and heads are
+// already stored for MaxAnnounced unknown publishers.
+func (s *Store) SetAnnounced(a Announced) (Seq, error) { return s.chains.SetAnnounced(a) }
+
+// Announced returns all stored announced heads, ordered by publisher.
+func (s *Store) Announced() ([]Announced, error) { return s.chains.Announced() }
+
+// DropAnnounced deletes a publisher's announced head if it equals head. If head is undefined, it deletes the
+// announced head unconditionally.
+func (s *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
+	return s.chains.DropAnnounced(publisher, head)
+}
+
+// Policy returns the policy that SetPolicy last stored, or nil if there is none.
+func (s *Store) Policy() ([]byte, error) { return s.roles.Policy() }
+
+// SetPolicy stores the caller's policy on which publisher may publish for which provider. The policy must be
+// JSON of at most MaxPolicyBytes. It is durable when SetPolicy returns nil.
+func (s *Store) SetPolicy(policy []byte) error { return s.roles.SetPolicy(policy) }
