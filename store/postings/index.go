@@ -95,7 +95,7 @@ type Index struct {
 	cfg     Config
 	opts    *pebble.Options
 	db      *pebble.DB
-	metrics *counts
+	metrics *indexMetrics
 	pace    *pacer
 
 	life   sync.RWMutex
@@ -135,7 +135,7 @@ type Index struct {
 func Open(cfg Config) (_ *Index, err error) {
 	x := &Index{cfg: cfg.withDefaults(), pace: newPacer(cfg.Processors), damaged: make(chan struct{}, 1)}
 	x.unfiltered = make(chan struct{}, 1)
-	x.metrics = newCounts(x)
+	x.metrics = newMetrics(x)
 	x.cfg.FS = pacedFS{x.cfg.FS, x.pace}
 	x.opts = x.pebbleOptions()
 	if err := x.makeDirs(); err != nil {

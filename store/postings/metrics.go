@@ -3,25 +3,54 @@ package postings
 import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// counts holds the metrics of an index.
-type counts struct {
-	flushed          prometheus.Counter `metric:"signpost_postings_flushed_total" help:"Postings written from memory to disk."`
-	flushErrors      prometheus.Counter `metric:"signpost_postings_flush_errors_total" help:"Failed writes of the index to disk, which are retried. If it grows, the disk is failing."`
-	splits           prometheus.Counter `metric:"signpost_postings_splits_total" help:"Files of sorted pages that the index has written. A lookup reads one page for the postings that are stored in such files."`
-	throttled        prometheus.Counter `metric:"signpost_postings_throttled_seconds_total" help:"Seconds that flushes of the index waited for compactions. If it grows fast, ingest is ahead of the disk and is slowed down."`
-	backgroundErrors prometheus.Counter `metric:"signpost_postings_background_errors_total" help:"Failed background operations of the index's database. If it grows, the disk is failing."`
-	salvages         prometheus.Counter `metric:"signpost_postings_salvages_total" help:"Times that damaged parts of the index were dropped. Above 0, postings were lost to disk damage: see signpost_postings_lost_ratio."`
+// indexMetrics holds the metrics of an index.
+type indexMetrics struct {
+	flushed          prometheus.Counter
+	flushErrors      prometheus.Counter
+	splits           prometheus.Counter
+	throttled        prometheus.Counter
+	backgroundErrors prometheus.Counter
+	salvages         prometheus.Counter
 
 	*prometheus.Registry // contains all metrics, so that they can be registered as one collector
 }
 
-func newCounts(x *Index) *counts {
-	m := &counts{Registry: prometheus.NewRegistry()}
-	metrics.Fill(m, m)
+func newMetrics(x *Index) *indexMetrics {
+	registry := prometheus.NewRegistry()
+	factory := promauto.With(registry)
+	m := &indexMetrics{
+		Registry: registry,
+		flushed: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_postings_flushed_total",
+			Help: "Postings written from memory to disk.",
+		}),
+		flushErrors: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_postings_flush_errors_total",
+			Help: "Failed writes of the index to disk, which are retried. If it grows, the disk is failing.",
+		}),
+		splits: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_postings_splits_total",
+			Help: "Files of sorted pages that the index has written. A lookup reads one page for the postings that are " +
+				"stored in such files.",
+		}),
+		throttled: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_postings_throttled_seconds_total",
+			Help: "Seconds that flushes of the index waited for compactions. If it grows fast, ingest is ahead of the disk " +
+				"and is slowed down.",
+		}),
+		backgroundErrors: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_postings_background_errors_total",
+			Help: "Failed background operations of the index's database. If it grows, the disk is failing.",
+		}),
+		salvages: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_postings_salvages_total",
+			Help: "Times that damaged parts of the index were dropped. Above 0, postings were lost to disk damage: see " +
+				"signpost_postings_lost_ratio.",
+		}),
+	}
 	m.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."},
 			func() float64 { return float64(x.DiskBytes()) }),

@@ -34,7 +34,7 @@ type DB struct {
 	logged  atomic.Pointer[wal.Log] // Log, for use without locks; nil until the log is open
 	Index   *postings.Index
 	Dead    deadSet
-	Metrics *counts
+	Metrics *storeMetrics
 	Syncer  *syncer
 	tail    *tail         // recently added keys, for followers
 	Changes atomic.Uint64 // incremented before and after each commit, so odd during a commit
@@ -81,7 +81,7 @@ type Store struct{ s *DB }
 // New returns an engine that is not open yet.
 func New(cfg Config) *DB {
 	cfg = cfg.WithDefaults()
-	s := &DB{Config: cfg, Metrics: newCounts(), tail: newTail(), recovered: make(chan struct{})}
+	s := &DB{Config: cfg, Metrics: newMetrics(), tail: newTail(), recovered: make(chan struct{})}
 	s.RecordLog.ring = make([]atomic.Uint64, cfg.MemoryBytes/memoryPerLogEntry)
 	s.Store, s.Space = Store{s}, newSpace(cfg, s.Metrics.noSpace)
 	s.Syncer = &syncer{s: s, kick: make(chan struct{}, 1), hasten: make(chan struct{}, 1), moved: make(chan struct{})}

@@ -5,40 +5,103 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// counts holds the metrics of one store. They are updated even if no registerer is configured.
-type counts struct {
-	Puts             prometheus.Counter     `metric:"signpost_store_puts_total" help:"Multihashes added to the index, not counting duplicates within a batch."`
-	Commits          *prometheus.CounterVec `metric:"signpost_store_commits_total" labels:"verdict" help:"Advertisements committed, by verdict."`
-	finds            *prometheus.CounterVec `metric:"signpost_store_finds_total" labels:"result" help:"Multihashes looked up, by result: hit, miss or error."`
-	ReadErrors       prometheus.Counter     `metric:"signpost_store_read_errors_total" help:"Failed reads whose error could not be returned to a caller. If it grows, the disk is failing or damaged: run signpost store check."`
-	backgroundErrors prometheus.Counter     `metric:"signpost_store_background_errors_total" help:"Failed flushes and compactions, and corrupt files. If it grows, the disk is failing or damaged: the log names the file."`
-	stalls           prometheus.Counter     `metric:"signpost_store_write_stalls_total" help:"Times that writes waited for the database to catch up. If it grows, the disk is too slow."`
-	Reclaimed        prometheus.Counter     `metric:"signpost_store_reclaimed_total" help:"Postings of removed records whose space was reclaimed."`
-	failed           prometheus.Gauge       `metric:"signpost_store_failed" help:"1 after a failed write: the indexer stores nothing until the disk recovers, but still answers lookups."`
-	recoveries       prometheus.Counter     `metric:"signpost_store_recoveries_total" help:"Times the store recovered from a failed write. If it grows, the disk is failing intermittently."`
-	noSpace          prometheus.Gauge       `metric:"signpost_store_no_space" help:"1 while less than --disk-reserve is free, so that the indexer ingests no new content. Free space on the store's file system."`
-	syncSeconds      prometheus.Histogram   `metric:"signpost_store_sync_seconds" buckets:"0.0005 2 14" help:"Duration in seconds of syncs of the write-ahead log."`
-	durableSeconds   prometheus.Histogram   `metric:"signpost_store_durable_seconds" buckets:"0.001 2 14" help:"Age in seconds of the oldest commit in each sync, at the time it became durable."`
-	followSeconds    prometheus.Histogram   `metric:"signpost_store_follow_seconds" buckets:"0.0005 2 14" help:"Seconds that a sync waited for all frontends with a filter of this indexer to acknowledge the new fingerprints."`
+// storeMetrics holds the metrics of one store. They are updated even if no registerer is configured.
+type storeMetrics struct {
+	Puts             prometheus.Counter
+	Commits          *prometheus.CounterVec
+	finds            *prometheus.CounterVec
+	ReadErrors       prometheus.Counter
+	backgroundErrors prometheus.Counter
+	stalls           prometheus.Counter
+	Reclaimed        prometheus.Counter
+	failed           prometheus.Gauge
+	recoveries       prometheus.Counter
+	noSpace          prometheus.Gauge
+	syncSeconds      prometheus.Histogram
+	durableSeconds   prometheus.Histogram
+	followSeconds    prometheus.Histogram
 
 	Hits, Misses, FindErrors prometheus.Counter // children of finds
 
 	*prometheus.Registry // contains these metrics and those of the layers above
 }
 
-func newCounts() *counts {
-	m := &counts{Registry: prometheus.NewRegistry()}
-	metrics.Fill(m, m)
-	m.Hits, m.Misses, m.FindErrors = m.finds.WithLabelValues("hit"), m.finds.WithLabelValues("miss"), m.finds.WithLabelValues("error")
+func newMetrics() *storeMetrics {
+	registry := prometheus.NewRegistry()
+	factory := promauto.With(registry)
+	m := &storeMetrics{
+		Registry: registry,
+		Puts: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_store_puts_total",
+			Help: "Multihashes added to the index, not counting duplicates within a batch.",
+		}),
+		Commits: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_store_commits_total",
+			Help: "Advertisements committed, by verdict.",
+		}, []string{"verdict"}),
+		finds: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_store_finds_total",
+			Help: "Multihashes looked up, by result: hit, miss or error.",
+		}, []string{"result"}),
+		ReadErrors: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_store_read_errors_total",
+			Help: "Failed reads whose error could not be returned to a caller. If it grows, the disk is failing or damaged: " +
+				"run signpost store check.",
+		}),
+		backgroundErrors: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_store_background_errors_total",
+			Help: "Failed flushes and compactions, and corrupt files. If it grows, the disk is failing or damaged: the log " +
+				"names the file.",
+		}),
+		stalls: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_store_write_stalls_total",
+			Help: "Times that writes waited for the database to catch up. If it grows, the disk is too slow.",
+		}),
+		Reclaimed: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_store_reclaimed_total",
+			Help: "Postings of removed records whose space was reclaimed.",
+		}),
+		failed: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_store_failed",
+			Help: "1 after a failed write: the indexer stores nothing until the disk recovers, but still answers lookups.",
+		}),
+		recoveries: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_store_recoveries_total",
+			Help: "Times the store recovered from a failed write. If it grows, the disk is failing intermittently.",
+		}),
+		noSpace: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_store_no_space",
+			Help: "1 while less than --disk-reserve is free, so that the indexer ingests no new content. Free space on the " +
+				"store's file system.",
+		}),
+		syncSeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name:    "signpost_store_sync_seconds",
+			Help:    "Duration in seconds of syncs of the write-ahead log.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
+		}),
+		durableSeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name:    "signpost_store_durable_seconds",
+			Help:    "Age in seconds of the oldest commit in each sync, at the time it became durable.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
+		}),
+		followSeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name: "signpost_store_follow_seconds",
+			Help: "Seconds that a sync waited for all frontends with a filter of this indexer to acknowledge the new " +
+				"fingerprints.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
+		}),
+	}
+	m.Hits = m.finds.WithLabelValues("hit")
+	m.Misses = m.finds.WithLabelValues("miss")
+	m.FindErrors = m.finds.WithLabelValues("error")
 	return m
 }
 
 // register registers all metrics on the store's registerer, if it has one.
-func (m *counts) register(s *DB) error {
+func (m *storeMetrics) register(s *DB) error {
 	if s.Config.Registerer == nil {
 		return nil
 	}
