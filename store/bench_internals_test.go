@@ -11,7 +11,7 @@ import (
 // All that benchmarks use of the inside of a store is in this file.
 
 // flushStore makes both databases have everything, and drops the log.
-func flushStore(ctx context.Context, s *Store) error { return s.state.TidyLog(ctx, true) }
+func flushStore(ctx context.Context, s *Store) error { return s.state.TruncateLog(ctx, true) }
 
 // compactPostings merges all postings into one level.
 func compactPostings(ctx context.Context, s *Store) error { return s.state.Index.Compact(ctx) }

@@ -47,7 +47,7 @@ func TestCheckpointUnderLoadIsConsistent(t *testing.T) {
 	for i := range ads {
 		write(t, s, c.Next(fmt.Sprint(i), "m"), storetest.Content, storetest.MHs(i*each, each)...)
 		if i%5 == 0 {
-			storetest.Must(t, s.state.TidyLog(t.Context(), true))
+			storetest.Must(t, s.state.TruncateLog(t.Context(), true))
 		}
 		if i%12 == 7 {
 			taken <- c.Last.Pos

@@ -74,7 +74,7 @@
 // # Layers
 //
 // This package defines the public API. The implementation is in internal/, where each layer calls only the
-// layers below it. Store's methods are documented here, and delegate to those layers.
+// layers below it. The methods of Store delegate to those layers.
 //
 //	load       bulk import and export
 //	inventory  reconciliation of records with roles

@@ -86,7 +86,7 @@ func TestLogStaysShortInALoad(t *testing.T) {
 			rs[i] = bulk.LoadRecord{Publisher: "publisher", Provider: "provider", ContextID: binary.BigEndian.AppendUint64(nil, n*1000+uint64(i)), Metadata: []byte("m")}
 		}
 		_, err = l.Add(rs)
-		storetest.Must(t, err, s.Sync(), s.state.TidyLog(t.Context(), true))
+		storetest.Must(t, err, s.Sync(), s.state.TruncateLog(t.Context(), true))
 		t.Log(s.state.Log.Size())
 	}
 	if size := s.state.Log.Size(); size > 4*cfg.tuning.LogBytes {

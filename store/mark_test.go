@@ -95,7 +95,7 @@ func TestManyWritersOfOnePublisher(t *testing.T) {
 	if err != nil || err2 != nil || a.LastAd != b.LastAd || !slices.Equal(a.Addrs, b.Addrs) {
 		t.Errorf("provider %+v, want %+v", a, b)
 	}
-	counts, wantCounts := s.state.ShownCounts(), oracle.state.ShownCounts()
+	counts, wantCounts := s.state.CurrentCounts(), oracle.state.CurrentCounts()
 	if counts.Records != wantCounts.Records || counts.Postings != wantCounts.Postings {
 		t.Errorf("counts %+v, want %+v", counts, wantCounts)
 	}

@@ -106,7 +106,7 @@ func useMemory(t *testing.T, dir string) {
 		}
 	}
 	told("put")
-	storetest.Must(t, s.Sync(), s.state.TidyLog(t.Context(), true))
+	storetest.Must(t, s.Sync(), s.state.TruncateLog(t.Context(), true))
 	for k := 0; k*5*len(mhs) < n; k += 2 {
 		write(t, s, c.Next(fmt.Sprintf("large %d", k), "m"), storetest.Removal)
 	}

@@ -157,7 +157,7 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 	storetest.Must(t, err)
 	c := storetest.NewChain("pub", "prov")
 	write(t, s, c.Next("in tables", "m"), storetest.Content, storetest.MH(0))
-	storetest.Must(t, s.state.TidyLog(t.Context(), true))
+	storetest.Must(t, s.state.TruncateLog(t.Context(), true))
 	write(t, s, c.Next("in the log", "m"), storetest.Content, storetest.MH(1))
 	storetest.Must(t, s.Close())
 	n, failures := int64(1), 0
@@ -269,7 +269,7 @@ func TestFullDiskIsMetBeforeItHappens(t *testing.T) {
 	}
 	left, _ := disk.GetDiskUsage("")
 	write(t, s, c.Next("a", "m2"), storetest.Metadata)
-	storetest.Must(t, s.state.TidyLog(t.Context(), true), s.state.Index.Compact(t.Context()), s.Sync())
+	storetest.Must(t, s.state.TruncateLog(t.Context(), true), s.state.Index.Compact(t.Context()), s.Sync())
 	storetest.Must(t, s.state.Disk.Err())
 	if got := found(t, s, storetest.MHs((puts-2)<<20, 20000)[19999]); got["a"] != "m2" {
 		t.Errorf("found %v", got)

@@ -139,7 +139,8 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 			return len(here.found) > 0, err
 		})
 	}
-	if found = lost.found; len(found) > 0 {
+	found = lost.found
+	if len(found) > 0 {
 		x.metrics.salvages.Inc()
 		x.cfg.Logger.Error(
 			"dropping damaged postings", "places", len(found), "first", found[0].Table, "err", found[0].Err, "lostShare", x.LostShare())
@@ -195,8 +196,8 @@ func (x *Index) MarkWhole() error {
 // salvageEvery is the minimum interval between runs of salvageLoop, each of which reads all files.
 const salvageEvery = time.Minute
 
-// metDamage schedules a salvage. It returns false if one is already pending.
-func (x *Index) metDamage() bool {
+// scheduleSalvage schedules a salvage. It returns false if one is already pending.
+func (x *Index) scheduleSalvage() bool {
 	select {
 	case x.damaged <- struct{}{}:
 		return true
@@ -205,7 +206,7 @@ func (x *Index) metDamage() bool {
 	}
 }
 
-// salvageLoop calls Salvage whenever metDamage has requested it. It runs until the index is halted.
+// salvageLoop calls Salvage whenever scheduleSalvage has requested it. It runs until the index is halted.
 func (x *Index) salvageLoop() {
 	for {
 		select {

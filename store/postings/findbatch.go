@@ -54,7 +54,8 @@ func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
 		if !x.mayBeInBuckets(region, &hs[i]) || len(asked) > 0 && bytes.Equal(key, r.key) {
 			continue
 		}
-		if asked = append(asked, i); r.ask(&hs[i], region.width, limit) != nil {
+		asked = append(asked, i)
+		if r.ask(&hs[i], region.width, limit) != nil {
 			return ahead
 		}
 	}
@@ -66,7 +67,8 @@ func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
 	ids := make([]uint64, 0, len(asked))
 	for _, i := range asked {
 		region := &m.regions[hs[i].region()]
-		if key = bucketKey(key[:0], &hs[i], region.width); !it.SeekGE(key) {
+		key = bucketKey(key[:0], &hs[i], region.width)
+		if !it.SeekGE(key) {
 			break
 		}
 		ids = appendAnswer(ids[len(ids):], it.Value())

@@ -108,7 +108,7 @@ func (x *Index) write(f *flushing) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
 	next := *x.meta.Load()
-	if !x.pace.alone() {
+	if !x.pace.noRecentLookups() {
 		x.startFilters(&next, f.m.entries)
 	}
 	t := x.newTables()
@@ -139,7 +139,7 @@ func (x *Index) waitForCompaction() error {
 	defer func() { x.metrics.throttled.Add(time.Since(start).Seconds()) }()
 	for {
 		m, most := x.db.Metrics(), int32(maxSublevels)
-		if m.Compact.NumInProgress == 0 || x.pace.alone() {
+		if m.Compact.NumInProgress == 0 || x.pace.noRecentLookups() {
 			most = deepSublevels
 		}
 		if m.Levels[0].Sublevels < most {

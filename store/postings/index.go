@@ -85,12 +85,12 @@ type view struct{ active, flushing *memtable }
 //
 // Locks are acquired in this order:
 //
-//  1. life, held for reading during each method and for writing by Close.
+//  1. lifecycle, held for reading during each method and for writing by Close.
 //  2. putting, which serializes Puts and memtable rotations.
 //  3. mu, which guards the most recent flush.
 //  4. ingesting, which serializes changes to the data on disk.
 //
-// Lookups acquire only life.
+// Lookups acquire only lifecycle.
 type Index struct {
 	cfg     Config
 	opts    *pebble.Options
@@ -98,8 +98,8 @@ type Index struct {
 	metrics *indexMetrics
 	pace    *pacer
 
-	life   sync.RWMutex
-	closed bool
+	lifecycle sync.RWMutex
+	closed    bool
 
 	view    atomic.Pointer[view]
 	meta    atomic.Pointer[meta] // describes the data on disk; replaced while holding ingesting
@@ -244,8 +244,8 @@ func (x *Index) Close() error {
 	x.mu.Lock() // prevents new flushes from starting
 	x.running.Wait()
 	x.mu.Unlock()
-	x.life.Lock()
-	defer x.life.Unlock()
+	x.lifecycle.Lock()
+	defer x.lifecycle.Unlock()
 	if x.closed {
 		return nil
 	}
@@ -270,7 +270,8 @@ func (x *Index) Close() error {
 
 func (x *Index) closeDB() error {
 	db := x.db
-	if x.db = nil; db == nil {
+	x.db = nil
+	if db == nil {
 		return nil
 	}
 	err := db.Close()
@@ -288,15 +289,15 @@ func (x *Index) Halt() { x.halt() }
 
 // enter blocks Close until leave is called. It returns ErrClosed if the index is already closed.
 func (x *Index) enter() error {
-	x.life.RLock()
+	x.lifecycle.RLock()
 	if x.closed {
-		x.life.RUnlock()
+		x.lifecycle.RUnlock()
 		return ErrClosed
 	}
 	return nil
 }
 
-func (x *Index) leave() { x.life.RUnlock() }
+func (x *Index) leave() { x.lifecycle.RUnlock() }
 
 // HashOf returns the hash of a multihash, keyed with the index's secret.
 func (x *Index) HashOf(mh multihash.Multihash) Hash { return x.cfg.Secret.HashOf(mh) }

@@ -67,7 +67,7 @@ func (u *union) Finish(bool) (_ []byte, _ io.Closer, err error) {
 	if u.all, u.scratch, err = decode(u.all, u.raw, u.width, u.scratch); err != nil {
 		return nil, nil, err
 	}
-	if kept := living(u.all, u.alive); united || len(kept) < len(u.all) {
+	if kept := dropDead(u.all, u.alive); united || len(kept) < len(u.all) {
 		u.raw = u.enc.encode(u.raw[:0], u.order.sort(kept, u.width), u.width)
 	}
 	return u.raw, u, nil
@@ -79,7 +79,7 @@ func (u *union) Close() error {
 	return nil
 }
 
-// living removes the postings with dead IDs from ps, in place.
-func living(ps []posting, alive func(id uint64) bool) []posting {
+// dropDead removes the postings with dead IDs from ps, in place.
+func dropDead(ps []posting, alive func(id uint64) bool) []posting {
 	return slices.DeleteFunc(ps, func(p posting) bool { return !alive(p.id) })
 }

@@ -76,7 +76,7 @@ func (x *Index) pebbleOptions() *pebble.Options {
 // Without lookups the number is zero, because compacting into pages also merges the flushes and writes them only
 // once.
 func (x *Index) compactions() int {
-	if x.pace.alone() {
+	if x.pace.noRecentLookups() {
 		return 0
 	}
 	return 1
@@ -90,7 +90,7 @@ func (x *Index) eventListener() *pebble.EventListener {
 		BackgroundError: func(err error) {
 			x.metrics.backgroundErrors.Inc()
 			if isDamage(err) {
-				x.metDamage()
+				x.scheduleSalvage()
 			}
 			warnings.Do(func() { log.Warn("background work of the postings failed and will be retried", "err", err) })
 		},
@@ -99,7 +99,7 @@ func (x *Index) eventListener() *pebble.EventListener {
 }
 
 func (x *Index) sawDamage(err error) {
-	if x.metDamage() { // do not log for every lookup in a corrupt bucket
+	if x.scheduleSalvage() { // do not log for every lookup in a corrupt bucket
 		x.cfg.Logger.Error("a postings file is damaged; scanning all files to determine what is lost", "err", err)
 	}
 }

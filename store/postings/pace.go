@@ -80,8 +80,8 @@ func (p *pacer) yield() {
 	}
 }
 
-// alone reports whether there has been no lookup for quietTime.
-func (p *pacer) alone() bool { return p.lastLookup() > quietTime }
+// noRecentLookups reports whether there has been no lookup for quietTime.
+func (p *pacer) noRecentLookups() bool { return p.lastLookup() > quietTime }
 
 // pausedSeconds returns the total time that workers have waited for turns.
 func (p *pacer) pausedSeconds() float64 { return time.Duration(p.paused.Load()).Seconds() }

@@ -174,10 +174,10 @@ func TestAWriterThatLooksIsNoLookup(t *testing.T) {
 			t.Errorf("ID %d: %v, %v", id, has, err)
 		}
 	}
-	if !x.pace.alone() {
+	if !x.pace.noRecentLookups() {
 		t.Error("work gives way to a writer")
 	}
-	if wantIDs(t, x, testHash(1), 7); x.pace.alone() {
+	if wantIDs(t, x, testHash(1), 7); x.pace.noRecentLookups() {
 		t.Error("work does not give way to a lookup")
 	}
 }

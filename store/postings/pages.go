@@ -88,7 +88,8 @@ func (p *pages) readStarts(fs vfs.FS, dir string) error {
 		return err
 	}
 	sum := binary.BigEndian.Uint32(b[4*count:])
-	if b = b[:4*count]; crc32.Checksum(b, castagnoli) != sum {
+	b = b[:4*count]
+	if crc32.Checksum(b, castagnoli) != sum {
 		return corrupt("index of pages")
 	}
 	p.starts = make([]uint32, count)
@@ -205,7 +206,8 @@ func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error)
 				dst, err = find(dst, r.bucket, r.width, suffix, &want)
 			}
 		}
-		if n++; err != nil {
+		n++
+		if err != nil {
 			return dst, err
 		}
 	}
@@ -258,7 +260,7 @@ func (w *pagesWriter) add(top uint16, ps []posting) error {
 // postings in parallel. The function added waits for that goroutine and returns the first error. If lookups leave
 // only one CPU for background work, add runs synchronously instead.
 func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added func() error) {
-	if cap(w.x.pace.taken) == 1 && !w.x.pace.alone() {
+	if cap(w.x.pace.taken) == 1 && !w.x.pace.noRecentLookups() {
 		var err error
 		return func(top uint16, ps []posting) {
 			if err == nil {

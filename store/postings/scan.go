@@ -47,7 +47,8 @@ func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uin
 	err = x.eachTop(from.top(), nil, func(top uint16, ps []posting) error {
 		turn.Take()
 		for _, p := range ps {
-			if next = hashOf(top, p.suffix); next.compare(from) < 0 || !want(p.id) {
+			next = hashOf(top, p.suffix)
+			if next.compare(from) < 0 || !want(p.id) {
 				continue
 			}
 			if n := len(dst); n >= scanEntries && dst[n-1].Hash != next {
@@ -56,7 +57,8 @@ func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uin
 			dst = append(dst, Posting{next, p.id})
 		}
 		next = hashOf(top+1, 0)
-		if read += len(ps); len(dst) >= limit || read >= scanEntries {
+		read += len(ps)
+		if len(dst) >= limit || read >= scanEntries {
 			return errEnough
 		}
 		return nil
@@ -114,7 +116,7 @@ func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []post
 	defer func() {
 		_ = it.Close() // only repeats an error that was already handled
 		if err = damage(err); isDamage(err) {
-			x.metDamage()
+			x.scheduleSalvage()
 		}
 	}()
 	// The iterator was created first, so it still sees buckets that are compacted into pages from now on. If its
@@ -137,7 +139,7 @@ func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []post
 			return err
 		}
 		all = mergeRuns(all[:0], ps, settled)
-		if err := fn(uint16(top), living(all, x.cfg.Alive)); err != nil {
+		if err := fn(uint16(top), dropDead(all, x.cfg.Alive)); err != nil {
 			return err
 		}
 	}
@@ -204,7 +206,8 @@ func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 		for i := range dst[from:] {
 			dst[from+i].suffix |= h.low()
 		}
-		if b.more = b.it.Next(); !b.more && b.it.Error() != nil {
+		b.more = b.it.Next()
+		if !b.more && b.it.Error() != nil {
 			if err := b.seek(hashAt(h.Prefix() + 1<<(64-b.width))); err != nil {
 				return dst, err
 			}

@@ -86,7 +86,7 @@ func (x *Index) settleLoop() {
 		if x.meta.Load() == seen && x.Entries() > quietEntries {
 			x.settleWhere(func(_ int, r *regionMeta) bool { return r.unsettled() > r.settled/quietShare })
 		}
-		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.alone() {
+		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.noRecentLookups() {
 			// Rewriting the unchanged meta row makes Pebble re-evaluate how many compactions may run.
 			_ = x.noteLost(func(*pieces) {})
 		}
@@ -134,7 +134,7 @@ func (x *Index) settleEach(
 		region = end
 	}
 	if err = damage(err); isDamage(err) {
-		x.metDamage()
+		x.scheduleSalvage()
 	}
 	return dropped, err
 }

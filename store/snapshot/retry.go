@@ -24,15 +24,15 @@ const (
 func (p *place) retry(ctx context.Context, do func() error) error {
 	for pause, try := retryMin, 1; ; pause, try = 2*pause, try+1 {
 		err := do()
-		if err == nil || p.dir != "" || try == maxTries || !mayPass(err) || !wait.For(ctx, pause) {
+		if err == nil || p.dir != "" || try == maxTries || !mayBeTransient(err) || !wait.For(ctx, pause) {
 			return err
 		}
 	}
 }
 
-// mayPass reports whether err may be transient. Missing objects, unsupported formats and local disk errors are not.
+// mayBeTransient reports whether err may be transient. Missing objects, unsupported formats and local disk errors are not.
 // A checksum mismatch may be, because the data may have been corrupted in transit.
-func mayPass(err error) bool {
+func mayBeTransient(err error) bool {
 	var local *fs.PathError
 	return !errors.Is(err, objects.ErrNotFound) && !errors.Is(err, store.ErrNewerFormat) && !errors.As(err, &local)
 }

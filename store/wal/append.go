@@ -131,7 +131,8 @@ func (l *Log) write() error {
 	s := &l.segments[len(l.segments)-1]
 	s.size, s.end, l.written = s.size+int64(len(l.buf)), l.next, l.next
 	l.bytes.Add(int64(len(l.buf)))
-	if l.buf = l.buf[:0]; cap(l.buf) > keptBytes {
+	l.buf = l.buf[:0]
+	if cap(l.buf) > keptBytes {
 		l.buf = nil
 	}
 	return nil

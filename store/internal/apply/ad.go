@@ -21,9 +21,9 @@ import (
 
 // AdWriter applies one advertisement. Its usage is documented in package store.
 type AdWriter struct {
-	s    *state.State
-	life uint64 // value of DB.Lives when Begin was called
-	ad   records.Ad
+	s           *state.State
+	incarnation uint64 // value of DB.Incarnation when Begin was called
+	ad          records.Ad
 
 	leansOn  peer.ID         // another publisher whose chain already supplied the ad's content; set by Plan
 	prepared bool            // the ad's generation has been determined and stored in written
@@ -53,7 +53,7 @@ func Begin(s *state.State, ad records.Ad) (*AdWriter, error) {
 	}
 	ad.ContextID = slices.Clone(ad.ContextID)
 	ad.Metadata = slices.Clone(ad.Metadata)
-	return &AdWriter{s: s, life: s.Lives, ad: ad}, nil
+	return &AdWriter{s: s, incarnation: s.Incarnation, ad: ad}, nil
 }
 
 // Put adds multihashes to the ad's record. It is idempotent, and does not retain mhs or its elements.
@@ -269,7 +269,7 @@ func (w *AdWriter) enter() error {
 	if err := w.s.EnterWrite(); err != nil {
 		return err
 	}
-	if w.life != w.s.Lives {
+	if w.incarnation != w.s.Incarnation {
 		w.s.Exit()
 		return fmt.Errorf("ad %s was started before the store recovered, start it again: %w", w.ad.Ad, engine.ErrFailed)
 	}

@@ -53,7 +53,7 @@ func isUnknown(t *state.Tx, pub peer.ID) bool {
 
 // Announced implements store.Store.Announced.
 func (c *Store) Announced() (all []rows.Announced, err error) {
-	err = c.s.Look("list announced heads", nil, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("list announced heads", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(pub peer.ID, a rows.Announced) error {
 			a.Publisher = pub
 			all = append(all, a)

@@ -194,8 +194,8 @@ func TestLedgerEntryOfWhoAppliedAnAdStays(t *testing.T) {
 	if by, ok, err := chains.On(s).Stands(ref.Ad, "prov", []byte("c")); by != "first" || !ok || err != nil {
 		t.Errorf("stands by %q, %v, %v", by, ok, err)
 	}
-	if s.ShownCounts().Postings != 4 {
-		t.Errorf("%d postings counted, want 4", s.ShownCounts().Postings)
+	if s.CurrentCounts().Postings != 4 {
+		t.Errorf("%d postings counted, want 4", s.CurrentCounts().Postings)
 	}
 	storetest.Must(t, storetest.Sound(s), chains.On(s).SetMark("first", rows.AdRef{})) // it has the ad no more
 	storetest.Write(t, s, ad("mirror", mirrored), storetest.Content, storetest.MH(1), storetest.MH(2))

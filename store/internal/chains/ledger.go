@@ -80,7 +80,7 @@ func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) er
 // AdState implements store.Store.AdState.
 func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	// Read from one snapshot, because a concurrent commit changes the ledger entry and deletes the pending row.
-	err = c.s.Look("read state of ad", ad, func(r engine.Reader) (err error) {
+	err = c.s.ReadSnapshot("read state of ad", ad, func(r engine.Reader) (err error) {
 		if st, ok, err = readAdState(c.s, r, ad); err != nil || !ok {
 			return err
 		}
@@ -153,7 +153,7 @@ func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, er
 
 // Stands implements store.Store.Stands.
 func (c *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.ID, ok bool, err error) {
-	err = c.s.Look("look for content of ad", ad, func(engine.Reader) error {
+	err = c.s.ReadSnapshot("look for content of ad", ad, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) (err error) {
 			by, ok, err = AppliedBy(t, ad, provider, contextID)
 			return err

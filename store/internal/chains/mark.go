@@ -89,7 +89,8 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 		if next, err := isNext(t, pub, row.AdRef); err != nil || !next {
 			return false, err
 		}
-		if moved++; moved > cmp.Or(t.State.Config.MoveRows, moveRows) {
+		moved++
+		if moved > cmp.Or(t.State.Config.MoveRows, moveRows) {
 			t.ScheduleMove(pub)
 			return false, nil
 		}
@@ -127,7 +128,8 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed 
 		if err != nil {
 			return err
 		}
-		if n++; n > fewRows {
+		n++
+		if n > fewRows {
 			return nil
 		}
 		return t.Delete(k)
@@ -135,7 +137,8 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed 
 	if err == nil && n > *w.Count(prefix) {
 		err = fmt.Errorf("%d rows from %q, counted %d: %w", n, start, *w.Count(prefix), rows.ErrCorrupt)
 	}
-	if w.Sub(prefix, n); err != nil || n <= fewRows {
+	w.Sub(prefix, n)
+	if err != nil || n <= fewRows {
 		return err
 	}
 	return t.Batch.DeleteRange(start, rows.KeyEnd(rows.PeerPosKey(prefix, pub, w.Mark.Pos)), nil)

@@ -76,7 +76,8 @@ func nextAbove(t *state.Tx, pub peer.ID) (next rows.AdRef, ok bool, err error) {
 		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), moveRows, rows.DecodeAd)
 	refs = append(refs, newest...)
 	for i := 0; i < len(refs) && !ok && err == nil; i++ {
-		if next = refs[i].AdRef; i == 0 || i+1 < len(refs) && !next.Prev.Equals(refs[i+1].Ad) {
+		next = refs[i].AdRef
+		if i == 0 || i+1 < len(refs) && !next.Prev.Equals(refs[i+1].Ad) {
 			ok, err = isNext(t, pub, next)
 		}
 	}

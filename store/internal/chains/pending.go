@@ -105,7 +105,7 @@ func (c *Store) AgainBacklog(publisher peer.ID, after rows.Position, limit int) 
 }
 
 func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
-	err = c.s.Look("list ads to be applied of", publisher, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("list ads to be applied of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if prefix == rows.PrefixPending {
 			after = max(after, w.Mark.Pos)
@@ -137,7 +137,8 @@ func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v [
 	r engine.Reader, start, end []byte, limit int, decode func(k, v []byte) (T, error)) (all []T, err error) {
 	err = scan(r, start, end, func(k, v []byte) error {
 		row, err := decode(k, v)
-		if all = append(all, row); err == nil && len(all) == limit {
+		all = append(all, row)
+		if err == nil && len(all) == limit {
 			err = engine.ErrStop
 		}
 		return err
@@ -173,7 +174,7 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 				return err
 			}
 			if prefix == rows.PrefixPending {
-				noLongerWaits(t, publisher)
+				recheckMove(t, publisher)
 			}
 		}
 		return nil
@@ -185,7 +186,7 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 	return c.s.Change("dequeue reprocessed ads of", publisher, func(t *state.Tx) error {
 		w := t.ChangeProgress(publisher)
 		w.Sub(rows.PrefixAgain, w.Again)
-		return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, publisher)), settleRevisit(t, publisher))
+		return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, publisher)), completeRevisit(t, publisher))
 	})
 }
 
@@ -195,7 +196,7 @@ func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 	if was, err := drop(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
 		return err
 	}
-	return settleRevisit(t, pub)
+	return completeRevisit(t, pub)
 }
 
 // The helpers below access the rows that are keyed by publisher and position. They maintain the row counters in

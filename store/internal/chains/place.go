@@ -54,7 +54,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 			}
 			pos = before.Pos
 		}
-		if place = p.Runs.At(pos); place.Height > 0 {
+		place = p.Runs.At(pos)
+		if place.Height > 0 {
 			place.Height++
 		}
 	}

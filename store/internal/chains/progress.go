@@ -123,7 +123,7 @@ func (c *Store) Publishers() (ids []peer.ID) {
 
 // Newest implements store.Store.Newest.
 func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error) {
-	err = c.s.Look("find newest ad of", publisher, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("find newest ad of", publisher, func(r engine.Reader) error {
 		if w := &c.s.Known(publisher).Progress; w.Above == 0 && w.Pending == 0 { // fast path for most publishers
 			newest = w.Mark
 			return nil
@@ -143,7 +143,7 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 
 // LastPending implements store.Store.LastPending.
 func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
-	err = c.s.Look("find last pending ad of", publisher, func(r engine.Reader) (err error) {
+	err = c.s.ReadSnapshot("find last pending ad of", publisher, func(r engine.Reader) (err error) {
 		ref, err = last(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos)
 		return err
 	})
@@ -162,7 +162,7 @@ func last(r engine.Reader, prefix byte, pub peer.ID, after rows.Position) (ad ro
 
 // Top implements store.Store.Top.
 func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
-	err = c.s.Look("find highest position of", publisher, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("find highest position of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if err == nil {
 			top, err = TopWithin(r, publisher, w)
@@ -178,7 +178,8 @@ func TopWithin(r engine.Reader, pub peer.ID, w rows.Progress) (rows.Position, er
 	for _, prefix := range rows.Counted {
 		err := engine.ScanBack(r, rows.PeerPosKey(prefix, pub, top+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), func(k, _ []byte) error {
 			_, pos, err := rows.ParsePeerPosKey(prefix, k)
-			if top = max(top, pos); err == nil {
+			top = max(top, pos)
+			if err == nil {
 				err = engine.ErrStop
 			}
 			return err

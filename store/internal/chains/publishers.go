@@ -13,7 +13,7 @@ import (
 // PublisherStates implements store.Store.PublisherStates.
 func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	states := make(map[peer.ID]rows.PublisherState)
-	return states, c.s.Look("list publisher states", nil, func(r engine.Reader) error {
+	return states, c.s.ReadSnapshot("list publisher states", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(id peer.ID, w rows.PublisherState) error { states[id] = w; return nil })
 	})
 }

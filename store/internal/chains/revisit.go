@@ -16,7 +16,7 @@ import (
 // request covers skipped ads, the store reports the request's Floor as the publisher's progress until then.
 // Other components therefore never see progress that includes an ad whose content is missing.
 //
-//	request ──► a walk queues ads (AddAgain) ──► RevisitWalked ──► queue is empty: settleRevisit
+//	request ──► a walk queues ads (AddAgain) ──► RevisitWalked ──► queue is empty: completeRevisit
 //	   ▲                                                                    │
 //	   └────────── MissAgain: some ads could not be reprocessed ────────────┘
 
@@ -167,17 +167,17 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 		if err := t.SetRevisit(publisher, w); err != nil || t.Progress(publisher).Again > 0 {
 			return err
 		}
-		return settleRevisit(t, publisher)
+		return completeRevisit(t, publisher)
 	})
 }
 
-// settleRevisit completes a request after its reprocessing queue has become empty. After a backfill, it extends
+// completeRevisit completes a request after its reprocessing queue has become empty. After a backfill, it extends
 // the ranges to the start of the chain. It keeps the parts of the request that are unfinished: a backfill by
 // copying, and ads that were missed or lost.
 //
 // It does nothing until the request's chain walk has finished. Freezing the store or closing the publisher
 // resets the walk, so a request for skipped ads cannot complete while content is not accepted.
-func settleRevisit(t *state.Tx, pub peer.ID) error {
+func completeRevisit(t *state.Tx, pub peer.ID) error {
 	w := t.Revisit(pub)
 	if !w.Walked {
 		return nil

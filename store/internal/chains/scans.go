@@ -89,7 +89,7 @@ func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) err
 	}
 	if next == nil || t.Progress(pub).Passed(next.Pos) {
 		if from != 0 {
-			noLongerWaits(t, pub)
+			recheckMove(t, pub)
 		}
 		return nil
 	}
@@ -100,9 +100,9 @@ func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) err
 	return set(t, rows.PrefixScan, pub, next.Pos, known, next)
 }
 
-// noLongerWaits asks the background task to check whether the progress mark can now move to a new branch. It is
+// recheckMove asks the background task to check whether the progress mark can now move to a new branch. It is
 // called when a chain walk ends, or when an ad or walk fails, because either may have been blocking the move.
-func noLongerWaits(t *state.Tx, pub peer.ID) {
+func recheckMove(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
 		t.ScheduleMove(pub)
 	}
@@ -110,7 +110,7 @@ func noLongerWaits(t *state.Tx, pub peer.ID) {
 
 // Scans implements store.Store.Scans.
 func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
-	err = c.s.Look("list scans of", publisher, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("list scans of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		if err == nil {
 			scans, err = ListScans(r, publisher, w)
@@ -153,7 +153,7 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 			return err
 		}
 		w.Trouble = trouble
-		noLongerWaits(t, publisher)
+		recheckMove(t, publisher)
 		return set(t, rows.PrefixScan, publisher, pos, true, &w)
 	})
 }

@@ -18,11 +18,11 @@ func (c *Store) Counts() (Counts, error) {
 		return Counts{}, err
 	}
 	defer c.s.Exit()
-	return c.s.ShownCounts(), nil
+	return c.s.CurrentCounts(), nil
 }
 
-// ShownCounts is like Counts, but the caller must have called Enter.
-func (s *DB) ShownCounts() Counts {
+// CurrentCounts is like Counts, but the caller must have called Enter.
+func (s *DB) CurrentCounts() Counts {
 	s.view.RLock()
 	defer s.view.RUnlock()
 	return Counts{Postings: s.totals.Postings, Records: s.totals.Records, Garbage: s.totals.Dead}

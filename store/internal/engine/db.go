@@ -46,11 +46,11 @@ type DB struct {
 	load  func() error // loads the in-memory state of the layers above, once per incarnation
 	tasks []*Task      // tasks of the layers above, and log truncation
 
-	lifecycle sync.RWMutex
-	closed    bool
-	Lives     uint64        // number of recoveries so far
-	down      error         // wraps ErrFailed while a recovery has closed the databases; otherwise nil
-	recovered chan struct{} // closed and replaced after each recovery
+	lifecycle   sync.RWMutex
+	closed      bool
+	Incarnation uint64        // number of recoveries so far
+	down        error         // wraps ErrFailed while a recovery has closed the databases; otherwise nil
+	recovered   chan struct{} // closed and replaced after each recovery
 
 	safe      atomic.Uint64 // the log is known to be durable below this position
 	stopWatch context.CancelFunc
@@ -106,7 +106,7 @@ func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // a read-only file system needs no lock
 		return err
 	}
-	s.load, s.tasks = load, append(tasks, s.shortenLog())
+	s.load, s.tasks = load, append(tasks, s.newTruncationTask())
 	if err := s.openLocked(); err != nil {
 		return errors.Join(err, s.unlock())
 	}
@@ -150,7 +150,7 @@ func (s *DB) openLocked() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.closeParts())
 	}
-	s.beginLife()
+	s.startIncarnation()
 	ctx, stop := context.WithCancel(context.Background())
 	s.stopWatch = stop
 	s.watcher.Go(func() { s.watch(ctx) })
@@ -244,7 +244,7 @@ func (s *DB) syncLog() error {
 	if err := s.Disk.Err(); err != nil {
 		return err
 	}
-	s.isSafe(durable)
+	s.noteDurable(durable)
 	return nil
 }
 
@@ -257,8 +257,8 @@ func (s *DB) syncLogIfAble() error {
 	return nil
 }
 
-// isSafe records that the log is durable below pos. The caller must have checked that no earlier sync failed.
-func (s *DB) isSafe(pos wal.Pos) {
+// noteDurable records that the log is durable below pos. The caller must have checked that no earlier sync failed.
+func (s *DB) noteDurable(pos wal.Pos) {
 	for {
 		safe := s.safe.Load()
 		if safe >= uint64(pos) || s.safe.CompareAndSwap(safe, uint64(pos)) {
@@ -286,9 +286,9 @@ func (s *DB) closeParts() error {
 	return errors.Join(errs...)
 }
 
-// beginLife starts the syncer and the background tasks after the databases have been opened. It returns the
+// startIncarnation starts the syncer and the background tasks after the databases have been opened. It returns the
 // number of commits that the previous incarnation lost.
-func (s *DB) beginLife() (lost Seq) {
+func (s *DB) startIncarnation() (lost Seq) {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stopTasks, lost = stop, s.Syncer.begin(ctx.Done())
 	s.running.Go(s.Syncer.run)
@@ -298,8 +298,8 @@ func (s *DB) beginLife() (lost Seq) {
 	return lost
 }
 
-// endLife stops the syncer and the background tasks, and closes the databases. The caller must hold s.lifecycle.
-func (s *DB) endLife() error {
+// stopIncarnation stops the syncer and the background tasks, and closes the databases. The caller must hold s.lifecycle.
+func (s *DB) stopIncarnation() error {
 	s.stopTasks()
 	s.running.Wait()
 	return errors.Join(s.Syncer.snap.Close(), s.closeParts())
@@ -335,7 +335,7 @@ func (s *DB) Close() error {
 		if err = s.Disk.Err(); err == nil {
 			err = s.Syncer.Sync()
 		}
-		err = errors.Join(err, s.endLife())
+		err = errors.Join(err, s.stopIncarnation())
 	}
 	s.Syncer.stop()
 	err = errors.Join(err, s.unlock())

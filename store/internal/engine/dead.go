@@ -126,7 +126,8 @@ func (d *deadSet) Forget(ids []uint64) {
 		}
 		w := &p.bits[id%deadPageIDs/64]
 		if old := w.And(^uint64(1 << (id % 64))); old&(1<<(id%64)) != 0 {
-			if p.n--; p.n == 0 {
+			p.n--
+			if p.n == 0 {
 				d.setPage(id/deadPageIDs, nil)
 			}
 		}

@@ -29,8 +29,8 @@ import (
 type syncer struct {
 	s *DB
 
-	one      sync.Mutex // serializes syncs
-	followed uint64     // all followers have the keys numbered below this; guarded by one
+	syncMu   sync.Mutex // serializes syncs
+	followed uint64     // all followers have the keys numbered below this; guarded by syncMu
 
 	seq      Seq // last commit; guarded by DB.txMu
 	unsynced atomic.Int64
@@ -47,9 +47,9 @@ type syncer struct {
 	disk    *Disk         // file system of the current incarnation
 	lost    span          // smallest span that includes all commits lost to disk failures
 
-	reading sync.RWMutex     // guards snap
-	snap    *pebble.Snapshot // the durable state
-	dying   []dying          // IDs removed by commits that are not durable yet
+	snapMu sync.RWMutex     // guards snap
+	snap   *pebble.Snapshot // the durable state
+	dying  []dying          // IDs removed by commits that are not durable yet
 }
 
 // Seq is the sequence number of a commit. It starts at 1 after each Open.
@@ -72,7 +72,8 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	y.disk, y.snap, y.quit = y.s.Disk, y.s.Rows.NewSnapshot(), quit
 	y.unsynced.Store(0)
 	y.dying, y.waiting, y.syncing = nil, time.Time{}, time.Time{}
-	if lost = y.seq - y.durable; lost > 0 {
+	lost = y.seq - y.durable
+	if lost > 0 {
 		if y.lost.to == 0 {
 			y.lost.from = y.durable
 		}
@@ -140,8 +141,8 @@ func (y *syncer) committed(dead []uint64) Seq {
 
 // Sync makes everything applied so far durable.
 func (y *syncer) Sync() error {
-	y.one.Lock()
-	defer y.one.Unlock()
+	y.syncMu.Lock()
+	defer y.syncMu.Unlock()
 	start := time.Now()
 	seq, snap := y.capture()
 	keys := y.s.tail.end()
@@ -177,10 +178,10 @@ func (y *syncer) capture() (Seq, *pebble.Snapshot) {
 // publish installs snap as the durable state and then advances the watermark to seq. It returns the previous
 // snapshot, which the caller must close.
 func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
-	y.reading.Lock()
+	y.snapMu.Lock()
 	old := y.snap
 	y.snap = snap
-	y.reading.Unlock()
+	y.snapMu.Unlock()
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if !y.syncing.IsZero() {
@@ -218,8 +219,8 @@ func (y *syncer) lag() time.Duration {
 
 // Read calls fn with a snapshot of the durable state.
 func (y *syncer) Read(fn func(pebble.Reader) error) error {
-	y.reading.RLock()
-	defer y.reading.RUnlock()
+	y.snapMu.RLock()
+	defer y.snapMu.RUnlock()
 	return fn(y.snap)
 }
 

@@ -65,9 +65,9 @@ func (f *Disk) endPause() { f.free.Do(func() { close(f.pauseEnded) }) }
 // errReleased aborts a compaction in a failed store.
 var errReleased = fmt.Errorf("%w: compaction was abandoned", ErrFailed)
 
-// waitOut returns nil if pause has not been called. Otherwise it blocks until endPause and returns errReleased.
+// waitWhilePaused returns nil if pause has not been called. Otherwise it blocks until endPause and returns errReleased.
 // It sleeps briefly before returning, because Pebble retries a failed compaction immediately and would spin.
-func (f *Disk) waitOut() error {
+func (f *Disk) waitWhilePaused() error {
 	select {
 	case <-f.paused:
 	default:
@@ -113,7 +113,7 @@ func isTable(name string) bool {
 
 func (f *Disk) createAfter(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if isCompaction(category) {
-		if err := f.waitOut(); err != nil {
+		if err := f.waitWhilePaused(); err != nil {
 			return nil, err
 		}
 	}
@@ -270,7 +270,7 @@ func (f *failStopFile) write(op string, do func() error) error {
 		return nil
 	}
 	if f.compaction {
-		if err := f.fs.waitOut(); err != nil {
+		if err := f.fs.waitWhilePaused(); err != nil {
 			return err
 		}
 	}

@@ -94,7 +94,7 @@ func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 }
 
 // AwaitFollowers waits until LoadPostings can add keys without overwriting any that a follower still needs.
-func (s *DB) AwaitFollowers() { s.tail.room(s.Disk.failed) }
+func (s *DB) AwaitFollowers() { s.tail.waitForRoom(s.Disk.failed) }
 
 // FollowKeys implements store.Store.FollowKeys.
 func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
@@ -204,12 +204,12 @@ func (t *tail) resume(name string, from uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if from < t.first || from > t.next {
-		return t.gone(from)
+		return t.keysGoneError(from)
 	}
 	return t.join(name, from)
 }
 
-func (t *tail) gone(from uint64) error {
+func (t *tail) keysGoneError(from uint64) error {
 	return fmt.Errorf("fingerprints from %d were requested, but only %d to %d are available: %w", from, t.first, t.next, ErrKeysGone)
 }
 
@@ -218,7 +218,7 @@ func (t *tail) join(name string, at uint64) error {
 	if name == "" || len(name) > maxFollower {
 		return fmt.Errorf("a follower's name must have 1 to %d bytes: %w", maxFollower, rows.ErrInvalid)
 	}
-	t.tidy(time.Now())
+	t.dropIdle(time.Now())
 	f := t.followers[name]
 	if f == nil {
 		if len(t.followers) == maxFollowers {
@@ -233,8 +233,8 @@ func (t *tail) join(name string, at uint64) error {
 	return nil
 }
 
-// tidy drops followers that have stopped polling. The caller must hold t.mu.
-func (t *tail) tidy(now time.Time) {
+// dropIdle drops followers that have stopped polling. The caller must hold t.mu.
+func (t *tail) dropIdle(now time.Time) {
 	maps.DeleteFunc(t.followers, func(_ string, f *follower) bool { return now.Sub(f.heard) > forgetFollower*KeysLease })
 }
 
@@ -244,12 +244,12 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	defer t.mu.Unlock()
 	f := t.followers[name]
 	if f == nil || from < t.first || from > t.next || from < f.has {
-		return nil, 0, t.gone(from)
+		return nil, 0, t.keysGoneError(from)
 	}
 	confirmed := from == f.sent
 	f.has, f.heard = from, time.Now()
 	t.heard = f.heard
-	t.tidy(f.heard)
+	t.dropIdle(f.heard)
 	t.wake()
 	for waiting := true; waiting && (from >= t.urgent || from == t.next) && t.next-from < soonKeys; {
 		waiting = t.wait(time.Until(end), ctx.Done()) && time.Now().Before(end)
@@ -258,7 +258,7 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 		return nil, 0, err
 	}
 	if from < t.first || t.followers[name] != f {
-		return nil, 0, t.gone(from)
+		return nil, 0, t.keysGoneError(from)
 	}
 	keys := make([]uint64, min(t.next-from, maxReply))
 	for i := range keys {
@@ -301,14 +301,14 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	}
 }
 
-// room waits while any follower is more than half the ring behind, so that keys are not overwritten before they
+// waitForRoom waits while any follower is more than half the ring behind, so that keys are not overwritten before they
 // are sent. It drops unresponsive followers, and returns early if quit is closed or the store is closing.
-func (t *tail) room(quit <-chan struct{}) {
+func (t *tail) waitForRoom(quit <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for again := true; again && !t.closed; {
 		again = false
-		t.tidy(time.Now())
+		t.dropIdle(time.Now())
 		for _, f := range t.followers {
 			again = again || t.next-f.has > maxTail/2
 		}

@@ -165,7 +165,7 @@ func TestAClosingStoreWaitsForNoFollower(t *testing.T) {
 		}
 		tail.add(hashesOf(0, maxTail/2+1))
 		done := make(chan bool)
-		go func() { tail.room(nil); close(done) }()
+		go func() { tail.waitForRoom(nil); close(done) }()
 		synctest.Wait()
 		tail.close()
 		if <-done; time.Since(start) > 0 {

@@ -22,7 +22,7 @@ func TestLogIsShortenedAndThenLeftAlone(t *testing.T) {
 		storetest.Write(t, s, c.Next("a", "m"), storetest.Content, storetest.MHs(i*10_000, 10_000)...)
 	}
 	storetest.Must(t, s.Sync())
-	storetest.Must(t, s.TidyLog(t.Context(), true))
+	storetest.Must(t, s.TruncateLog(t.Context(), true))
 	if size := s.Log.Size(); size > s.LogLimit()/2 {
 		t.Errorf("log has %d bytes after it was shortened, which begins again at %d", size, s.LogLimit())
 	}

@@ -146,7 +146,7 @@ func (s *DB) reopen(cause error) error {
 	start := time.Now()
 	if s.down == nil {
 		s.down = cause
-		_ = s.endLife() // errors are expected, because the disk has failed
+		_ = s.stopIncarnation() // errors are expected, because the disk has failed
 	}
 	if err := s.lockDir(); err != nil { // not locked yet if the file system was read-only
 		return err
@@ -155,9 +155,9 @@ func (s *DB) reopen(cause error) error {
 	if err := errors.Join(s.openParts(), s.Disk.Err()); err != nil {
 		return errors.Join(err, s.closeParts())
 	}
-	lost := s.beginLife()
+	lost := s.startIncarnation()
 	s.down = nil
-	s.Lives++
+	s.Incarnation++
 	s.Changes.Add(2) // invalidate cached reads, because commits may have been lost
 	s.ProviderVersions.changeAll()
 	close(s.recovered)

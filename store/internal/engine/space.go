@@ -79,8 +79,8 @@ func (w *space) err() error {
 	return nil
 }
 
-// enough returns the free space at which the store resumes accepting content.
-func (w *space) enough() uint64 { return w.reserve + w.reserve/spaceSlack }
+// resumeThreshold returns the free space at which the store resumes accepting content.
+func (w *space) resumeThreshold() uint64 { return w.reserve + w.reserve/spaceSlack }
 
 // remeasure measures the free space now, and returns the result as err does.
 func (w *space) remeasure() error {
@@ -107,10 +107,11 @@ func (w *space) measure() {
 func (w *space) note(free uint64) {
 	was := w.err() != nil
 	switch {
-	case free < w.reserve || was && free < w.enough():
+	case free < w.reserve || was && free < w.resumeThreshold():
 		w.low.Store(new(fmt.Errorf("%w: %d MiB free on the disk of %s, %d MiB required: free space there, "+
-			"or give the store a larger disk; ingest then resumes automatically", ErrNoSpace, free>>20, w.dir, w.enough()>>20)))
-		if w.gauge.Set(1); !was {
+			"or give the store a larger disk; ingest then resumes automatically", ErrNoSpace, free>>20, w.dir, w.resumeThreshold()>>20)))
+		w.gauge.Set(1)
+		if !was {
 			w.log.Warn(
 				"disk nearly full: no new content is ingested; everything else continues",
 				"dir", w.dir, "free", free, "reserve", w.reserve)
@@ -123,4 +124,4 @@ func (w *space) note(free uint64) {
 }
 
 // MinFree implements store.Store.MinFree.
-func (c *Store) MinFree() int64 { return int64(c.s.Space.enough()) }
+func (c *Store) MinFree() int64 { return int64(c.s.Space.resumeThreshold()) }

@@ -28,9 +28,9 @@ const (
 	restShare = 8
 )
 
-// TidyLog flushes the row database and drops the prefix of the log that both databases have flushed. If force
+// TruncateLog flushes the row database and drops the prefix of the log that both databases have flushed. If force
 // is true, it also flushes the index, so that the entire log becomes redundant.
-func (s *DB) TidyLog(ctx context.Context, force bool) error {
+func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 	s.truncation.Lock()
 	defer s.truncation.Unlock()
 	if force {
@@ -80,8 +80,8 @@ func (s *DB) worthEmptying(size int64) bool {
 	return size >= smallLog && size >= s.Bytes()/restShare && s.Space.err() == nil && !s.Config.LeaveDamage
 }
 
-// shortenLog returns the background task that truncates the log.
-func (s *DB) shortenLog() *Task {
+// newTruncationTask returns the background task that truncates the log.
+func (s *DB) newTruncationTask() *Task {
 	type state struct {
 		next    wal.Pos
 		flushed uint64
@@ -91,12 +91,12 @@ func (s *DB) shortenLog() *Task {
 	return NewTask("cannot truncate the write-ahead log; will retry", func(ctx context.Context) error {
 		size, now := s.Log.Size(), state{s.Log.Next(), s.Index.Flushed()}
 		if rest.rested(now.next) && s.worthEmptying(size) {
-			return s.TidyLog(ctx, true)
+			return s.TruncateLog(ctx, true)
 		}
 		if size < s.Config.LogBytes || now == seen {
 			return nil
 		}
 		seen = now
-		return s.TidyLog(ctx, size > 2*s.Config.LogBytes)
+		return s.TruncateLog(ctx, size > 2*s.Config.LogBytes)
 	})
 }

@@ -60,7 +60,7 @@ func (c Store) SweepReleased(ctx context.Context) error {
 // find scans records starting at the ID from, and returns those that a released publisher has written to. next
 // is the ID at which to continue, or 0 after the last record.
 func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
-	err = w.s.Look("find records of released publishers", nil, func(r engine.Reader) error {
+	err = w.s.ReadSnapshot("find records of released publishers", nil, func(r engine.Reader) error {
 		removed := *w.s.Peers.Removed.Load()
 		read := 0
 		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(key, value []byte) error {
@@ -68,7 +68,8 @@ func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
 			if err != nil {
 				return err
 			}
-			if read++; read > scanRows {
+			read++
+			if read > scanRows {
 				next = id
 				return engine.ErrStop
 			}

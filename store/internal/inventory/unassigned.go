@@ -44,7 +44,7 @@ func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bu
 // eachProvider calls fn for up to limit providers that lookups can find, with the publisher of one of
 // their records. A provider that has both ordinary and relayed records is reported twice.
 func (c Store) eachProvider(ctx context.Context, limit int, fn func(provider, publisher peer.ID, relayed bool)) error {
-	return c.s.Look("list providers with records", nil, func(r engine.Reader) error {
+	return c.s.ReadSnapshot("list providers with records", nil, func(r engine.Reader) error {
 		removed := *c.s.Peers.Removed.Load()
 		from := []byte{rows.PrefixContext}
 		for limit > 0 {

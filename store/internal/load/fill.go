@@ -56,7 +56,8 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 		}
 		a = a.Filled(p.From)
 		w.Fill, w.Top = false, rows.AdRef{}
-		if w.Number++; !a.Whole() {
+		w.Number++
+		if !a.Whole() {
 			epoch, at := t.Progress(publisher).Epoch, t.Revisit(publisher).Top.Pos
 			a.Tail = epoch + (at-epoch)/4*3 // reserve positions for the ads of the copied part
 			if p.From.Defined() && !a.Run()[0].From.Equals(p.From) {

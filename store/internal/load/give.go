@@ -24,14 +24,15 @@ const readRows = 1 << 16
 func (c Store) RecordsOf(
 	dst []bulk.StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int,
 ) (_ []bulk.StoredRecord, next uint64, err error) {
-	err = c.s.Look("read records", nil, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
 		read := 0
 		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
 			id, err := rows.ParseIDKey(rows.PrefixRecord, k)
 			if err != nil {
 				return err
 			}
-			if read++; read > readRows || len(dst) >= limit {
+			read++
+			if read > readRows || len(dst) >= limit {
 				next = id
 				return engine.ErrStop
 			}
@@ -95,10 +96,11 @@ func (c Store) PostingsFrom(
 func (c Store) LedgerOf(
 	dst []bulk.LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int,
 ) (_ []bulk.LedgerRow, next []byte, err error) {
-	err = c.s.Look("read ledger", nil, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("read ledger", nil, func(r engine.Reader) error {
 		read := 0
 		return engine.Scan(r, append([]byte{rows.PrefixLedger}, from...), []byte{rows.PrefixLedger + 1}, func(k, v []byte) error {
-			if read++; read > readRows || len(dst) >= limit {
+			read++
+			if read > readRows || len(dst) >= limit {
 				next = bytes.Clone(k[1:])
 				return engine.ErrStop
 			}

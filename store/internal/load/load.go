@@ -25,13 +25,13 @@ import (
 // and reach the disk with its next flush. A cursor is stored only after the postings of its Put are durable, so
 // after a crash the load resumes from the last stored cursor.
 type loader struct {
-	s      *state.State
-	name   string
-	life   uint64 // value of DB.Lives when Loader was called
-	peers  uint32 // first unallocated peer number when the load started; 0 if unknown
-	cursor []byte // the cursor that is currently stored
-	next   place  // the cursor to store next
-	newest place
+	s           *state.State
+	name        string
+	incarnation uint64 // value of DB.Incarnation when Loader was called
+	peers       uint32 // first unallocated peer number when the load started; 0 if unknown
+	cursor      []byte // the cursor that is currently stored
+	next        place  // the cursor to store next
+	newest      place
 }
 
 // place is a cursor that may be stored once Index.Loaded has reached number.
@@ -48,9 +48,11 @@ func (c Store) Loader(name string) (bulk.Loader, error) {
 	l := &loader{s: c.s, name: name}
 	begin := func(t *state.Tx) error {
 		c.s.Dead.Keep.Store(true)
-		l.life = c.s.Lives
+		l.incarnation = c.s.Incarnation
 		row, known, err := engine.GetRow(t.Batch, l.key(0), rows.Decode[rows.Cursor])
-		if l.cursor, l.peers = row.Cursor, uint32(row.Puts); err != nil || known {
+		l.cursor = row.Cursor
+		l.peers = uint32(row.Puts)
+		if err != nil || known {
 			return err
 		}
 		l.peers = t.Totals.LastPeer + 1
@@ -91,7 +93,7 @@ func (l *loader) drop(t *state.Tx, id uint64) error {
 // the loader was created, because loaded postings may have been lost.
 func (l *loader) do(what string, fn func() error) error {
 	return l.s.Write(what+" load "+l.name, nil, func() error {
-		if l.life != l.s.Lives {
+		if l.incarnation != l.s.Incarnation {
 			return fmt.Errorf("the store has recovered since it started, start it again: %w", engine.ErrFailed)
 		}
 		if err := fn(); err != nil {

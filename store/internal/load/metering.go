@@ -42,7 +42,7 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 	}
 	counts = make(map[peer.ID]bulk.Count)
 	removed := *c.s.Peers.Removed.Load()
-	err = c.s.Look("count multihashes", nil, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("count multihashes", nil, func(r engine.Reader) error {
 		all := make(map[uint32]*metered)
 		err := engine.ScanPrefix(r, []byte{rows.PrefixRecord}, func(k, v []byte) error {
 			id, err := rows.ParseIDKey(rows.PrefixRecord, k)

@@ -15,7 +15,7 @@ import (
 
 // PartTo implements bulk.Store.
 func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p bulk.ChainPart, ok bool, err error) {
-	err = c.s.Look("find part of the chain of", publisher, func(engine.Reader) error {
+	err = c.s.ReadSnapshot("find part of the chain of", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) (err error) {
 			p, ok, err = partTo(t, publisher, top, left)
 			if err != nil || !ok {
@@ -23,7 +23,9 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p bulk.C
 			}
 			entry, known, err := chains.LedgerEntry(t, publisher, mark)
 			w := t.Progress(publisher)
-			if p.Behind, p.Mark = !known || entry.Pos > w.Mark.Pos, w.Mark.Ad; t.Revisit(publisher).Follow {
+			p.Behind = !known || entry.Pos > w.Mark.Pos
+			p.Mark = w.Mark.Ad
+			if t.Revisit(publisher).Follow {
 				p.Behind, p.Mark = true, t.Revisit(publisher).Until.Ad
 			}
 			return err
@@ -68,7 +70,8 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 		n = len(a.Ranges) - 1
 	}
 	after := rows.Position(0)
-	if p.From = (rows.Assignment{Ranges: a.Ranges[:n+1]}).Run()[0].From; p.From.Defined() {
+	p.From = (rows.Assignment{Ranges: a.Ranges[:n+1]}).Run()[0].From
+	if p.From.Defined() {
 		after, err = positionOf(t, a, p.From)
 	}
 	placed := inLedger && (after > 0 || !p.From.Defined())

@@ -24,7 +24,7 @@ func Store(cfg engine.Config) (*state.State, error) {
 	if err := s.Open(load, s.Reclaims, s.Moves); err != nil {
 		return nil, err
 	}
-	t := s.ShownCounts()
+	t := s.CurrentCounts()
 	s.Config.Logger.Info("opened store", "dir", s.Config.Dir, "publishers", len(chains.On(s).Publishers()),
 		"records", t.Records, "mhs", t.Postings, "bytes", s.Bytes(),
 		"frozen", s.Frozen.Load(), "elapsed", time.Since(start))

@@ -11,8 +11,8 @@ type Lookup = lookup
 
 // FindInRows is Find without the records in memory.
 func FindInRows(s *state.State, mh multihash.Multihash) (values []Value, err error) {
-	err = atOneMoment(s, func(l *lookup) error {
-		l.fix()
+	err = readConsistently(s, func(l *lookup) error {
+		l.takeSnapshot()
 		ids, err := s.Index.Find(s.Index.HashOf(mh))
 		if err == nil {
 			values, err = l.values(nil, ids)
@@ -23,7 +23,7 @@ func FindInRows(s *state.State, mh multihash.Multihash) (values []Value, err err
 }
 
 var (
-	AtOneMoment  = atOneMoment
-	SweepRemoved = sweepRemoved
-	Reclaim      = reclaim
+	ReadConsistently = readConsistently
+	SweepRemoved     = sweepRemoved
+	Reclaim          = reclaim
 )

@@ -35,7 +35,7 @@ func find(s *state.State, mh multihash.Multihash) ([]Value, error) {
 	}
 	h := s.Index.HashOf(mh)
 	var values []Value
-	err := atOneMoment(s, func(l *lookup) (err error) {
+	err := readConsistently(s, func(l *lookup) (err error) {
 		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, 0); err == nil {
 			values, err = l.limitedValues(l.ids)
 		}
@@ -90,7 +90,7 @@ func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	}
 	defer c.s.Exit()
 	answers, hs := make([][]Value, len(mhs)), c.s.Index.HashAll(nil, mhs)
-	err := atOneMoment(c.s, func(l *lookup) error {
+	err := readConsistently(c.s, func(l *lookup) error {
 		found, err := c.s.Index.FindBatch(hs, 0)
 		for i := 0; i < len(found) && err == nil; i++ {
 			answers[i], err = l.limitedValues(found[i])
@@ -121,7 +121,7 @@ const defaultMaxFound = 16384
 
 func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxFound) }
 
-// atOneMoment calls find, and retries until it has seen a consistent point-in-time view.
+// readConsistently calls find, and retries until it has seen a consistent point-in-time view.
 //
 // The point in time is that of a snapshot of the rows, taken before the index is read. Postings added later are
 // harmless, because either the snapshot does not contain their record ID or their ad is uncommitted. But if an
@@ -130,14 +130,14 @@ func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxF
 //
 // The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid
 // if no row changed between its start and the snapshot, or its end if it needed no snapshot.
-func atOneMoment(s *state.State, find func(l *lookup) error) error {
+func readConsistently(s *state.State, find func(l *lookup) error) error {
 	return s.Dead.Retry(func(attempt engine.Attempt) (bool, error) {
 		l := newLookup(s)
 		if !attempt.First {
-			l.fix()
+			l.takeSnapshot()
 		}
 		err := find(l)
-		consistent := l.whole()
+		consistent := l.isConsistent()
 		err = errors.Join(err, l.close())
 		return consistent && attempt.Valid(), err
 	})
@@ -158,13 +158,13 @@ func newLookup(s *state.State) *lookup {
 	removed := s.Peers.Removed.Load()
 	l.removed = [2]*map[uint32]bool{removed, removed}
 	if l.changes%2 == 1 {
-		l.fix()
+		l.takeSnapshot()
 	}
 	return l
 }
 
-// fix takes the snapshot now, unless there already is one.
-func (l *lookup) fix() {
+// takeSnapshot takes the snapshot now, unless there already is one.
+func (l *lookup) takeSnapshot() {
 	if l.snap == nil {
 		l.snap = l.s.Rows.NewSnapshot()
 		l.removed[1] = l.s.Peers.Removed.Load()
@@ -174,14 +174,16 @@ func (l *lookup) fix() {
 // rows returns the snapshot, taking it on first use.
 func (l *lookup) rows() *engine.Snapshot {
 	if l.snap == nil {
-		l.fix()
+		l.takeSnapshot()
 		l.late = l.s.Changes.Load() != l.changes
 	}
 	return l.snap
 }
 
-// whole reports whether everything that the lookup has read is from the same point in time.
-func (l *lookup) whole() bool { return !l.late && (l.snap != nil || l.s.Changes.Load() == l.changes) }
+// isConsistent reports whether everything that the lookup has read is from the same point in time.
+func (l *lookup) isConsistent() bool {
+	return !l.late && (l.snap != nil || l.s.Changes.Load() == l.changes)
+}
 
 func (l *lookup) close() error {
 	if l.snap == nil {

@@ -39,7 +39,7 @@ func TestManyRecordsOfOneMultihash(t *testing.T) {
 		ctx := string(storetest.MH(i)[2:18])
 		storetest.Write(t, s, c.Next(ctx, "m"), storetest.Content, everyone, storetest.MH(i))
 		if i%200 == 199 {
-			storetest.Must(t, s.TidyLog(t.Context(), true))
+			storetest.Must(t, s.TruncateLog(t.Context(), true))
 		}
 		if i == 0 || i == 1 || i == 99 || i == limit-1 || i == n-1 {
 			if got, err := records.On(s).Find(everyone); err != nil || len(got) != int(min(i+1, limit)) {
@@ -224,7 +224,7 @@ func TestFindBatchAnswersAsFind(t *testing.T) {
 			storetest.Write(t, s, c.Next(fmt.Sprint(i-1), ""), storetest.Removal)
 		}
 		if i%20 == 19 {
-			storetest.Must(t, s.TidyLog(t.Context(), true))
+			storetest.Must(t, s.TruncateLog(t.Context(), true))
 		}
 	}
 	mhs := append(storetest.MHs(0, 300), nil, multihash.Multihash{1}, storetest.MH(3))
@@ -255,7 +255,7 @@ func TestFindUnderEndlessRemovals(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	const removals = 3
 	tries := 0
-	err := records.AtOneMoment(s, func(*records.Lookup) error {
+	err := records.ReadConsistently(s, func(*records.Lookup) error {
 		tries++
 		if tries > removals {
 			return nil

@@ -30,7 +30,8 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	}
 	w := t.Progress(r.Publisher)
 	ad := Ad{Publisher: r.Publisher, Provider: r.Provider, ContextID: r.ContextID, Metadata: r.Metadata}
-	if ad.Pos = max(w.Mark.Pos, w.Epoch, 1); fill.Fill {
+	ad.Pos = max(w.Mark.Pos, w.Epoch, 1)
+	if fill.Fill {
 		ad.Pos = fill.Top.Pos
 	}
 	if err := errors.Join(rows.CheckPeer("publisher", r.Publisher), CheckRecord(ad)); err != nil {

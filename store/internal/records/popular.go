@@ -52,10 +52,10 @@ type popularEntry struct {
 // cachedSummary is a summary with the information needed to check that it is still valid.
 type cachedSummary struct {
 	*summary
-	update  uint64        // value of popularEntry.updates for the update that made it
-	life    uint64        // value of DB.Lives
-	puts    uint64        // value of Watch.Puts before the postings were read
-	checked atomic.Uint64 // position in the record log below which all modifications are reflected
+	update      uint64        // value of popularEntry.updates for the update that made it
+	incarnation uint64        // value of DB.Incarnation
+	puts        uint64        // value of Watch.Puts before the postings were read
+	checked     atomic.Uint64 // position in the record log below which all modifications are reflected
 }
 
 // NewLookups returns a Lookups with an empty cache.
@@ -91,11 +91,12 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 	if s.Watches.Has(&h) {
 		return nil, true, nil
 	}
-	err = atOneMoment(s, func(l *lookup) (err error) {
+	err = readConsistently(s, func(l *lookup) (err error) {
 		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, bulk.MaxFew+1); err != nil {
 			return err
 		}
-		if popular = len(l.ids) > bulk.MaxFew; !popular {
+		popular = len(l.ids) > bulk.MaxFew
+		if !popular {
 			values, err = l.values(values[:0], l.ids)
 		}
 		return err
@@ -201,7 +202,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 
 // isCurrent reports whether nothing that m depends on has changed.
 func (c *Lookups) isCurrent(e *popularEntry, m *cachedSummary) bool {
-	if m == nil || m.life != c.s.Lives || m.puts != e.watch.Puts.Load() || e.evicted.Load() {
+	if m == nil || m.incarnation != c.s.Incarnation || m.puts != e.watch.Puts.Load() || e.evicted.Load() {
 		return false
 	}
 	applied := c.s.RecordLog.Applied()
@@ -226,7 +227,7 @@ func (c *Lookups) modifiedSince(m *cachedSummary) (ids []uint64, complete bool) 
 // update makes a new summary, reusing what is still valid of old, which may be nil.
 func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary, err error) {
 	s := c.s
-	next := &cachedSummary{update: e.updates.Add(1), life: s.Lives}
+	next := &cachedSummary{update: e.updates.Add(1), incarnation: s.Incarnation}
 	// The snapshot contains all modifications below this position, and possibly later ones, which the next update reads
 	// again.
 	next.checked.Store(s.RecordLog.Applied())
@@ -238,7 +239,7 @@ func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary,
 
 	base := new(summary)
 	var modified []uint64
-	if old != nil && old.life == s.Lives {
+	if old != nil && old.incarnation == s.Incarnation {
 		var complete bool
 		if modified, complete = c.modifiedSince(old); complete {
 			base = old.summary
@@ -250,7 +251,7 @@ func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary,
 	return next, nil
 }
 
-// snapshotAndPostings takes a snapshot of the rows, and then reads the postings. It sets next.puts. Like atOneMoment, it
+// snapshotAndPostings takes a snapshot of the rows, and then reads the postings. It sets next.puts. Like readConsistently, it
 // starts over if IDs become dead in between.
 func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (snap *engine.Snapshot, ids []uint64, err error) {
 	s := c.s

@@ -202,7 +202,7 @@ func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (b
 
 // Provider implements store.Store.Provider.
 func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
-	err = c.s.Look("read provider", id, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("read provider", id, func(r engine.Reader) error {
 		w, known, err := engine.Get[rows.Provider](r, id)
 		if err == nil && known {
 			ok = true
@@ -230,7 +230,7 @@ type ProviderView struct {
 
 // ProviderView implements store.Store.ProviderView.
 func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
-	err = c.s.Look("read provider", id, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("read provider", id, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, id)
 		if err != nil || !ok {
 			return err
@@ -253,7 +253,7 @@ func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 
 // Providers implements store.Store.Providers.
 func (c *Store) Providers() (all []Provider, err error) {
-	err = c.s.Look("list providers", nil, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("list providers", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(id peer.ID, w rows.Provider) error {
 			p, err := readProvider(c.s, r, id, w)
 			all = append(all, p)
@@ -266,7 +266,7 @@ func (c *Store) Providers() (all []Provider, err error) {
 // ProvidersByPublisher implements store.Store.ProvidersByPublisher.
 func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	all := make(map[peer.ID][]peer.ID)
-	return all, c.s.Look("list providers by publisher", nil, func(r engine.Reader) error {
+	return all, c.s.ReadSnapshot("list providers by publisher", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(id peer.ID, w rows.Provider) error {
 			all[w.Last.Publisher] = append(all[w.Last.Publisher], id)
 			return nil
@@ -332,7 +332,7 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 
 // Extended implements store.Store.Extended.
 func (c *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual *rows.ExtendedSet, err error) {
-	err = c.s.Look("read extended providers of", provider, func(r engine.Reader) (err error) {
+	err = c.s.ReadSnapshot("read extended providers of", provider, func(r engine.Reader) (err error) {
 		if chain, err = readExtended(r, provider, nil); err == nil && len(contextID) > 0 {
 			contextual, err = readExtended(r, provider, contextID)
 		}

@@ -45,7 +45,7 @@ func ReclaimRemoved(ctx context.Context, s *state.State) error {
 	if err := sweepRemoved(ctx, s); err != nil {
 		return err
 	}
-	t := s.ShownCounts()
+	t := s.CurrentCounts()
 	if t.Garbage < cmp.Or(s.Config.MinReclaim, minReclaim) || float64(t.Garbage) < reclaimShare*float64(t.Garbage+t.Postings) {
 		return nil
 	}
@@ -102,7 +102,8 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 		return errors.Join(err, ctx.Err())
 	}
 	err := engine.ScanPrefix(r, []byte{prefix}, func(k, v []byte) error {
-		if list = append(list, [2][]byte{bytes.Clone(k), bytes.Clone(v)}); len(list) < tidyRows {
+		list = append(list, [2][]byte{bytes.Clone(k), bytes.Clone(v)})
+		if len(list) < tidyRows {
 			return nil
 		}
 		return change()
@@ -158,7 +159,8 @@ func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 	if err != nil || !ok || !rec.OnlyRemembers() {
 		return false, err
 	}
-	if rec.Prune(t.Passed); len(rec.SeenList) > 0 {
+	rec.Prune(t.Passed)
+	if len(rec.SeenList) > 0 {
 		return true, nil
 	}
 	provider, err := t.State.Peers.Name(t.Batch, rec.Provider)
@@ -166,7 +168,8 @@ func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 		return false, err
 	}
 	x, ok, err := extendedRow(t.Batch, provider, rec.ContextID)
-	if x.Prune(t.Passed); ok && !x.Held() && len(x.SeenList) == 0 {
+	x.Prune(t.Passed)
+	if ok && !x.Held() && len(x.SeenList) == 0 {
 		err = t.Delete(rows.ContextKey(rows.PrefixExtended, provider, rec.ContextID))
 	}
 	return false, errors.Join(err, dropRecord(t, id, rec))
@@ -189,7 +192,7 @@ func compact(ctx context.Context, s *state.State) error {
 	if err := reclaim(ctx, s); err != nil {
 		return err
 	}
-	if err := s.TidyLog(ctx, true); err != nil {
+	if err := s.TruncateLog(ctx, true); err != nil {
 		return err
 	}
 	if err := s.Index.Compact(ctx); err != nil {

@@ -41,7 +41,7 @@ func TestSpaceComesBackByItself(t *testing.T) {
 	for i := range uint64(n) {
 		storetest.Write(t, s, c.Next(fmt.Sprint(i), "m"), storetest.Content, storetest.MHs(i*each, each)...)
 	}
-	storetest.Must(t, s.TidyLog(t.Context(), true), s.Index.Compact(t.Context()))
+	storetest.Must(t, s.TruncateLog(t.Context(), true), s.Index.Compact(t.Context()))
 	full := settledBytes(s)
 	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
 	for i := 0; i < n; i += 2 {

@@ -120,7 +120,10 @@ func setMetadata(t *state.Tx, rec *rows.Record, ad Ad) {
 	if rec.Held() {
 		t.Totals.Records -= min(1, t.Totals.Records)
 	}
-	if rec.Publisher, rec.Pos, rec.Metadata = ad.Publisher, ad.Pos, ad.Metadata; rec.Held() {
+	rec.Publisher = ad.Publisher
+	rec.Pos = ad.Pos
+	rec.Metadata = ad.Metadata
+	if rec.Held() {
 		t.Totals.Records++
 	}
 }
@@ -142,7 +145,7 @@ func CheckRecord(ad Ad) error {
 
 // RemovedAt implements store.Store.RemovedAt.
 func (c *Store) RemovedAt(publisher, provider peer.ID, contextID []byte, pos rows.Position) (removed bool, err error) {
-	err = c.s.Look("look for a removal by", publisher, func(engine.Reader) error {
+	err = c.s.ReadSnapshot("look for a removal by", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) error {
 			_, rec, err := Record(t, provider, contextID)
 			removed = pos <= rec.SeenList.Of(publisher).Removed

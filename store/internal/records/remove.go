@@ -77,7 +77,8 @@ func sweepRemoved(ctx context.Context, s *state.State) error {
 func sweepProvider(t *state.Tx, n uint32) (done bool, err error) {
 	swept := 0
 	err = engine.ScanPrefix(t.Batch, rows.NumberKey(rows.PrefixContext, n), func(k, v []byte) error {
-		if swept++; swept > sweepRecords {
+		swept++
+		if swept > sweepRecords {
 			return engine.ErrStop
 		}
 		id, err := rows.DecodeID(v)

@@ -14,7 +14,7 @@ import (
 
 // ServedOnlyBy implements store.Store.ServedOnlyBy.
 func (c *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
-	err = c.s.Look("find the publishers of provider", provider, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("find the publishers of provider", provider, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, provider)
 		if err == nil && ok && onlyBy(w, gone) {
 			only, err = recordsOnlyBy(ctx, c.s, r, provider, gone)

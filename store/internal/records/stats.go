@@ -47,7 +47,7 @@ func (c *Store) Stats() (Stats, error) {
 		return Stats{}, err
 	}
 	defer s.Exit()
-	st := Stats{Counts: s.ShownCounts(), RemovedProviders: len(*s.Peers.Removed.Load())}
+	st := Stats{Counts: s.CurrentCounts(), RemovedProviders: len(*s.Peers.Removed.Load())}
 	sample, err := s.Index.Stats(sampleBuckets)
 	if err != nil {
 		return Stats{}, fmt.Errorf("sample postings: %w", err)

@@ -58,8 +58,9 @@ func postingsDamage(d postings.Damage) Damage {
 // damaged, Repair flushes both databases and drops all log segments except the newest.
 func Repair(ctx context.Context, s *state.State) (taken []Damage, err error) {
 	err = s.UntilFailure(ctx, "repair store", func(ctx context.Context) error {
-		if taken = checkLog(s); len(taken) > 0 {
-			if err := s.TidyLog(ctx, true); err != nil {
+		taken = checkLog(s)
+		if len(taken) > 0 {
+			if err := s.TruncateLog(ctx, true); err != nil {
 				return err
 			}
 		}

@@ -63,7 +63,7 @@ func writeSome(t *testing.T, rng *rand.Rand) (w written) {
 		case 1:
 			storetest.Must(t, s.Index.Flush(t.Context()))
 		case 2:
-			storetest.Must(t, s.TidyLog(t.Context(), rng.IntN(2) == 0))
+			storetest.Must(t, s.TruncateLog(t.Context(), rng.IntN(2) == 0))
 		default:
 			storetest.Must(t, s.Sync())
 		}

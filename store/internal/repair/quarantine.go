@@ -52,7 +52,7 @@ type Quarantined struct {
 func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarantined, err error) {
 	cfg = cfg.WithDefaults()
 	cfg.ReserveBytes = -1
-	if err := finishAnew(cfg); err != nil {
+	if err := finishReplacement(cfg); err != nil {
 		return q, fmt.Errorf("quarantine %s: %w", cfg.Dir, err)
 	}
 	known := make(map[string]bool)
@@ -117,17 +117,17 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	}
 	switch {
 	case has("rows", false):
-		return true, beginAnew(c, q, aside)
+		return true, replaceStore(c, q, aside)
 	case has("postings", true):
 		return false, setAside("postings", "postings") // the next round finds the log incomplete, and salvages it
 	case has("log", false):
 		err := engine.SalvageLog(ctx, c, func() error { return setAside("log", "log") })
 		if _, ok := openDamage(err); ok {
-			return true, beginAnew(c, q, aside)
+			return true, replaceStore(c, q, aside)
 		}
 		return false, err
 	}
-	return true, takeDamageAway(ctx, c, q, found, aside)
+	return true, quarantinePostings(ctx, c, q, found, aside)
 }
 
 // move durably moves a file or directory, copying it if the destination is on another file system.
@@ -161,9 +161,9 @@ func optionFiles(c engine.Config) (files []string, err error) {
 	return files, nil
 }
 
-// takeDamageAway copies the damaged postings sstables to the aside directory, repairs the index, and requests
+// quarantinePostings copies the damaged postings sstables to the aside directory, repairs the index, and requests
 // reprocessing of the affected publishers.
-func takeDamageAway(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) error {
+func quarantinePostings(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) error {
 	for _, d := range found {
 		from, to := c.FS.PathJoin(c.Dir, "postings", "buckets", d.table), c.FS.PathJoin(aside, "postings", d.table)
 		if _, err := c.FS.Stat(from); d.Part != "postings" || isMissing(err) {
@@ -186,7 +186,8 @@ func takeDamageAway(ctx context.Context, c engine.Config, q *Quarantined, found 
 }
 
 func markPublishers(s *state.State, q *Quarantined) error {
-	if q.LostShare = s.Index.LostShare(); q.LostShare == 0 {
+	q.LostShare = s.Index.LostShare()
+	if q.LostShare == 0 {
 		return nil
 	}
 	for _, p := range chains.On(s).Publishers() {
@@ -213,9 +214,9 @@ func (q *Quarantined) sort() {
 // aside.
 const newSuffix = ".new"
 
-// beginAnew moves the damaged store aside, and replaces it with a new store that has the publishers and roles
+// replaceStore moves the damaged store aside, and replaces it with a new store that has the publishers and roles
 // that could still be read.
-func beginAnew(c engine.Config, q *Quarantined, aside string) error {
+func replaceStore(c engine.Config, q *Quarantined, aside string) error {
 	left, err := readRemains(c)
 	if err != nil {
 		return err
@@ -229,7 +230,7 @@ func beginAnew(c engine.Config, q *Quarantined, aside string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(fillNew(s, left, q), s.Close()); err != nil {
+	if err := errors.Join(fillReplacement(s, left, q), s.Close()); err != nil {
 		return err
 	}
 	if err := database.MakeDir(c.FS, aside); err != nil {
@@ -244,11 +245,11 @@ func beginAnew(c engine.Config, q *Quarantined, aside string) error {
 		return err
 	}
 	q.Aside, q.Anew, q.LostShare = append(q.Aside, to), true, 1
-	return errors.Join(finishAnew(c), database.SyncDir(c.FS, aside))
+	return errors.Join(finishReplacement(c), database.SyncDir(c.FS, aside))
 }
 
-// finishAnew renames a replacement store to its final name, if the damaged store has already been moved aside.
-func finishAnew(c engine.Config) error {
+// finishReplacement renames a replacement store to its final name, if the damaged store has already been moved aside.
+func finishReplacement(c engine.Config) error {
 	if _, err := c.FS.Stat(c.Dir); !isMissing(err) {
 		return err
 	}
@@ -259,9 +260,9 @@ func finishAnew(c engine.Config) error {
 	return errors.Join(err, database.SyncDir(c.FS, c.FS.PathDir(c.Dir)))
 }
 
-// fillNew writes the salvaged publishers, owner roles and policy to a new store. It omits publishers that the
+// fillReplacement writes the salvaged publishers, owner roles and policy to a new store. It omits publishers that the
 // old store only held or had unassigned, because another indexer is responsible for them.
-func fillNew(s *state.State, left remains, q *Quarantined) error {
+func fillReplacement(s *state.State, left remains, q *Quarantined) error {
 	q.Publishers, q.GivenUp = nil, nil
 	var owned []peer.ID
 	for p := range left.publishers() {

@@ -58,7 +58,7 @@ func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Co
 			storetest.Write(t, s, c.Next(fmt.Sprint(i), "m"), e, storetest.MHs(i*40, 40)...)
 		}
 		if tables == allTables {
-			storetest.Must(t, records.On(s).Compact(t.Context()), s.TidyLog(t.Context(), true))
+			storetest.Must(t, records.On(s).Compact(t.Context()), s.TruncateLog(t.Context(), true))
 		}
 		if tables >= rowTables {
 			storetest.Must(t, s.Rows.Flush())

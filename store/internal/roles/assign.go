@@ -66,7 +66,8 @@ func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, 
 		}
 		result := engine.ErrStop
 		for n, pub := range publishers {
-			if errs[n] = rows.CheckPeer("publisher", pub); errs[n] != nil {
+			errs[n] = rows.CheckPeer("publisher", pub)
+			if errs[n] != nil {
 				continue
 			}
 			_, err := c.s.Update(func(t *state.Tx) error { return change(t, n) })

@@ -24,7 +24,7 @@ type Closed struct {
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {
-		// Wait for running Puts, as setLatch does. An ad that is skipped because its publisher is closed is
+		// Wait for running Puts, as setFrozen does. An ad that is skipped because its publisher is closed is
 		// then always above the reported progress, and follows this change in the log.
 		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
 			result := engine.ErrStop
@@ -35,7 +35,8 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 						return result
 					}
 				}
-				if closed[n] = (Closed{Publisher: pub, Stand: a.Stop}); a.Role != rows.RoleHolder {
+				closed[n] = Closed{Publisher: pub, Stand: a.Stop}
+				if a.Role != rows.RoleHolder {
 					closed[n] = Closed{Publisher: pub, Err: engine.ErrNotFound}
 				}
 			}

@@ -33,7 +33,7 @@ func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 
 // FreezeFor implements store.Store.FreezeFor.
 func (c *Store) FreezeFor(at time.Time, why string) error {
-	return c.setLatch("freeze", true, func(t *state.Tx) error {
+	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
 			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true))
 			// Ads that are reprocessed during the freeze are skipped, so the request's chain walk must restart
@@ -53,7 +53,7 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 
 // Unfreeze implements store.Store.Unfreeze.
 func (c *Store) Unfreeze() error {
-	return c.setLatch("unfreeze", false, func(t *state.Tx) error {
+	return c.setFrozen("unfreeze", false, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
 			if p.Assignment.Role != rows.RoleHolder {
 				if err := revisitSkipped(t, id, p.Info.Frozen); err != nil {
@@ -68,10 +68,10 @@ func (c *Store) Unfreeze() error {
 	})
 }
 
-// setLatch runs change, which must freeze or unfreeze the store, and makes it durable. It waits for running
+// setFrozen runs change, which must freeze or unfreeze the store, and makes it durable. It waits for running
 // Puts, and later Puts see the new state only after its row has been logged. An ad that is skipped because of
 // the freeze is therefore always above FrozenAt, and follows the freeze in the log.
-func (c *Store) setLatch(what string, frozen bool, change func(*state.Tx) error) error {
+func (c *Store) setFrozen(what string, frozen bool, change func(*state.Tx) error) error {
 	s := c.s
 	return s.Administer(what, func() error {
 		if s.Frozen.Load() == frozen {
@@ -83,7 +83,7 @@ func (c *Store) setLatch(what string, frozen bool, change func(*state.Tx) error)
 		}
 		if err == nil {
 			s.Frozen.Store(frozen)
-			s.Config.Logger.Info(map[bool]string{true: "frozen", false: "unfrozen"}[frozen], "mhs", s.ShownCounts().Postings)
+			s.Config.Logger.Info(map[bool]string{true: "frozen", false: "unfrozen"}[frozen], "mhs", s.CurrentCounts().Postings)
 		}
 		return err
 	})

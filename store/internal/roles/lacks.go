@@ -23,7 +23,8 @@ func FetchLacking(s *state.State) error {
 			result := engine.ErrStop
 			for _, p := range t.Committed().Publishers() {
 				if len(p.Assignment.Lacks) > 0 {
-					if result = fetchLacking(t, p.Assignment); result != nil {
+					result = fetchLacking(t, p.Assignment)
+					if result != nil {
 						return result
 					}
 				}
@@ -43,7 +44,8 @@ func fetchLacking(t *state.Tx, a rows.Assignment) error {
 	if run := a.Run(); len(run) > 0 && run[0].From.Defined() && a.Tail > 0 {
 		floor = rows.Stand{Ad: run[0].From, Pos: a.Tail, Height: t.Publisher(a.Publisher).Runs.At(a.Tail).Height}
 	}
-	if a.Lacks = nil; a.Role != rows.RoleOwner { // only an owner can fetch the content, so leave the ranges to others
+	a.Lacks = nil
+	if a.Role != rows.RoleOwner { // only an owner can fetch the content, so leave the ranges to others
 		a.Ranges, a.Tail, a.Stop, floor = nil, 0, floor, rows.Stand{}
 	}
 	return errors.Join(t.Assign(a), chains.NoteRevisit(t, a.Publisher, rows.Revisit{Skipped: true, Floor: floor, Ads: ads}))

@@ -11,7 +11,7 @@ import (
 
 // Policy implements store.Store.Policy.
 func (c *Store) Policy() (policy []byte, err error) {
-	err = c.s.Look("read policy", nil, func(r engine.Reader) (err error) {
+	err = c.s.ReadSnapshot("read policy", nil, func(r engine.Reader) (err error) {
 		policy, _, err = engine.GetRow(r, []byte(rows.KeyPolicy),
 			func(b []byte) ([]byte, error) { return bytes.Clone(b), rows.CheckPolicy(b) })
 		return err

@@ -16,10 +16,11 @@ import (
 // Release implements store.Store.Release.
 func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
 	err = c.s.AdministerPeer("release", publisher, func(t *state.Tx) error {
-		if known = t.Publisher(publisher).Assignment.Role != 0 || t.Progress(publisher).Chain(); !known {
+		known = t.Publisher(publisher).Assignment.Role != 0 || t.Progress(publisher).Chain()
+		if !known {
 			return engine.ErrStop
 		}
-		err := errors.Join(retire(t, publisher, providers, gone), beginAnew(t, publisher), t.Unassign(publisher))
+		err := errors.Join(retire(t, publisher, providers, gone), resetProgress(t, publisher), t.Unassign(publisher))
 		// If the publisher is assigned again, the store must not claim its former off-chain content.
 		p := t.ChangePublisher(publisher)
 		p.Runs = p.Runs.ForgetLeft(rows.MaxPosition)
@@ -48,7 +49,8 @@ func (c *Store) RetirePublisher(
 		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
 			return err
 		}
-		if done = decide(st); !done {
+		done = decide(st)
+		if !done {
 			return engine.ErrStop
 		}
 		info := t.Publisher(publisher).Info
@@ -68,9 +70,9 @@ func (c *Store) RetirePublisher(
 	return st, done && err == nil, err
 }
 
-// beginAnew resets a publisher's progress. It raises the epoch above all positions used so far, which
+// resetProgress resets a publisher's progress. It raises the epoch above all positions used so far, which
 // invalidates the ledger entries of the publisher's ads.
-func beginAnew(t *state.Tx, pub peer.ID) error {
+func resetProgress(t *state.Tx, pub peer.ID) error {
 	top, err := chains.TopWithin(t.Batch, pub, t.Progress(pub))
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func (c *Store) Assignments() (as []Assignment) {
 	c.s.View(func(v state.View) {
 		as = make([]Assignment, 0, v.NumPublishers())
 		for _, p := range v.Publishers() {
-			if isHere(p.Assignment) {
+			if hasRole(p.Assignment) {
 				as = append(as, assignmentOf(p.Assignment))
 			}
 		}
@@ -67,12 +67,12 @@ func (c *Store) Assignments() (as []Assignment) {
 	return as
 }
 
-func isHere(a rows.Assignment) bool { return a.Role == rows.RoleOwner || a.Role == rows.RoleHolder }
+func hasRole(a rows.Assignment) bool { return a.Role == rows.RoleOwner || a.Role == rows.RoleHolder }
 
 // Assignment implements store.Store.Assignment.
 func (c *Store) Assignment(publisher peer.ID) (Assignment, bool) {
 	a := c.s.Known(publisher).Assignment
-	return assignmentOf(a), isHere(a)
+	return assignmentOf(a), hasRole(a)
 }
 
 // PutCount is the cumulative number of multihashes ingested from a publisher. Steady is true if the store owns
@@ -91,7 +91,7 @@ func (c *Store) PutCounts() (counts map[peer.ID]PutCount) {
 	c.s.View(func(v state.View) {
 		counts = make(map[peer.ID]PutCount, v.NumPublishers())
 		for id, p := range v.Publishers() {
-			if !p.Known || !isHere(p.Assignment) {
+			if !p.Known || !hasRole(p.Assignment) {
 				continue
 			}
 			accepts := p.Assignment.Role == rows.RoleOwner && !v.Frozen()
@@ -136,7 +136,7 @@ type RoleState struct {
 
 // RoleStates implements store.Store.RoleStates.
 func (c *Store) RoleStates(unless string) (version string, all []RoleState, err error) {
-	err = c.s.Look("read roles", nil, func(engine.Reader) error {
+	err = c.s.ReadSnapshot("read roles", nil, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
 			var as []rows.Assignment
 			if version, as, err = readRoles(r); err != nil || version == unless {
@@ -157,10 +157,12 @@ func (c *Store) RoleStates(unless string) (version string, all []RoleState, err 
 
 // RoleState implements store.Store.RoleState.
 func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) {
-	err = c.s.Look("read role of", publisher, func(engine.Reader) error {
+	err = c.s.ReadSnapshot("read role of", publisher, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
 			a, _, err := engine.Get[rows.Assignment](r, publisher)
-			if a.Publisher, ok = publisher, isHere(a); ok {
+			a.Publisher = publisher
+			ok = hasRole(a)
+			if ok {
 				st, err = roleState(c.s, r, a)
 			}
 			return err
@@ -173,7 +175,8 @@ func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 func readRoles(r engine.Reader) (version string, as []rows.Assignment, err error) {
 	sum := sha256.New()
 	err = engine.Each(r, func(id peer.ID, a rows.Assignment) error {
-		if a.Publisher = id; isHere(a) {
+		a.Publisher = id
+		if hasRole(a) {
 			sum.Write(rows.Key(&a, id))
 			sum.Write(rows.Encode(&a))
 			as = append(as, a)
@@ -195,7 +198,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	known := s.Known(a.Publisher)
 	var parts []string
 	for _, name := range known.Runs.LeftNames() {
-		if parts = append(parts, ""); name != (rows.ChainID{}) {
+		parts = append(parts, "")
+		if name != (rows.ChainID{}) {
 			parts[len(parts)-1] = hex.EncodeToString(name[:])
 		}
 	}

@@ -90,7 +90,7 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	knows, until := t.Progress(pub).Chain(), t.Progress(pub).Mark.Ad
 	if !at.Ad.Defined() {
 		if knows {
-			return at, beginAnew(t, pub)
+			return at, resetProgress(t, pub)
 		}
 		return at, nil
 	}
@@ -105,7 +105,7 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		if w := t.Revisit(pub); w.Follow {
 			until = w.Until.Ad
 		}
-		if err := beginAnew(t, pub); err != nil {
+		if err := resetProgress(t, pub); err != nil {
 			return at, err
 		}
 	}

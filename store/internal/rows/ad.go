@@ -92,7 +92,8 @@ func (t *Trouble) fields(c *codec) {
 	c.time(&t.Since)
 	c.time(&t.Next)
 	reason := CutReason(t.Reason)
-	if text(c, &reason, MaxReasonBytes); c.reading {
+	text(c, &reason, MaxReasonBytes)
+	if c.reading {
 		t.Reason = reason
 	}
 	c.need(!t.IsZero())

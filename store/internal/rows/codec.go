@@ -41,7 +41,8 @@ func Decode[T any, P interface {
 
 func decode(w Row, b []byte) error {
 	c := codec{b: b, reading: true}
-	if w.fields(&c); !c.whole() {
+	w.fields(&c)
+	if !c.whole() {
 		return fmt.Errorf("decode %T: %w", w, ErrCorrupt)
 	}
 	return nil
@@ -76,7 +77,8 @@ func (c *codec) more(write bool) bool {
 
 // take consumes n bytes of input. The result aliases the input.
 func (c *codec) take(n int) []byte {
-	if c.need(n <= len(c.b)); c.bad {
+	c.need(n <= len(c.b))
+	if c.bad {
 		return nil
 	}
 	v := c.b[:n]
@@ -100,7 +102,8 @@ func (c *codec) flags(flags ...*bool) {
 			b |= 1 << n
 		}
 	}
-	if c.byte(&b); !c.reading {
+	c.byte(&b)
+	if !c.reading {
 		return
 	}
 	c.need(b>>len(flags) == 0)
@@ -120,7 +123,8 @@ func (c *codec) uvarint(v *uint64) {
 	}
 	u, n := binary.Uvarint(c.b)
 	c.need(n > 0 && (n == 1 || c.b[n-1] != 0)) // reject missing, overflowing and padded varints
-	if *v = 0; !c.bad {
+	*v = 0
+	if !c.bad {
 		*v, c.b = u, c.b[n:]
 	}
 }
@@ -128,7 +132,8 @@ func (c *codec) uvarint(v *uint64) {
 func (c *codec) uint32(v *uint32) {
 	u := uint64(*v)
 	c.uvarint(&u)
-	if c.need(u <= math.MaxUint32); c.reading {
+	c.need(u <= math.MaxUint32)
+	if c.reading {
 		*v = uint32(u)
 	}
 }
@@ -141,7 +146,8 @@ func (c *codec) number(v *uint32) {
 
 func (c *codec) varint(v *int64) {
 	u := uint64(*v)<<1 ^ uint64(*v>>63)
-	if c.uvarint(&u); c.reading {
+	c.uvarint(&u)
+	if c.reading {
 		*v = int64(u>>1) ^ -int64(u&1)
 	}
 }
@@ -154,7 +160,8 @@ func (c *codec) time(v *time.Time) {
 	if !c.reading {
 		return
 	}
-	if *v = time.Unix(0, n); n == 0 {
+	*v = time.Unix(0, n)
+	if n == 0 {
 		*v = time.Time{}
 	}
 }
@@ -178,7 +185,8 @@ func (c *codec) pos(v *Position) {
 	if !c.reading {
 		return
 	}
-	if *v = Position(u >> 1); u&1 != 0 {
+	*v = Position(u >> 1)
+	if u&1 != 0 {
 		c.need(*v&low != 0)
 	} else {
 		c.need(u>>32 == 0)
@@ -190,7 +198,8 @@ func (c *codec) pos(v *Position) {
 func (c *codec) length(n, limit int) int {
 	u := uint64(n)
 	c.uvarint(&u)
-	if c.need(u <= uint64(limit)); c.bad {
+	c.need(u <= uint64(limit))
+	if c.bad {
 		return 0
 	}
 	return int(u)
@@ -244,7 +253,8 @@ func items[T any, S ~[]T](c *codec, list *S) S {
 	if !c.reading {
 		return *list
 	}
-	if *list = nil; n > 0 && !c.bad {
+	*list = nil
+	if n > 0 && !c.bad {
 		*list = make(S, n)
 	}
 	return *list

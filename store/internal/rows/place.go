@@ -142,7 +142,8 @@ func (rs Runs) LeftNames() (names []ChainID) {
 		if !rs.isLeft(r) {
 			continue
 		}
-		if names = append(names, ChainID{}); n+1 < len(rs) && rs[n+1].isName() {
+		names = append(names, ChainID{})
+		if n+1 < len(rs) && rs[n+1].isName() {
 			names[len(names)-1] = rs[n+1].Chain
 		}
 	}
@@ -174,7 +175,8 @@ func (rs Runs) Leave(pos, last, next Position, name ChainID) Runs {
 	}
 	left := append(kept.room(2), Run{Pos: pos + 1, end: last, Place: Place{Chain: leftBranch}})
 	// The name can be stored only if there is an unused position between last and next.
-	if name = joined(append(rs[len(kept):].LeftNames(), name)); name != (ChainID{}) && last+1 < next {
+	name = joined(append(rs[len(kept):].LeftNames(), name))
+	if name != (ChainID{}) && last+1 < next {
 		left = append(left, Run{Pos: last + 1, end: last + 1, Place: Place{Chain: name}})
 	}
 	return left
@@ -195,7 +197,8 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 	for n < len(rs) && rs[n].Pos == Position(n+1) && rs[n].end == rs[n].Pos {
 		n++
 	}
-	if names = append(rs[:n].LeftNames(), names...); len(names) > maxLeftParts {
+	names = append(rs[:n].LeftNames(), names...)
+	if len(names) > maxLeftParts {
 		names = []ChainID{joined(names)}
 	}
 	var left Runs
@@ -226,7 +229,8 @@ func (rs Runs) LeftTo() (pos Position) {
 func (rs Runs) ForgetLeft(to Position) Runs {
 	out, forget := slices.Clone(rs), false
 	for i, r := range rs {
-		if forget = rs.isLeft(r) && r.end <= to || forget && r.isName(); forget {
+		forget = rs.isLeft(r) && r.end <= to || forget && r.isName()
+		if forget {
 			out[i].Place, out[i].step = Place{}, 0
 		}
 	}

@@ -168,7 +168,8 @@ func DecodeID(b []byte) (id uint64, err error) {
 // DecodeCount decodes a row that consists of one uvarint, such as the posting count of a removed record ID.
 func DecodeCount(b []byte) (n uint64, err error) {
 	c := codec{b: b, reading: true}
-	if c.uvarint(&n); !c.whole() {
+	c.uvarint(&n)
+	if !c.whole() {
 		err = fmt.Errorf("decode number: %w", ErrCorrupt)
 	}
 	return n, err

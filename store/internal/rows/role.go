@@ -166,13 +166,15 @@ func (a Assignment) Ended(at Stand) Assignment {
 func (a Assignment) Filled(from cid.Cid) Assignment {
 	n := len(a.Ranges) - len(a.Run())
 	top := a.Ranges[n].From
-	switch a.Ranges = slices.Clone(a.Ranges); {
+	a.Ranges = slices.Clone(a.Ranges)
+	switch {
 	case len(a.Ranges) == maxRanges:
 		a.Ranges[n].From = from
 	case top.Defined():
 		a.Ranges = slices.Insert(a.Ranges, n, Range{From: from, To: top})
 	}
-	if a.Tail = 0; !from.Defined() {
+	a.Tail = 0
+	if !from.Defined() {
 		a.Ranges = a.Ranges[n:]
 	}
 	return a

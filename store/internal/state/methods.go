@@ -15,8 +15,8 @@ import (
 // peer's rows, and for changing roles. Each wrapper prefixes errors with the operation and the peer or ad
 // concerned.
 
-// Look calls fn with a snapshot of the rows. what and of are used in error messages, and of may be nil.
-func (s *State) Look(what string, of fmt.Stringer, fn func(engine.Reader) error) error {
+// ReadSnapshot calls fn with a snapshot of the rows. what and of are used in error messages, and of may be nil.
+func (s *State) ReadSnapshot(what string, of fmt.Stringer, fn func(engine.Reader) error) error {
 	if err := s.Enter(); err != nil {
 		return err
 	}

@@ -126,7 +126,8 @@ func (s *State) loadPublishers(r engine.Reader) error {
 		engine.Each(r, func(id peer.ID, w rows.Runs) error { known(id).Runs = w; return nil }),
 		engine.Each(r, func(id peer.ID, w rows.Publisher) error {
 			p := known(id)
-			if p.Info = w; w.Frozen.Ad.Defined() {
+			p.Info = w
+			if w.Frozen.Ad.Defined() {
 				p.LeftOut = p.Progress.Height - min(w.Frozen.Height, p.Progress.Height)
 			}
 			return nil
