@@ -33,7 +33,6 @@ import (
 	"github.com/signpost-index/signpost/internal/follow"
 	"github.com/signpost-index/signpost/internal/frontends"
 	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Defaults of Config.
@@ -189,7 +188,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 	a := &Assigner{
 		cfg:             cfg,
 		links:           l,
-		announceMetrics: metrics.New[announces.Metrics](cfg.Registerer),
+		announceMetrics: announces.NewMetrics(cfg.Registerer),
 		covered:         memo.Last[struct{}, []byte]{Age: coverageAge, Rest: 1},
 	}
 	if cfg.Key != nil {
@@ -217,7 +216,7 @@ func open(cfg Config, l links) (*Assigner, error) {
 		Announced:     func() []peer.ID { return a.announces.Publishers() },
 		Got:           func(m *pool.Member, publisher peer.ID) { a.announces.Send(m, publisher) },
 		SendAnnounces: func(ctx context.Context, m *pool.Member) { a.announces.RunIndexer(ctx, m) },
-		Metrics:       metrics.New[pool.Metrics](cfg.Registerer), Logger: cfg.Logger,
+		Metrics:       pool.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	})
 	if err := a.openOperating(); err != nil {
 		return nil, err

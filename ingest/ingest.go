@@ -158,7 +158,7 @@ type Config struct {
 type Ingester struct {
 	cfg     Config
 	log     *slog.Logger
-	metrics *counts
+	metrics *ingestMetrics
 	tracer  trace.Tracer
 
 	slots           *slots              // session slots for publishers that have served a valid head
@@ -215,7 +215,7 @@ func Open(cfg Config) (*Ingester, error) {
 		cfg.MayPublish = func(id, provider peer.ID) bool { return id == provider }
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	m := newCounts(cfg.Registerer)
+	m := newIngestMetrics(cfg.Registerer)
 	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,

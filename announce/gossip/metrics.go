@@ -3,8 +3,6 @@ package gossip
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Values of the "outcome" label of the message counter.
@@ -19,17 +17,39 @@ const (
 // unregistered as a single collector.
 type gossipMetrics struct {
 	*prometheus.Registry
-	messages     *prometheus.CounterVec `metric:"signpost_announce_gossip_messages_total" labels:"outcome" help:"Announces received by gossip, by outcome: taken (accepted), refused (by this daemon), own (sent by this daemon) or malformed."`
-	dropped      prometheus.Counter     `metric:"signpost_announce_gossip_dropped_messages_total" help:"Announces received by gossip and dropped because this daemon was busy. If it grows, look for slow indexers or a slow disk."`
-	dialFailures prometheus.Counter     `metric:"signpost_announce_gossip_dial_failures_total" help:"Failed attempts to connect to a --gossip-peer. If it grows, check that the peer is running and that its port is reachable."`
-	losses       prometheus.Counter     `metric:"signpost_announce_gossip_lost_connections_total" help:"Lost connections to a --gossip-peer. The daemon reconnects automatically."`
+	messages     *prometheus.CounterVec
+	dropped      prometheus.Counter
+	dialFailures prometheus.Counter
+	losses       prometheus.Counter
 }
 
 // newGossipMetrics creates the metrics of a node. The peers function returns the current number of topic peers.
 func newGossipMetrics(peers func() int) *gossipMetrics {
-	m := &gossipMetrics{Registry: prometheus.NewRegistry()}
-	metrics.Fill(m.Registry, m)
-	promauto.With(m.Registry).NewGaugeFunc(prometheus.GaugeOpts{
+	reg := prometheus.NewRegistry()
+	factory := promauto.With(reg)
+	m := &gossipMetrics{
+		Registry: reg,
+		messages: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_announce_gossip_messages_total",
+			Help: "Announces received by gossip, by outcome: taken (accepted), refused (by this daemon), own (sent by this " +
+				"daemon) or malformed.",
+		}, []string{"outcome"}),
+		dropped: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_announce_gossip_dropped_messages_total",
+			Help: "Announces received by gossip and dropped because this daemon was busy. " +
+				"If it grows, look for slow indexers or a slow disk.",
+		}),
+		dialFailures: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_announce_gossip_dial_failures_total",
+			Help: "Failed attempts to connect to a --gossip-peer. If it grows, check that the peer is " +
+				"running and that its port is reachable.",
+		}),
+		losses: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_announce_gossip_lost_connections_total",
+			Help: "Lost connections to a --gossip-peer. The daemon reconnects automatically.",
+		}),
+	}
+	factory.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "signpost_announce_gossip_peers",
 		Help: "Connected peers that subscribe to the announce topic. At 0, no announces arrive by gossip: add a peer with --gossip-peer.",
 	}, func() float64 { return float64(peers()) })

@@ -42,7 +42,6 @@ import (
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -121,7 +120,7 @@ type Finder struct {
 	filters  Filters
 	answers  atomic.Pointer[answers]
 	doubts   doubts
-	metrics  *counts
+	metrics  *finderMetrics
 	log      *slog.Logger
 	setting  sync.Mutex // serializes updates of links, coverage and answers
 	told     []Holdings // the last argument of SetHoldings; guarded by setting
@@ -137,7 +136,7 @@ func New(cfg Config) *Finder {
 		timeout: cmp.Or(cfg.Timeout, DefaultTimeout),
 		filters: cfg.Filters,
 		doubts:  newDoubts(),
-		metrics: metrics.New[counts](cfg.Registerer),
+		metrics: newFinderMetrics(cfg.Registerer),
 		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 
 		recovered: make(chan struct{}, 1),

@@ -12,12 +12,10 @@ import (
 
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/filter/internal/keymap"
 	"github.com/signpost-index/signpost/internal/fetch"
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -46,7 +44,7 @@ type Pool struct {
 	cfg     Config
 	secret  keyset.Secret
 	token   string
-	metrics *counts
+	metrics *poolMetrics
 
 	mu      sync.Mutex
 	ctx     context.Context // the context of Run; nil until Run is called
@@ -69,7 +67,7 @@ func NewPool(cfg Config) *Pool {
 	if cfg.Dir != "" {
 		p.dir = newDirectory(cfg.Dir, cfg.MemoryBytes, cfg.Logger)
 	}
-	p.metrics = newCounts(cfg.Registerer, p)
+	p.metrics = newPoolMetrics(cfg.Registerer, p)
 	return p
 }
 
@@ -316,26 +314,4 @@ func (p *Pool) failures(of func(*Filter) *Failure) (all []Failure) {
 	}
 	slices.SortFunc(all, func(a, b Failure) int { return cmp.Compare(a.Node, b.Node) })
 	return all
-}
-
-type counts struct {
-	received prometheus.Counter `metric:"signpost_filter_received_bytes_total" help:"Bytes of filter updates that this frontend received from indexers, 8 for each new multihash. The initial load of a filter is not counted."`
-	wrong    prometheus.Counter `metric:"signpost_filter_wrong_total" help:"Times that this frontend found that its filter lacked a multihash that an indexer has. The frontend then reloaded that indexer's filter."`
-}
-
-// newCounts creates the pool's metrics and registers them with reg, which may be nil.
-func newCounts(reg prometheus.Registerer, p *Pool) *counts {
-	auto := promauto.With(reg)
-	gauge := func(name, help string, of func(followed, keys, bytes float64) float64) {
-		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return of(p.sums()) })
-	}
-	gauge("signpost_filter_backends",
-		"Indexers for which this frontend has a usable filter. If it stays below signpost_fanout_backends, the frontend's log says why.",
-		func(followed, _, _ float64) float64 { return followed })
-	gauge("signpost_filter_keys",
-		"Fingerprints in this frontend's filters, summed over all indexers.", func(_, keys, _ float64) float64 { return keys })
-	gauge("signpost_filter_bytes",
-		"Bytes of memory that this frontend's filters use. The limit is --filter-memory.",
-		func(_, _, bytes float64) float64 { return bytes })
-	return metrics.New[counts](reg)
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -69,7 +68,7 @@ type handler struct {
 	answers answer.Server[ProviderResult, *ProviderResult]
 	cfg     Config
 	log     *slog.Logger
-	metrics *figures
+	metrics *handlerMetrics
 
 	// These semaphores have one element per open multiplexed connection. They are separate, so that anonymous clients
 	// cannot displace frontends that have the token.
@@ -84,7 +83,7 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 		cfg:            cfg,
 		size:           memo.Last[struct{}, *pageSize]{Age: sizeFor},
 		log:            cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
-		metrics:        newFigures(cfg.Registerer),
+		metrics:        newHandlerMetrics(cfg.Registerer),
 		lines:          make(chan struct{}, maxLines),
 		anonymousLines: make(chan struct{}, maxAnonymousLines),
 	}
@@ -387,38 +386,4 @@ func namesOf(header string) []string {
 		}
 	}
 	return names
-}
-
-// figures holds the metrics of a handler.
-type figures struct {
-	seconds   *prometheus.HistogramVec `metric:"signpost_find_request_seconds" labels:"endpoint" buckets:"0.0005 2.5 12" help:"Seconds to send the complete response to a lookup, by endpoint."`
-	results   prometheus.Counter       `metric:"signpost_find_results_total" help:"Results returned by lookups."`
-	missed    prometheus.Counter       `metric:"signpost_find_missed_total" help:"Lookups answered with 404: every indexer that may have the multihash reported that it does not."`
-	partial   prometheus.Counter       `metric:"signpost_find_partial_total" help:"Lookups with a partial response, because an indexer that may have more results did not respond. signpost_fanout_backend_failures_total shows which one."`
-	undecided prometheus.Counter       `metric:"signpost_find_undecided_total" help:"Lookups answered with 503: nothing was found, and an indexer that may have the multihash did not respond. signpost_fanout_backend_failures_total shows which one."`
-	failed    prometheus.Counter       `metric:"signpost_find_failed_total" help:"Lookups answered with 500 or aborted because of an error in this daemon. Its log says why; on an indexer, signpost store check finds damage."`
-	oversized prometheus.Counter       `metric:"signpost_find_oversized_total" help:"Results omitted from an NDJSON response because they exceed the maximum line length (64 KiB)."`
-	denied    prometheus.Counter       `metric:"signpost_find_denied_total" help:"Keys answered with 410, or aborted in a stream, because the denylist of this daemon or of an indexer denies them."`
-
-	line, cid, multihash prometheus.Observer // children of seconds, resolved in advance for the hot paths
-}
-
-// newFigures creates the metrics and registers them with reg, which may be nil.
-func newFigures(reg prometheus.Registerer) *figures {
-	m := metrics.New[figures](reg)
-	m.line, m.cid, m.multihash = m.seconds.WithLabelValues("line"), m.seconds.WithLabelValues("cid"), m.seconds.WithLabelValues("multihash")
-	return m
-}
-
-// measured wraps h to record request durations under the given endpoint label.
-func (m *figures) measured(endpoint string, h http.Handler) http.Handler {
-	seconds := m.seconds.WithLabelValues(endpoint)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer observe(seconds, time.Now())
-		h.ServeHTTP(w, r)
-	})
-}
-
-func observe(seconds prometheus.Observer, since time.Time) {
-	seconds.Observe(time.Since(since).Seconds())
 }

@@ -32,11 +32,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // Path is the base path of the relay API. The URL configured in the client must end with it.
@@ -93,13 +93,17 @@ type handler struct {
 	cfg      Config
 	log      *slog.Logger
 	bodies   *semaphore.Weighted
-	requests *prometheus.CounterVec `metric:"signpost_relay_requests_total" labels:"method status" help:"Requests from storetheindex to --listen-relay, by method and status. If the count for 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why."`
+	requests *prometheus.CounterVec
 }
 
 // NewHandler returns a handler that serves the relay API from s.
 func NewHandler(s Store, cfg Config) http.Handler {
 	h := &handler{store: s, cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), bodies: semaphore.NewWeighted(maxBodies)}
-	metrics.Fill(cfg.Registerer, h)
+	h.requests = promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
+		Name: "signpost_relay_requests_total",
+		Help: "Requests from storetheindex to --listen-relay, by method and status. " +
+			"If the count for 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why.",
+	}, []string{"method", "status"})
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ipni/v0/relay/find/{multihash}", h.find)
 	// The routes without {context} are for the empty context ID.

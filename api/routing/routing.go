@@ -35,13 +35,13 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/api/internal/httpdate"
 	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -72,8 +72,8 @@ type handler struct {
 	lookups answer.Server[find.ProviderResult, *find.ProviderResult]
 	cache   *api.CachePolicy
 	log     *slog.Logger
-	answer  *prometheus.CounterVec `metric:"signpost_routing_answers_total" labels:"outcome" help:"Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed."`
-	took    prometheus.Histogram   `metric:"signpost_routing_request_seconds" buckets:"0.0005 2.5 12" help:"Seconds to send the complete response to a delegated routing request for providers."`
+	answer  *prometheus.CounterVec
+	took    prometheus.Histogram
 }
 
 // NewHandler returns a handler that serves the delegated routing API from f. It responds with 404 to paths outside
@@ -85,7 +85,7 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h.lookups.Merge = find.Merge
 	h.lookups.Inconclusive = find.ErrUnavailable
 	h.lookups.Note = h.note
-	metrics.Fill(cfg.Registerer, h)
+	h.initMetrics(cfg.Registerer)
 	mux := http.NewServeMux()
 	mux.HandleFunc(providersPath, h.serveNoCID)
 	mux.HandleFunc(providersPath+"/{$}", h.serveNoCID)
@@ -106,6 +106,20 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	refuse("/", http.StatusNotFound)
 	h.mux = http.MaxBytesHandler(mux, maxRequestBody)
 	return h
+}
+
+// initMetrics creates the metrics and registers them with reg, which may be nil.
+func (h *handler) initMetrics(reg prometheus.Registerer) {
+	factory := promauto.With(reg)
+	h.answer = factory.NewCounterVec(prometheus.CounterOpts{
+		Name: "signpost_routing_answers_total",
+		Help: "Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed.",
+	}, []string{"outcome"})
+	h.took = factory.NewHistogram(prometheus.HistogramOpts{
+		Name:    "signpost_routing_request_seconds",
+		Help:    "Seconds to send the complete response to a delegated routing request for providers.",
+		Buckets: prometheus.ExponentialBuckets(0.0005, 2.5, 12),
+	})
 }
 
 // ServeHTTP dispatches plain lookups directly, because they are nearly all requests, and passes the others to the mux.

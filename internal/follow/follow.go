@@ -20,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // DefaultInterval is the default time between two reads of a provider list.
@@ -128,7 +127,7 @@ func New(cfg Config) (*Follower, error) {
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	f := &Follower{site: cfg.Site}
-	m := metrics.New[followMetrics](cfg.Registerer)
+	m := newFollowMetrics(cfg.Registerer)
 	for _, base := range bases {
 		f.sources = append(f.sources, newSource(base, cmp.Or(cfg.Interval, DefaultInterval)))
 		f.trackers = append(f.trackers, newTracker(base.Redacted(), cfg, m))

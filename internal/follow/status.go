@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
@@ -157,32 +156,4 @@ func behind(s admin.Followed) string {
 		return fmt.Sprintf("the initial sync is %d %% done, with %s behind", int(100*s.InitialSync.Done), text.Count(s.Behind, "publisher"))
 	}
 	return fmt.Sprintf("%s behind, by up to %s", text.Count(s.Behind, "publisher"), text.Seconds(s.LagSeconds))
-}
-
-type followMetrics struct {
-	publishers *prometheus.GaugeVec   `metric:"signpost_follow_publishers" labels:"index state" help:"Publishers of a followed index, by state: caught_up, behind, unreachable, or excluded by the policy."`
-	lag        *prometheus.GaugeVec   `metric:"signpost_follow_lag_seconds" labels:"index" help:"Longest time for which a reachable publisher of a followed index has been behind."`
-	pending    *prometheus.GaugeVec   `metric:"signpost_follow_pending_ads" labels:"index" help:"Known advertisements that remain to be applied for the publishers that are behind a followed index."`
-	rate       *prometheus.GaugeVec   `metric:"signpost_follow_ads_per_second" labels:"index" help:"Advertisements applied per second to catch up with a followed index, averaged over a minute."`
-	done       *prometheus.GaugeVec   `metric:"signpost_follow_initial_sync_ratio" labels:"index" help:"Estimated fraction of the initial sync that is done; 1 once it has finished."`
-	left       *prometheus.GaugeVec   `metric:"signpost_follow_initial_sync_left_seconds" labels:"index" help:"Estimated time until the initial sync finishes; 0 if it has finished or there is no estimate."`
-	requests   *prometheus.CounterVec `metric:"signpost_follow_requests_total" labels:"index result" help:"Requests to a followed index, by result: ok or failed."`
-}
-
-func (m *followMetrics) show(s admin.Followed) {
-	m.publishers.WithLabelValues(s.URL, "caught_up").Set(float64(s.CaughtUp))
-	m.publishers.WithLabelValues(s.URL, "behind").Set(float64(s.Behind))
-	m.publishers.WithLabelValues(s.URL, "unreachable").Set(float64(s.Unreachable))
-	m.publishers.WithLabelValues(s.URL, "excluded").Set(float64(s.Excluded))
-	m.lag.WithLabelValues(s.URL).Set(s.LagSeconds)
-	m.pending.WithLabelValues(s.URL).Set(float64(s.PendingAds))
-	m.rate.WithLabelValues(s.URL).Set(s.AdsPerSecond)
-	var initial admin.InitialSync
-	if s.InitialSync != nil {
-		initial = *s.InitialSync
-	} else if s.CaughtUp > 0 {
-		initial.Done = 1
-	}
-	m.done.WithLabelValues(s.URL).Set(initial.Done)
-	m.left.WithLabelValues(s.URL).Set(initial.SecondsLeft)
 }

@@ -6,23 +6,24 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // TestLookupsAreThoseOfNow: what was before, and requests that are no lookups, do not count, and what nobody
 // watched is not zero.
 func TestLookupsAreThoseOfNow(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	m := New[struct {
-		seconds *prometheus.HistogramVec `metric:"signpost_find_request_seconds" labels:"endpoint" buckets:"1 2 4"`
-		routing prometheus.Histogram     `metric:"signpost_routing_request_seconds" buckets:"1 2 4"`
-	}](reg)
+	buckets := prometheus.ExponentialBuckets(1, 2, 4)
+	factory := promauto.With(reg)
+	seconds := factory.NewHistogramVec(prometheus.HistogramOpts{Name: "signpost_find_request_seconds", Buckets: buckets}, []string{"endpoint"})
+	routing := factory.NewHistogram(prometheus.HistogramOpts{Name: "signpost_routing_request_seconds", Buckets: buckets})
 	put := func(label string, value float64, n int) {
 		for range n {
-			m.seconds.WithLabelValues(label).Observe(value)
+			seconds.WithLabelValues(label).Observe(value)
 		}
 	}
 	put("cid", 0.5, 1000)
-	m.routing.Observe(0.5)
+	routing.Observe(0.5)
 	r := Lookups{From: reg}
 	now := time.Now()
 	look := func(after time.Duration, perSecond, most float64) {
@@ -39,7 +40,7 @@ func TestLookupsAreThoseOfNow(t *testing.T) {
 	look(0, -1, 0)
 	put("cid", 0.5, 270)
 	for range 30 {
-		m.routing.Observe(3)
+		routing.Observe(3)
 	}
 	put("health", 7, 1000)
 	look(30*time.Second, 10, 3.8)

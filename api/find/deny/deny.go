@@ -70,7 +70,7 @@ type List struct {
 	log     *slog.Logger
 	now     atomic.Pointer[set]
 	unlike  atomic.Pointer[string] // nil if the list in effect matches the file; see failed
-	metrics *figures
+	metrics *listMetrics
 	named   atomic.Int64 // number of denied lookups in the current minute
 
 	mu       sync.Mutex // serializes reloads and guards the fields below
@@ -82,7 +82,7 @@ type List struct {
 
 // Open loads the denylist from cfg.File. A parse error names the file, the line and the remedy.
 func Open(cfg Config) (*List, error) {
-	l := &List{file: cfg.File, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), metrics: newFigures()}
+	l := &List{file: cfg.File, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), metrics: newListMetrics()}
 	l.now.Store(&set{})
 	if err := l.Reload(); err != nil {
 		return nil, err

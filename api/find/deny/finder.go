@@ -7,10 +7,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
@@ -153,40 +151,3 @@ func (l *List) denied(m *match) {
 
 // namedAtMost is the maximum number of denied lookups logged per minute, so that clients cannot flood the log.
 const namedAtMost = 10
-
-// figures holds the metrics of a List. They are not registered with a daemon's registry here, because several
-// components of a process can share a list, and each registers it with its own.
-type figures struct {
-	entries  *prometheus.GaugeVec   `metric:"signpost_denylist_entries" labels:"kind" help:"Entries in the active denylist, by kind: multihash, double-hash, provider or context."`
-	denied   *prometheus.CounterVec `metric:"signpost_denylist_denied_total" labels:"kind" help:"Lookups of keys and peers that this daemon's denylist denied, by kind of entry."`
-	leftOut  *prometheus.CounterVec `metric:"signpost_denylist_left_out_results_total" labels:"kind" help:"Results that this daemon's denylist removed from responses, by kind of entry: provider or context."`
-	failures prometheus.Counter     `metric:"signpost_denylist_reload_failures_total" help:"Times that the daemon could not load a changed denylist. The log names the line and the remedy."`
-	stale    prometheus.Gauge       `metric:"signpost_denylist_stale" help:"1 while the active denylist is out of date because the file cannot be read, does not parse or has lost most of its entries. The log says what to correct."`
-	all      *prometheus.Registry   // contains all metrics, so that they can be collected together
-}
-
-func newFigures() *figures {
-	m := &figures{all: prometheus.NewRegistry()}
-	metrics.Fill(m.all, m)
-	for k, name := range kindNames {
-		m.denied.WithLabelValues(string(name))
-		if kind(k) == ofProvider || kind(k) == ofContext {
-			m.leftOut.WithLabelValues(string(name))
-		}
-	}
-	return m
-}
-
-// read updates the metrics after s has been loaded from the file.
-func (m *figures) read(s *set) {
-	for k, n := range s.counts() {
-		m.entries.WithLabelValues(string(kindNames[k])).Set(float64(n))
-	}
-	m.stale.Set(0)
-}
-
-// Describe implements prometheus.Collector.
-func (l *List) Describe(ch chan<- *prometheus.Desc) { l.metrics.all.Describe(ch) }
-
-// Collect implements prometheus.Collector.
-func (l *List) Collect(ch chan<- prometheus.Metric) { l.metrics.all.Collect(ch) }

@@ -21,7 +21,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // journalCase is a journal in a directory of its own, opened again and again.
@@ -34,7 +33,7 @@ type journalCase struct {
 }
 
 func newJournalCase(t *testing.T) *journalCase {
-	return &journalCase{t: t, cfg: JournalConfig{Dir: t.TempDir()}, metrics: metrics.New[Metrics](nil)}
+	return &journalCase{t: t, cfg: JournalConfig{Dir: t.TempDir()}, metrics: NewMetrics(nil)}
 }
 
 func (c *journalCase) tryOpen() (*Table, error) {

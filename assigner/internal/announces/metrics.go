@@ -4,26 +4,97 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/signpost-index/signpost/api/health"
 )
 
 // Metrics holds the metrics for receiving, storing and delivering announces.
 type Metrics struct {
-	Received        *prometheus.CounterVec `metric:"signpost_assigner_announces_received_total" labels:"source" help:"Announces received, by source: direct (HTTP) or gossip."`
-	duplicates      prometheus.Counter     `metric:"signpost_assigner_announces_duplicate_total" help:"Announces dropped because the assigner had received them before."`
-	refused         prometheus.Counter     `metric:"signpost_assigner_announces_refused_total" help:"Announces refused because the pool's policy denies their publisher (signpost pool deny)."`
-	Unavailable     *prometheus.CounterVec `metric:"signpost_assigner_announces_unavailable_total" labels:"reason" help:"Announces refused with 503, by reason. not_taken: indexers are slow or down, and there is no journal; journal_full, no_room: they have been slow or down for a long time; passive: this assigner is a standby, and the primary cannot accept them."`
-	expired         prometheus.Counter     `metric:"signpost_assigner_announces_expired_total" help:"Stored announces that the assigner evicted to free space before an owner accepted them."`
-	forwarded       *prometheus.CounterVec `metric:"signpost_assigner_announces_forwarded_total" labels:"result" help:"Announces sent to indexers, by result: accepted or failed. A retry counts again."`
-	passed          *prometheus.CounterVec `metric:"signpost_assigner_announces_passed_on_total" labels:"way result" help:"Announces forwarded outside the pool, by way (gossip, url, or primary from a standby) and result: accepted, failed (a retry counts again), dropped. If dropped grows, the receiver is too slow or refuses them."`
-	Polls           *prometheus.CounterVec `metric:"signpost_assigner_polls_total" labels:"result" help:"Publishers that owners were asked to poll after the assigner started, by result: asked, running, heard (an announce arrived first), failed (the log has the cause)."`
-	deliverySeconds prometheus.Histogram   `metric:"signpost_assigner_announce_taken_seconds" buckets:"0.001 4 10" help:"Seconds from receiving an announce until an owner has accepted it, including the time to assign its publisher. If it grows, indexers are slow, or publishers are waiting to be assigned."`
-	passive         prometheus.Gauge       `metric:"signpost_assigner_passive" help:"1 while this assigner is a passive standby, otherwise 0."`
-	publishers      prometheus.Gauge       `metric:"signpost_assigner_journal_publishers" help:"Publishers with an announce in the journal that no owner has accepted yet. If it keeps growing, signpost pool list shows which indexers are down or slow."`
-	bytes           prometheus.Gauge       `metric:"signpost_assigner_journal_live_bytes" help:"Bytes of the announces in the journal that no owner has accepted yet."`
-	damaged         prometheus.Counter     `metric:"signpost_assigner_journal_damaged_total" help:"Damaged records that the assigner skipped in the journal. Above 0: check the disk of --journal."`
-	failures        prometheus.Counter     `metric:"signpost_assigner_journal_failures_total" help:"Failed writes of the journal. Above 0: check the disk of --journal."`
+	Received        *prometheus.CounterVec
+	duplicates      prometheus.Counter
+	refused         prometheus.Counter
+	Unavailable     *prometheus.CounterVec
+	expired         prometheus.Counter
+	forwarded       *prometheus.CounterVec
+	passed          *prometheus.CounterVec
+	Polls           *prometheus.CounterVec
+	deliverySeconds prometheus.Histogram
+	passive         prometheus.Gauge
+	publishers      prometheus.Gauge
+	bytes           prometheus.Gauge
+	damaged         prometheus.Counter
+	failures        prometheus.Counter
+}
+
+// NewMetrics creates the metrics and registers them with reg, which may be nil.
+func NewMetrics(reg prometheus.Registerer) *Metrics {
+	factory := promauto.With(reg)
+	return &Metrics{
+		Received: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_received_total",
+			Help: "Announces received, by source: direct (HTTP) or gossip.",
+		}, []string{"source"}),
+		duplicates: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_duplicate_total",
+			Help: "Announces dropped because the assigner had received them before.",
+		}),
+		refused: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_refused_total",
+			Help: "Announces refused because the pool's policy denies their publisher (signpost pool deny).",
+		}),
+		Unavailable: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_unavailable_total",
+			Help: "Announces refused with 503, by reason. not_taken: indexers are slow or down, and there is no journal; " +
+				"journal_full, no_room: they have been slow or down for a long time; passive: this assigner is a standby, " +
+				"and the primary cannot accept them.",
+		}, []string{"reason"}),
+		expired: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_expired_total",
+			Help: "Stored announces that the assigner evicted to free space before an owner accepted them.",
+		}),
+		forwarded: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_forwarded_total",
+			Help: "Announces sent to indexers, by result: accepted or failed. A retry counts again.",
+		}, []string{"result"}),
+		passed: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_assigner_announces_passed_on_total",
+			Help: "Announces forwarded outside the pool, by way (gossip, url, or primary from a standby) and result: accepted, " +
+				"failed (a retry counts again), dropped. If dropped grows, the receiver is too slow or refuses them.",
+		}, []string{"way", "result"}),
+		Polls: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_assigner_polls_total",
+			Help: "Publishers that owners were asked to poll after the assigner started, by result: asked, running, heard (an " +
+				"announce arrived first), failed (the log has the cause).",
+		}, []string{"result"}),
+		deliverySeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name: "signpost_assigner_announce_taken_seconds",
+			Help: "Seconds from receiving an announce until an owner has accepted it, including the time to assign its " +
+				"publisher. If it grows, indexers are slow, or publishers are waiting to be assigned.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 4, 10),
+		}),
+		passive: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_assigner_passive",
+			Help: "1 while this assigner is a passive standby, otherwise 0.",
+		}),
+		publishers: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_assigner_journal_publishers",
+			Help: "Publishers with an announce in the journal that no owner has accepted yet. " +
+				"If it keeps growing, signpost pool list shows which indexers are down or slow.",
+		}),
+		bytes: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_assigner_journal_live_bytes",
+			Help: "Bytes of the announces in the journal that no owner has accepted yet.",
+		}),
+		damaged: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_journal_damaged_total",
+			Help: "Damaged records that the assigner skipped in the journal. Above 0: check the disk of --journal.",
+		}),
+		failures: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_journal_failures_total",
+			Help: "Failed writes of the journal. Above 0: check the disk of --journal.",
+		}),
+	}
 }
 
 func (m *Metrics) received(direct bool) {

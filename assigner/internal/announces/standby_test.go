@@ -3,8 +3,6 @@ package announces
 import (
 	"strings"
 	"testing"
-
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 func TestStandbyTakesOverAndYields(t *testing.T) {
@@ -17,7 +15,7 @@ func TestStandbyTakesOverAndYields(t *testing.T) {
 		{"two do not", "---++-++-", "..AAAAAAA"},
 		{"over and over", "---+++---+++", "..AAA...AAA."},
 	} {
-		s := NewStandby(StandbyConfig{Changed: func() {}, Metrics: metrics.New[Metrics](nil)})
+		s := NewStandby(StandbyConfig{Changed: func() {}, Metrics: NewMetrics(nil)})
 		var got strings.Builder
 		for _, check := range tc.checks {
 			s.checked(check == '+')

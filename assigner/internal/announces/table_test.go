@@ -19,7 +19,6 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // fakePool is a pool with one indexer, which owns some publishers.
@@ -88,7 +87,7 @@ func newTableCase(t *testing.T, journal JournalConfig) *tableCase {
 			_, err := c.out.Announce(ctx, an)
 			return err
 		}},
-		Logger: slog.New(slog.DiscardHandler), Metrics: metrics.New[Metrics](nil),
+		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(nil),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -2,23 +2,80 @@ package pool
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
 // Metrics holds the metrics for polls, plans, steps and pool maps.
 type Metrics struct {
-	steps             *prometheus.CounterVec `metric:"signpost_assigner_steps_total" labels:"step result" help:"Steps that the assigner sent to indexers, by step (assign, handoff, close, backfill, release) and result. If refused or no_answer grows, signpost pool events shows the steps and the causes."`
-	spentHandoffs     prometheus.Counter     `metric:"signpost_assigner_handoffs_spent_total" help:"Handoffs that had no effect, because the previous owner had no content. The assigner assigns these publishers from scratch."`
-	indexers          *prometheus.GaugeVec   `metric:"signpost_assigner_indexers" labels:"state" help:"Indexers of the pool, by state. Check signpost pool list if any is down, crashing, lost, standalone or refusing-token, or is still unknown after the first minute."`
-	publishers        prometheus.Gauge       `metric:"signpost_assigner_publishers" help:"Publishers assigned to an indexer."`
-	unplaced          prometheus.Gauge       `metric:"signpost_assigner_publishers_unplaced" help:"Publishers that have no active owner, and that no indexer can accept now. Above 0: add an indexer."`
-	pollFailures      prometheus.Counter     `metric:"signpost_assigner_look_failures_total" help:"Failed polls of an indexer's state. signpost pool list names the cause."`
-	preferredFailures prometheus.Counter     `metric:"signpost_assigner_preferred_failures_total" help:"Failed reads of the list of publishers for which an indexer already has content. The plan is correct without it."`
-	mapFailures       prometheus.Counter     `metric:"signpost_assigner_pool_map_failures_total" help:"Failed attempts to store the pool map or the intents at an indexer. If they persist, signpost health names the cause."`
-	mapBytes          prometheus.Gauge       `metric:"signpost_assigner_pool_map_bytes" help:"Size of the largest form of the pool map in the last write. Indexers accept up to 64 MiB."`
-	pollSeconds       prometheus.Histogram   `metric:"signpost_assigner_look_seconds" buckets:"0.001 4 8" help:"Duration of one poll of an indexer's state, in seconds."`
-	planSeconds       prometheus.Histogram   `metric:"signpost_assigner_plan_seconds" buckets:"0.0001 4 8" help:"Time to compute a plan and dispatch its steps, in seconds."`
+	steps             *prometheus.CounterVec
+	spentHandoffs     prometheus.Counter
+	indexers          *prometheus.GaugeVec
+	publishers        prometheus.Gauge
+	unplaced          prometheus.Gauge
+	pollFailures      prometheus.Counter
+	preferredFailures prometheus.Counter
+	mapFailures       prometheus.Counter
+	mapBytes          prometheus.Gauge
+	pollSeconds       prometheus.Histogram
+	planSeconds       prometheus.Histogram
+}
+
+// NewMetrics creates the metrics and registers them with reg, which may be nil.
+func NewMetrics(reg prometheus.Registerer) *Metrics {
+	factory := promauto.With(reg)
+	return &Metrics{
+		steps: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_assigner_steps_total",
+			Help: "Steps that the assigner sent to indexers, by step (assign, handoff, close, backfill, release) and result. " +
+				"If refused or no_answer grows, signpost pool events shows the steps and the causes.",
+		}, []string{"step", "result"}),
+		spentHandoffs: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_handoffs_spent_total",
+			Help: "Handoffs that had no effect, because the previous owner had no content. " +
+				"The assigner assigns these publishers from scratch.",
+		}),
+		indexers: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_assigner_indexers",
+			Help: "Indexers of the pool, by state. Check signpost pool list if any is down, crashing, lost, standalone or " +
+				"refusing-token, or is still unknown after the first minute.",
+		}, []string{"state"}),
+		publishers: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_assigner_publishers",
+			Help: "Publishers assigned to an indexer.",
+		}),
+		unplaced: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_assigner_publishers_unplaced",
+			Help: "Publishers that have no active owner, and that no indexer can accept now. Above 0: add an indexer.",
+		}),
+		pollFailures: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_look_failures_total",
+			Help: "Failed polls of an indexer's state. signpost pool list names the cause.",
+		}),
+		preferredFailures: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_preferred_failures_total",
+			Help: "Failed reads of the list of publishers for which an indexer already has content. The plan is correct without it.",
+		}),
+		mapFailures: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_assigner_pool_map_failures_total",
+			Help: "Failed attempts to store the pool map or the intents at an indexer. If they persist, signpost health names the cause.",
+		}),
+		mapBytes: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_assigner_pool_map_bytes",
+			Help: "Size of the largest form of the pool map in the last write. Indexers accept up to 64 MiB.",
+		}),
+		pollSeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name:    "signpost_assigner_look_seconds",
+			Help:    "Duration of one poll of an indexer's state, in seconds.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 4, 8),
+		}),
+		planSeconds: factory.NewHistogram(prometheus.HistogramOpts{
+			Name:    "signpost_assigner_plan_seconds",
+			Help:    "Time to compute a plan and dispatch its steps, in seconds.",
+			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 8),
+		}),
+	}
 }
 
 func (m *Metrics) step(k plan.Kind, r result) {

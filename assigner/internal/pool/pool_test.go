@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/internal/metrics"
 )
 
 // newPool is a pool without members, whose assigner acts.
@@ -24,7 +23,7 @@ func newPool() *Pool {
 		Replication: 1, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
 		Requests: requests, Events: happened, Absent: func(time.Time) int { return 0 }, Announced: func() []peer.ID { return nil }, Got: func(*Member, peer.ID) {},
 		Pending: func() bool { return false }, Shared: func() bool { return false },
-		Metrics: metrics.New[Metrics](nil), Logger: log,
+		Metrics: NewMetrics(nil), Logger: log,
 	})
 }
 

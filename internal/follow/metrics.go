@@ -1,0 +1,73 @@
+package follow
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// followMetrics holds the metrics of a Follower. The label "index" is the URL of a followed index.
+type followMetrics struct {
+	publishers *prometheus.GaugeVec
+	lag        *prometheus.GaugeVec
+	pending    *prometheus.GaugeVec
+	rate       *prometheus.GaugeVec
+	done       *prometheus.GaugeVec
+	left       *prometheus.GaugeVec
+	requests   *prometheus.CounterVec
+}
+
+// newFollowMetrics creates the metrics and registers them with reg, which may be nil.
+func newFollowMetrics(reg prometheus.Registerer) *followMetrics {
+	factory := promauto.With(reg)
+	return &followMetrics{
+		publishers: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_follow_publishers",
+			Help: "Publishers of a followed index, by state: caught_up, behind, unreachable, or excluded by the policy.",
+		}, []string{"index", "state"}),
+		lag: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_follow_lag_seconds",
+			Help: "Longest time for which a reachable publisher of a followed index has been behind.",
+		}, []string{"index"}),
+		pending: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_follow_pending_ads",
+			Help: "Known advertisements that remain to be applied for the publishers that are behind a followed index.",
+		}, []string{"index"}),
+		rate: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_follow_ads_per_second",
+			Help: "Advertisements applied per second to catch up with a followed index, averaged over a minute.",
+		}, []string{"index"}),
+		done: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_follow_initial_sync_ratio",
+			Help: "Estimated fraction of the initial sync that is done; 1 once it has finished.",
+		}, []string{"index"}),
+		left: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "signpost_follow_initial_sync_left_seconds",
+			Help: "Estimated time until the initial sync finishes; 0 if it has finished or there is no estimate.",
+		}, []string{"index"}),
+		requests: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "signpost_follow_requests_total",
+			Help: "Requests to a followed index, by result: ok or failed.",
+		}, []string{"index", "result"}),
+	}
+}
+
+// show sets the gauges of one followed index.
+func (m *followMetrics) show(s admin.Followed) {
+	m.publishers.WithLabelValues(s.URL, "caught_up").Set(float64(s.CaughtUp))
+	m.publishers.WithLabelValues(s.URL, "behind").Set(float64(s.Behind))
+	m.publishers.WithLabelValues(s.URL, "unreachable").Set(float64(s.Unreachable))
+	m.publishers.WithLabelValues(s.URL, "excluded").Set(float64(s.Excluded))
+	m.lag.WithLabelValues(s.URL).Set(s.LagSeconds)
+	m.pending.WithLabelValues(s.URL).Set(float64(s.PendingAds))
+	m.rate.WithLabelValues(s.URL).Set(s.AdsPerSecond)
+	var initial admin.InitialSync
+	if s.InitialSync != nil {
+		initial = *s.InitialSync
+	} else if s.CaughtUp > 0 {
+		initial.Done = 1
+	}
+	m.done.WithLabelValues(s.URL).Set(initial.Done)
+	m.left.WithLabelValues(s.URL).Set(initial.SecondsLeft)
+}
