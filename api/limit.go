@@ -193,7 +193,8 @@ func (l *clientLimit) forwarded(from netip.Addr, headers []string) netip.Addr {
 		if !ok {
 			return from
 		}
-		if from = addr; at < 0 || !l.trusted(addr) {
+		from = addr
+		if at < 0 || !l.trusted(addr) {
 			return from
 		}
 		hops = hops[:at]

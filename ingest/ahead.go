@@ -51,12 +51,14 @@ func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, er
 		return nil, nil, err
 	}
 	came, listed := a.under[c]
-	if delete(a.under, c); listed {
+	delete(a.under, c)
+	if listed {
 		a.alone = 0
 	} else {
 		a.list, a.last = nil, cid.Undef
 		clear(a.under)
-		if a.alone++; a.alone == listAfter || a.alone%listEvery == 0 {
+		a.alone++
+		if a.alone == listAfter || a.alone%listEvery == 0 {
 			a.last = c
 		}
 	}
@@ -120,7 +122,8 @@ func (a *ahead) more(ctx context.Context, known func(cid.Cid) (bool, error)) {
 	}
 	var ads []cid.Cid
 	l, ok := source.Publisher.(quick)
-	if a.none = a.none || !ok; !a.none {
+	a.none = a.none || !ok
+	if !a.none {
 		var err error
 		ads, err = l.List(ctx, before)
 		a.none = err != nil

@@ -322,7 +322,8 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	err := l.fetchEntries(ctx, from, func(mhs []multihash.Multihash, behind *entriesCursor) error {
 		n += len(mhs)
 		l.i.metrics.multihashes.Add(uint64(len(mhs)))
-		if since += len(mhs); behind == nil || !behind.next.Defined() || since < l.i.cursorEvery {
+		since += len(mhs)
+		if behind == nil || !behind.next.Defined() || since < l.i.cursorEvery {
 			return w.Put(mhs)
 		}
 		since = 0

@@ -123,7 +123,8 @@ func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Bloc
 	defer func() { last.Release() }()
 	fetch := func(ctx context.Context, c cid.Cid, _ []cid.Cid) ([]byte, error) {
 		last.Release()
-		if last = first; c != root {
+		last = first
+		if c != root {
 			var err error
 			if last, err = l.entryBlock(ctx, c); err != nil {
 				return nil, err

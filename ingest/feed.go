@@ -187,7 +187,8 @@ func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 	}
 	for more := len(jobs) == 0; more && len(jobs) < most; {
 		var j job
-		if j, more, f.err = f.fromBacklog(); more {
+		j, more, f.err = f.fromBacklog()
+		if more {
 			jobs = append(jobs, j)
 		}
 	}

@@ -143,7 +143,8 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		}
 		return true, err
 	}
-	if at.pos = rv.position(at, s.publisher); at.pos == 0 {
+	at.pos = rv.position(at, s.publisher)
+	if at.pos == 0 {
 		return false, fmt.Errorf("%w: no lower positions are available", errTooLong)
 	}
 	ad, _, err := s.ahead.ad(ctx, rv.next, nil)
@@ -217,7 +218,8 @@ func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement
 		}
 		delete(rv.wanted, ref.Ad)
 	case all && !superseded:
-		if rv.again = append(rv.again, ref); len(rv.again) >= scanBatch {
+		rv.again = append(rv.again, ref)
+		if len(rv.again) >= scanBatch {
 			if err := rv.writeAgain(s); err != nil {
 				return err
 			}

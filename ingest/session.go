@@ -206,7 +206,8 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		}
 	}
 	var ferr error
-	if out.next, out.left, ferr = s.feed.remaining(); out.left && out.next.IsZero() {
+	out.next, out.left, ferr = s.feed.remaining()
+	if out.left && out.next.IsZero() {
 		out.left = s.anythingLeft()
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {

@@ -142,7 +142,8 @@ func directMessage(a Announce) (*Message, error) {
 	publisher, addrs := a.Publisher.ID, []multiaddr.Multiaddr(nil)
 	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))),
 		publisher...))
-	if err = cmp.Or(publisher.Validate(), err); err != nil {
+	err = cmp.Or(publisher.Validate(), err)
+	if err != nil {
 		return nil, fmt.Errorf("announce %s: publisher: %w", a.Head, err)
 	}
 	for _, addr := range a.Publisher.Addrs {

@@ -360,10 +360,12 @@ func (g *gathering) pass(
 	}
 	late, left := false, false
 	yield := func(r find.ProviderResult) bool {
-		if late = !came(nil); late {
+		late = !came(nil)
+		if late {
 			return false
 		}
-		if left = r.Provider != nil && r.Provider.ID != "" && !give(r); left {
+		left = r.Provider != nil && r.Provider.ID != "" && !give(r)
+		if left {
 			return false
 		}
 		began = time.Now()

@@ -25,7 +25,8 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	}
 	found, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) (k known, err error) {
 		k.info, err = l.Finder.Provider(ctx, id)
-		if k.denied = deniedBy(err); k.denied != nil || errors.Is(err, find.ErrNotFound) {
+		k.denied = deniedBy(err)
+		if k.denied != nil || errors.Is(err, find.ErrNotFound) {
 			return known{denied: k.denied}, nil
 		}
 		return k, err

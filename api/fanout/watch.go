@@ -54,7 +54,8 @@ func (w *watch) look() context.Context {
 func (w *watch) until(due time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.due = due; w.real != nil && !due.IsZero() {
+	w.due = due
+	if w.real != nil && !due.IsZero() {
 		w.timer.Reset(time.Until(due))
 	}
 	return !w.late
@@ -78,7 +79,8 @@ func (w *watch) ring() {
 		left = max(left, min(firstPatience, w.g.f.timeout)-time.Since(w.asked))
 	}
 	late := !w.due.IsZero() && left <= 0
-	if w.late = w.late || late; !w.due.IsZero() && !late {
+	w.late = w.late || late
+	if !w.due.IsZero() && !late {
 		w.timer.Reset(left)
 	}
 	w.mu.Unlock()
@@ -95,7 +97,8 @@ func (w *watch) ring() {
 func (w *watch) end() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.due = (time.Time{}); w.real != nil {
+	w.due = time.Time{}
+	if w.real != nil {
 		w.timer.Stop()
 		w.cancel(nil)
 	}

@@ -82,7 +82,8 @@ func (d *directory) leave(url string) {
 func (d *directory) reached(url string) (m *member, at place, of regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if m = d.nodes[url]; m != nil {
+	m = d.nodes[url]
+	if m != nil {
 		at, of = m.Reached, m.Regions
 	}
 	return m, at, of

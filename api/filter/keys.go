@@ -48,8 +48,11 @@ func newMemoryKeys(p *Pool, entries uint64) (*memoryKeys, error) {
 	room := keys*13/8 + 1<<20 // in bytes, at 13 bits per fingerprint
 	if p.reserveWithin(room, p.cfg.MemoryBytes/sharpShare) {
 		space = keyset.SpaceFor(entries, sharpRatio)
-	} else if room = keys*5/4 + 1<<20; !p.reserve(room) {
-		return nil, fmt.Errorf("%w: %d keys", errNoRoom, entries)
+	} else {
+		room = keys*5/4 + 1<<20 // at 10 bits per fingerprint
+		if !p.reserve(room) {
+			return nil, fmt.Errorf("%w: %d keys", errNoRoom, entries)
+		}
 	}
 	return &memoryKeys{set: keyset.New(space), pool: p, room: room}, nil
 }

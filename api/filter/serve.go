@@ -182,8 +182,8 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 		q.Set("epoch", at.Epoch)
 		q.Set("from", strconv.FormatUint(at.From, 10))
 	}
-	if _, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o); err == nil &&
-		o.Epoch == "" {
+	_, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o)
+	if err == nil && o.Epoch == "" {
 		err = fmt.Errorf("open keys at %s: malformed response", c)
 	}
 	return o, err

@@ -399,7 +399,8 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	var all Batch
 	total := 0
 	for _, mr := range answer.MultihashResults {
-		if total += len(mr.ProviderResults); total > maxResults {
+		total += len(mr.ProviderResults)
+		if total > maxResults {
 			return Batch{}, fmt.Errorf("batch at %s: %w: more than %d results", c, ErrMalformed, maxResults)
 		}
 		mr.ProviderResults = slices.DeleteFunc(mr.ProviderResults, func(r ProviderResult) bool { return r.Provider == nil })

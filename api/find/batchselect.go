@@ -41,7 +41,8 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 	total := 0
 	fits := func(results []ProviderResult) bool {
 		for i := range results {
-			if total++; !budget.Take(&results[i]) || total > maxResults {
+			total++
+			if !budget.Take(&results[i]) || total > maxResults {
 				return false
 			}
 		}

@@ -181,7 +181,8 @@ func (c *Client) readResults(resp *http.Response, mh multihash.Multihash, emit f
 		}
 		return nil
 	}
-	switch mediaType, _, _ := strings.Cut(strings.ToLower(resp.Header.Get("Content-Type")), ";"); strings.TrimSpace(mediaType) {
+	mediaType, _, _ := strings.Cut(strings.ToLower(resp.Header.Get("Content-Type")), ";")
+	switch strings.TrimSpace(mediaType) {
 	case api.MediaJSON:
 		err = readResponse(resp.Body, mh, take)
 	case api.MediaNDJSON, "": // without a Content-Type, assume the preferred format

@@ -287,7 +287,8 @@ func (h *handler) jsonGet(w http.ResponseWriter, r *http.Request) bool {
 	if !h.plainGet(w, r) {
 		return false
 	}
-	switch json, _, err := api.ParseAccept(r); {
+	json, _, err := api.ParseAccept(r)
+	switch {
 	case h.cfg.Frontend || json:
 		return true
 	case err != nil:
@@ -381,7 +382,8 @@ func (h *handler) markPartial(w http.ResponseWriter, partial *PartialError) {
 func namesOf(header string) []string {
 	var names []string
 	for name := range strings.SplitSeq(header, ",") {
-		if name = strings.TrimSpace(name); name != "" {
+		name = strings.TrimSpace(name)
+		if name != "" {
 			names = append(names, name)
 		}
 	}

@@ -165,7 +165,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 		start := time.Now()
 		l.answer(ctx, finds)
 		before := slow
-		if slow = time.Since(start) > lineSlow; slow && before {
+		slow = time.Since(start) > lineSlow
+		if slow && before {
 			aside = lineAside
 		}
 	}
@@ -225,7 +226,8 @@ func (l *servedLine) answer(ctx context.Context, finds []byte) {
 			l.heartbeats.Store(true)
 			b = lineAnswer(b, id, kindByHTTP)
 		}
-		if finds = finds[end:]; len(b) > maxLineAnswer || len(finds) == 0 {
+		finds = finds[end:]
+		if len(b) > maxLineAnswer || len(finds) == 0 {
 			l.send(b)
 			b = b[:0]
 		}

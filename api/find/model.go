@@ -199,12 +199,14 @@ func providerJSON(p *peer.AddrInfo, limit int) string {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		if b = appendString(b, addr.String()); len(b)+len("]}") >= limit {
+		b = appendString(b, addr.String())
+		if len(b)+len("]}") >= limit {
 			b = b[:before]
 			break
 		}
 	}
-	if b = append(b, "]}"...); len(b) >= limit {
+	b = append(b, "]}"...)
+	if len(b) >= limit {
 		return ""
 	}
 	return string(b)
@@ -246,7 +248,8 @@ func appendLine(b []byte, r *ProviderResult, limit int) ([]byte, bool) {
 	}
 	line, text := appendResultHead(b, r), textOf(r.Provider)
 	if room := limit - (len(line) - len(b)) - len(end); len(text) >= room {
-		if text = providerJSON(r.Provider, room); text == "" {
+		text = providerJSON(r.Provider, room)
+		if text == "" {
 			return line[:len(b)], false
 		}
 	}

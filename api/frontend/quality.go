@@ -45,7 +45,8 @@ type quality struct {
 func (q quality) next(last, window metrics.Outcomes) quality {
 	next := quality{Outcomes: window, bad: make(map[string]int)}
 	for find := range window.Backends {
-		switch b, needed := last.Backends[find]; {
+		b, needed := last.Backends[find]
+		switch {
 		case !needed:
 			next.bad[find] = q.bad[find]
 		case b.FailedShare >= badShare || b.MeanSeconds >= badLatency.Seconds():

@@ -203,7 +203,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = json.Unmarshal(text, &body)
 	}
-	switch v.Metadata = body.Metadata; {
+	v.Metadata = body.Metadata
+	switch {
 	case err != nil:
 		h.fail(w, r, http.StatusBadRequest, "read body: "+err.Error())
 	case len(v.Metadata) == 0:

@@ -158,7 +158,8 @@ func runAssigner(s *service) error {
 // openAssigner opens an assigner and its gossip node. The service runs and closes both.
 func (s *service) openAssigner(cfg assigner.Config) (a *assigner.Assigner, r readyLine, err error) {
 	id, err := peer.IDFromPrivateKey(cfg.Key)
-	if err = cmp.Or(s.err, err); err != nil {
+	err = cmp.Or(s.err, err)
+	if err != nil {
 		return nil, r, err
 	}
 	if cfg.Gossip, err = s.gossip(cfg.Key, cfg.Registerer); err != nil {

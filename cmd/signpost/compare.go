@@ -104,7 +104,9 @@ func runCompare(c *cli.Context) error {
 func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, error) {
 	var keys []multihash.Multihash
 	var err error
-	switch file, publisher := c.String(flagManifest), c.String(flagPublisher); {
+	file := c.String(flagManifest)
+	publisher := c.String(flagPublisher)
+	switch {
 	case file != "" && publisher != "":
 		return nil, misused("--%s and --%s are mutually exclusive", flagManifest, flagPublisher)
 	case publisher != "":

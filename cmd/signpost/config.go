@@ -310,7 +310,8 @@ func checkFlag(c *cli.Context, name string) (err error) {
 		}
 	case flagDenylist:
 		var list *deny.List
-		if list, err = openDenylist(c, quiet, nil); list.Left() != "" {
+		list, err = openDenylist(c, quiet, nil)
+		if list.Left() != "" {
 			fmt.Fprintf(c.App.ErrWriter,
 				"note: --%s %s: rules that an index cannot apply: %s; all other rules are in effect\n", name, value, list.Left())
 		}

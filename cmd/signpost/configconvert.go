@@ -125,7 +125,8 @@ func (conv *conversion) gossip(setting, addr string) {
 				"it is absent, so storetheindex used its built-in peers; Signpost has none, so set %s", flagGossipPeer)
 		}
 	}
-	if peers = withoutRepeats(slices.Concat(peers, conv.from.Peering.Peers)); len(peers) > 0 {
+	peers = withoutRepeats(slices.Concat(peers, conv.from.Peering.Peers))
+	if len(peers) > 0 {
 		conv.settings[flagGossipPeer] = peers
 	}
 }

@@ -212,7 +212,8 @@ func (p *devPool) openAssigner() error {
 func (p *devPool) openFrontend(ctx context.Context) error {
 	ln := p.listenPreferred(flagListen, preferredFindPort)
 	client, err := assigner.NewClient(p.ready.Assigner.Admin, nil, "")
-	if err = cmp.Or(p.err, err); err != nil {
+	err = cmp.Or(p.err, err)
+	if err != nil {
 		return err
 	}
 	wait, cancel := context.WithTimeout(ctx, poolWait)
@@ -248,7 +249,8 @@ func (p *devPool) listenAt(port string) net.Listener {
 	if err != nil {
 		ln, err = net.Listen("tcp", "127.0.0.1:0")
 	}
-	if p.err = cmp.Or(p.err, err); err == nil {
+	p.err = cmp.Or(p.err, err)
+	if err == nil {
 		p.closeAfter(ln)
 	}
 	return ln
@@ -296,7 +298,8 @@ func (p *devPool) openDemo(path string) error {
 	ln := p.listenAt(preferredDemo) // a stable port, because indexers remember it from the last demo
 	key, keyErr := loadIdentity(filepath.Join(dir, "identity.key"))
 	addr, err := parseAddr(baseURL(ln))
-	if err = cmp.Or(p.err, keyErr, err); err != nil {
+	err = cmp.Or(p.err, keyErr, err)
+	if err != nil {
 		return err
 	}
 	pub, err := publish.Open(publish.Config{Dir: dir, Key: key, Addrs: []multiaddr.Multiaddr{addr}, Skip: []string{p.dir}, Logger: p.log})

@@ -131,7 +131,8 @@ func runFind(c *cli.Context) error {
 
 // findQuery returns the query that the flags describe.
 func findQuery(c *cli.Context) (q selection.Query, err error) {
-	if q.Limit = c.Int(flagLimit); q.Limit < 1 {
+	q.Limit = c.Int(flagLimit)
+	if q.Limit < 1 {
 		return q, misused("--%s: want at least 1, got %d", flagLimit, q.Limit)
 	}
 	if text := c.String(flagFindProvider); text != "" {

@@ -84,7 +84,8 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 	cfg.CacheFor, errs[1] = cacheFor(c)
 	cfg.CachePolicy, errs[5] = cachePolicy(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
-	if cfg.FilterMemory, errs[3] = byteSize(c, flagFilterMemory); cfg.FilterMemory == 0 {
+	cfg.FilterMemory, errs[3] = byteSize(c, flagFilterMemory)
+	if cfg.FilterMemory == 0 {
 		cfg.FilterMemory = -1
 	}
 	if cfg.PoolFile != "" {

@@ -146,7 +146,8 @@ func summary(daemons []daemon) string {
 		count[p.Severity]++
 	}
 	for _, d := range daemons {
-		if doubt = cmp.Or(doubt, api.PlainText(d.Doubt, 0)); d.Error != "" {
+		doubt = cmp.Or(doubt, api.PlainText(d.Doubt, 0))
+		if d.Error != "" {
 			unknown++
 		}
 	}

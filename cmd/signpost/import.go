@@ -96,7 +96,8 @@ func runImport(c *cli.Context) error {
 	for seconds := 1; ; seconds++ {
 		select {
 		case err := <-ended:
-			if screen.Progress(c.App.ErrWriter, ""); err != nil {
+			screen.Progress(c.App.ErrWriter, "")
+			if err != nil {
 				return err
 			}
 			return printImported(c, data, im.Done)
@@ -148,7 +149,9 @@ func (im *indexImport) begin() (whole bool, err error) {
 		return false, err
 	}
 	same := im.Stamp == stamp && im.Part == im.part.String()
-	switch begun, placed := exists(im.work()), exists(im.place()); {
+	begun := exists(im.work())
+	placed := exists(im.place())
+	switch {
 	case begun && placed:
 		return false, im.startedEarly()
 	case placed && same && im.Done != nil:

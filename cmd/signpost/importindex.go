@@ -222,7 +222,8 @@ func (im *indexImport) records(*imported) error {
 		}
 		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider,
 			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
-		if keys = append(keys, maphash.Bytes(im.seed, r.ID[:])); len(keys) < importBatch {
+		keys = append(keys, maphash.Bytes(im.seed, r.ID[:]))
+		if len(keys) < importBatch {
 			return nil
 		}
 		return add()
@@ -264,7 +265,8 @@ func (im *indexImport) read(ctx context.Context, part int, from, end storetheind
 		defer im.mu.Unlock()
 		im.at[part] = bytes.Clone(next[:min(len(next), importPlace)])
 		cursor, err := json.Marshal(im.at)
-		if err = cmp.Or(err, ctx.Err()); err == nil {
+		err = cmp.Or(err, ctx.Err())
+		if err == nil {
 			err = im.loader.Put(batch, cursor)
 		}
 		im.put += len(batch)
@@ -324,7 +326,8 @@ func (im *indexImport) compare(r *imported) error {
 		}
 		slices.Sort(want)
 		slices.Sort(got)
-		if r.Sampled++; slices.Equal(want, got) {
+		r.Sampled++
+		if slices.Equal(want, got) {
 			r.Equal++
 		}
 	}

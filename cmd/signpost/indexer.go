@@ -142,7 +142,8 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	}
 	for flag, to := range sizes {
 		size, sizeErr := byteSize(c, flag)
-		if *to = size; flag == flagDiskReserve && size == 0 {
+		*to = size
+		if flag == flagDiskReserve && size == 0 {
 			*to = -1
 		}
 		err = errors.Join(err, sizeErr)
@@ -320,7 +321,8 @@ func pollConfig(c *cli.Context) (p indexer.PollConfig, err error) {
 		if d != 0 && d < time.Second {
 			return p, misused("--%s %v: give a duration of at least 1s, such as 24h, or 0", name, d)
 		}
-		if *to = d; d == 0 {
+		*to = d
+		if d == 0 {
 			*to = -1
 		}
 	}

@@ -141,7 +141,8 @@ func runPublish(s *service) error {
 		case ended:
 			return true, cli.Exit("", code)
 		case reached: // the other process is exiting, now or after its own order
-			if begin = time.Now(); !told {
+			begin = time.Now()
+			if !told {
 				told = true
 				p.say.trouble(fmt.Errorf("another run of this command is using %s; waiting for it to finish", cfg.Dir))
 			}
@@ -205,7 +206,8 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	if p.addrs, err = p.publisherAddrs(ln); err != nil {
 		return err
 	}
-	if p.own.stays = !p.own.Wait; len(p.own.Addrs) == 0 {
+	p.own.stays = !p.own.Wait
+	if len(p.own.Addrs) == 0 {
 		p.own.Addrs = text.All(p.addrs)
 		for _, a := range p.addrs {
 			if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil {

@@ -299,7 +299,8 @@ func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err
 		}
 	})
 	say.progress("")
-	if err = cmp.Or(err, onlyErr); err != nil {
+	err = cmp.Or(err, onlyErr)
+	if err != nil {
 		return nil, err
 	}
 	if len(bad) > 0 {

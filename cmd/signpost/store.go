@@ -258,7 +258,8 @@ func runCheck(c *cli.Context) error {
 	}
 	var r checkResult
 	see := func(d store.Damage) error {
-		if r.Damages++; r.Damages <= maxDamageLines {
+		r.Damages++
+		if r.Damages <= maxDamageLines {
 			r.Damage = append(r.Damage, d.String())
 		}
 		return nil

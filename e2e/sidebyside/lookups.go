@@ -198,7 +198,9 @@ func (c *checker) compareRecords(body []byte, want []mix.Record) error {
 
 // sendLookups sends count lookups of the mix, one per interval or as fast as the system responds, and returns their
 // latencies. A latency includes the time that the lookup waited for a free client.
-func (c *checker) sendLookups(ctx context.Context, rnd *rand.Rand, count int, interval time.Duration, during mix.Phase) []time.Duration {
+func (c *checker) sendLookups(
+	ctx context.Context, rnd *rand.Rand, count int, interval time.Duration, during mix.Phase,
+) []time.Duration {
 	latencies := make([]time.Duration, count)
 	lookups := make(chan func(), count)
 	var clients sync.WaitGroup

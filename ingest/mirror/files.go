@@ -136,7 +136,8 @@ func (s *spread) all(ctx context.Context) iter.Seq2[objects.Info, error] {
 			if err == nil && (!isName(name) || s.path(name) != info.Name) {
 				continue
 			}
-			if info.Name = name; !yield(info, err) {
+			info.Name = name
+			if !yield(info, err) {
 				return
 			}
 		}

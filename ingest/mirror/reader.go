@@ -71,7 +71,8 @@ func (e *Entries) seek(wanted func(cid.Cid) bool) (cid.Cid, []byte, error) {
 				return c, block, nil
 			}
 		}
-		if e.err = err; err != nil && err != io.EOF {
+		e.err = err
+		if err != nil && err != io.EOF {
 			e.err = fmt.Errorf("read %s: %w", e.name, err)
 		}
 	}

@@ -182,7 +182,8 @@ type payload struct {
 }
 
 func (p *payload) Write(b []byte) (int, error) {
-	if p.left -= int64(len(b)); p.left < 0 {
+	p.left -= int64(len(b))
+	if p.left < 0 {
 		return 0, fmt.Errorf("%w: %d bytes too many", ErrTooLarge, -p.left)
 	}
 	return p.w.Write(b)

@@ -272,7 +272,8 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 		if err == io.EOF {
 			break
 		}
-		if err = errors.Join(err, ctx.Err()); err != nil {
+		err = errors.Join(err, ctx.Err())
+		if err != nil {
 			return err
 		}
 		b.Blocks++
@@ -295,8 +296,8 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 		m.note("%s: clients such as Kubo refuse blocks larger than 2 MiB, and %d blocks are larger, such as %s: "+
 			"recreate the CAR with smaller chunks", src.Path, large, such)
 	}
-	if odd = strings.Join(slices.DeleteFunc([]string{odd, r.left}, func(s string) bool { return s == "" }), "; "); odd != "" &&
-		b.Blocks > 0 {
+	odd = strings.Join(slices.DeleteFunc([]string{odd, r.left}, func(s string) bool { return s == "" }), "; ")
+	if odd != "" && b.Blocks > 0 {
 		m.note("%s: %s; its %d blocks are published", src.Path, odd, b.Blocks)
 	}
 	if st, err := f.Stat(); err != nil || st.Size() != src.Size || !st.ModTime().Equal(src.ModTime) {

@@ -183,7 +183,8 @@ func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, e
 			default:
 				ads[id], err = d.remove(c)
 			}
-			if err = errors.Join(err, ctx.Err()); err != nil {
+			err = errors.Join(err, ctx.Err())
+			if err != nil {
 				return err
 			}
 		}

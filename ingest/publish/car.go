@@ -167,12 +167,15 @@ func (r *carReader) begin(ahead []byte, offset int64) error {
 		} else if _, err := h.ReadFrom(bytes.NewReader(rest)); err != nil {
 			return err
 		}
-		if r.end = offset + int64(h.DataOffset+h.DataSize); r.end > r.size || r.end < offset {
+		r.end = offset + int64(h.DataOffset+h.DataSize)
+		if r.end > r.size || r.end < offset {
 			return fmt.Errorf("its data ends beyond the %d bytes of the file", r.size)
 		}
-		if r.after = r.end; h.HasIndex() {
+		r.after = r.end
+		if h.HasIndex() {
 			var x index
-			if r.after = r.size; x.readBuckets(r.file, offset+int64(h.IndexOffset), r.size) == nil {
+			r.after = r.size
+			if x.readBuckets(r.file, offset+int64(h.IndexOffset), r.size) == nil {
 				r.after = x.end
 			}
 		}

@@ -121,7 +121,8 @@ func (d *draft) entries(
 	}
 	err = each(func(mh multihash.Multihash) error {
 		chunk.Entries = append(chunk.Entries, slices.Clone(mh))
-		switch total++; {
+		total++
+		switch {
 		case total%d.p.cfg.MaxAdEntries == 0:
 			return endAd()
 		case len(chunk.Entries) == d.p.cfg.ChunkSize:

@@ -115,7 +115,8 @@ func writeHeads(f *os.File, pos int64, buckets []bucket) (err error) {
 	for i, b := range slices.Backward(buckets) {
 		head := binary.LittleEndian.AppendUint32(nil, b.width)
 		head = binary.LittleEndian.AppendUint64(head, uint64(b.n)*uint64(b.width))
-		if widths++; i == 0 || buckets[i-1].code != b.code {
+		widths++
+		if i == 0 || buckets[i-1].code != b.code {
 			first := binary.LittleEndian.AppendUint64(nil, b.code)
 			head = append(binary.LittleEndian.AppendUint32(first, widths), head...)
 			codes, widths = codes+1, 0

@@ -83,7 +83,8 @@ func parseManifest(data []byte) (changes []change, whole int, err error) {
 	cut := false // whether an earlier line was invalid
 	for line := range bytes.Lines(data) {
 		text, ended := bytes.CutSuffix(line, []byte("\n"))
-		switch c, ok := parseLine(text); {
+		c, ok := parseLine(text)
+		switch {
 		case cut && ok, whole == 0 && !(ok && ended):
 			return nil, 0, fmt.Errorf("line %d is damaged", len(changes)+1)
 		case !ok || !ended:

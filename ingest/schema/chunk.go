@@ -109,7 +109,8 @@ func (d *ChunkDecoder) entries() bool {
 		return r.tooMany(d.limits.MaxEntries)
 	}
 	for left := int(n); left > 0; left-- {
-		if left -= d.cborRun(left); left == 0 {
+		left -= d.cborRun(left)
+		if left == 0 {
 			break
 		}
 		mh, ok := r.cborString(cborBytes)
@@ -148,7 +149,8 @@ func (d *ChunkDecoder) jsonEntries() bool {
 	}
 	out := 0 // bytes of d.buf used so far
 	for few() {
-		if out = d.jsonRun(out); r.token(']') {
+		out = d.jsonRun(out)
+		if r.token(']') {
 			return few()
 		}
 		text, ok := r.base64()

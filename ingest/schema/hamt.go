@@ -91,14 +91,16 @@ func (w *hamtWalk) visit(ctx context.Context, c cid.Cid, depth int) error {
 	if len(node.links) > 0 && depth == w.limits.MaxDepth {
 		return fmt.Errorf("%w: node %s: more than %d levels", ErrTooLarge, c, w.limits.MaxDepth)
 	}
-	if w.met += len(node.links); w.met > w.limits.MaxBlocks {
+	w.met += len(node.links)
+	if w.met > w.limits.MaxBlocks {
 		return fmt.Errorf("%w: node %s: more than %d nodes", ErrTooLarge, c, w.limits.MaxBlocks)
 	}
 	for _, key := range node.keys {
 		if !w.mhs.takes(key) {
 			continue
 		}
-		if w.batch = append(w.batch, key); len(w.batch) == hamtBatch {
+		w.batch = append(w.batch, key)
+		if len(w.batch) == hamtBatch {
 			if err := w.flush(); err != nil {
 				return err
 			}

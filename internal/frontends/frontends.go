@@ -179,7 +179,8 @@ func (e entry) fill(f *Frontend, byHash map[string]string) {
 		f.Conditions = append(f.Conditions, c)
 	}
 	for _, ix := range e.Indexers {
-		if ix.Find = byHash[ix.Find]; ix.Find != "" {
+		ix.Find = byHash[ix.Find]
+		if ix.Find != "" {
 			f.Indexers = append(f.Indexers, ix)
 		}
 	}

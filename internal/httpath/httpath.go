@@ -60,7 +60,8 @@ const maxHostBytes = 253
 func ToURL(a multiaddr.Multiaddr) (*url.URL, error) {
 	host, hostErr := hostOf(a)
 	path, err := pathOf(a)
-	if err = cmp.Or(hostErr, err); err != nil {
+	err = cmp.Or(hostErr, err)
+	if err != nil {
 		return nil, fmt.Errorf("multiaddr %s to URL: %w", a, err)
 	}
 	return &url.URL{Scheme: schemeOf(a), Host: host, Path: path}, nil
@@ -176,9 +177,12 @@ func fromURL(u *url.URL) (multiaddr.Multiaddr, error) {
 		return nil, errors.New("a multiaddr cannot contain a user, query or fragment")
 	}
 	text := "/dns/" + u.Hostname()
-	if ip, err := netip.ParseAddr(u.Hostname()); err != nil && !ValidHost(u.Hostname()) {
+	ip, err := netip.ParseAddr(u.Hostname())
+	if err != nil && !ValidHost(u.Hostname()) {
 		return nil, fmt.Errorf("%q is not a host name", u.Hostname())
-	} else if ip = ip.Unmap(); ip.Is4() {
+	}
+	ip = ip.Unmap()
+	if ip.Is4() {
 		text = "/ip4/" + ip.String()
 	} else if ip.Is6() {
 		text = "/ip6/" + ip.WithZone("").String()

@@ -142,7 +142,9 @@ func Publisher(readings []Reading, unread int) Judgement {
 		}
 		return j // the number of missing ads is not known
 	case j.Whole > 0 && len(takers) > 0:
-		if j.State, j.Cause = Indexed, blame(readings, takers); j.Cause != "" {
+		j.State = Indexed
+		j.Cause = blame(readings, takers)
+		if j.Cause != "" {
 			j.State, j.At = Unreached, takers
 			if len(among(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
 				j.Missing = 1 // a lower bound; the state is unchanged, because announces are unsigned

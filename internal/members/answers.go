@@ -109,7 +109,8 @@ func adminPort(base string) string {
 func usable(addrs []netip.Addr) []netip.Addr {
 	var out []netip.Addr
 	for _, a := range addrs {
-		if a = a.Unmap().WithZone(""); a.IsValid() && !a.IsUnspecified() && !a.IsMulticast() {
+		a = a.Unmap().WithZone("")
+		if a.IsValid() && !a.IsUnspecified() && !a.IsMulticast() {
 			out = append(out, a)
 		}
 	}

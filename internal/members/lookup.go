@@ -114,7 +114,8 @@ func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []
 		return []endpoint{netip.AddrPortFrom(addr, port)}, nil
 	}
 	addrs, err := r.LookupNetIP(ctx, "ip", host)
-	if addrs = usable(addrs); err != nil || len(addrs) == 0 {
+	addrs = usable(addrs)
+	if err != nil || len(addrs) == 0 {
 		return nil, cmp.Or(err, errors.New("no address"))
 	}
 	for _, addr := range addrs[:min(len(addrs), maxAddresses)] {

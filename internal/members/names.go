@@ -47,7 +47,8 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 		name := l.Name()
 		if name == "" {
 			host := AdminHost(identifyingURL(l.PoolMember))
-			if hosts[host] = fresh.hosts[host]; hosts[host] == nil {
+			hosts[host] = fresh.hosts[host]
+			if hosts[host] == nil {
 				hosts[host] = n.hosts[host]
 			}
 			continue
@@ -56,7 +57,8 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 			if n.Failures != nil {
 				n.Failures.Inc()
 			}
-			if failing[name] = true; !n.failing[name] {
+			failing[name] = true
+			if !n.failing[name] {
 				n.Note(name+" cannot be resolved; its last known addresses remain in effect", err)
 			}
 			known[name] = n.known[name]

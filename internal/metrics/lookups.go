@@ -49,7 +49,8 @@ func (r *Lookups) Look(now time.Time) *Rate {
 	if len(all) == 0 || now.Sub(all[len(all)-1].at) >= readEvery {
 		all = append(all, r.read(now))
 	}
-	if r.readings = all; len(all) < 2 {
+	r.readings = all
+	if len(all) < 2 {
 		return nil
 	}
 	last := all[len(all)-1]

@@ -217,10 +217,11 @@ func byBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.
 			if err != nil {
 				return
 			}
-			if len(said.Haves())+len(said.Blocks()) > 0 {
-				err = nil
-			} else if err = errLacks; len(said.DontHaves()) == 0 {
-				continue
+			if len(said.Haves())+len(said.Blocks()) == 0 {
+				if len(said.DontHaves()) == 0 {
+					continue
+				}
+				err = errLacks
 			}
 			select {
 			case answers <- err:

@@ -50,7 +50,8 @@ func filterNames(values []string) (names []string, err error) {
 		return nil, errLongFilter
 	}
 	for name := range strings.SplitSeq(values[0], ",") {
-		if name = strings.ToLower(strings.TrimSpace(name)); name != "" {
+		name = strings.ToLower(strings.TrimSpace(name))
+		if name != "" {
 			names = append(names, name)
 		}
 	}

@@ -184,7 +184,8 @@ func Tally[T any](list []T, word func(T) string) string {
 	var order []string
 	count := make(map[string]int64)
 	for _, it := range list {
-		if count[word(it)]++; count[word(it)] == 1 {
+		count[word(it)]++
+		if count[word(it)] == 1 {
 			order = append(order, word(it))
 		}
 	}

@@ -172,7 +172,8 @@ func (l *List) look() {
 	changed := l.looks.Changed(now)
 	if now != l.seen {
 		l.seen = now
-		if l.restless++; l.restless == restlessAfter {
+		l.restless++
+		if l.restless == restlessAfter {
 			l.failed("")
 			l.say(fmt.Errorf(
 				"denylist %s: the file changed between each of %d consecutive checks; leave a few seconds between changes",

@@ -296,7 +296,8 @@ func inHeader(line string) bool {
 func checkVersion(line string) error {
 	value, ok := strings.CutPrefix(line, "version:")
 	version, _ := cutWord(value)
-	if version = strings.Trim(version, `"'`); !ok || version == "" || version == "1" {
+	version = strings.Trim(version, `"'`)
+	if !ok || version == "" || version == "1" {
 		return nil
 	}
 	return fmt.Errorf("version %s of IPFS's denylist format; want version 1", shown(version))
@@ -362,7 +363,8 @@ func (p *parser) rule(n int, line string) error {
 	case errors.Is(err, errName):
 		p.set.left.names++
 	case err != nil:
-		if p.set.left.unclear++; p.set.left.unclear == 1 {
+		p.set.left.unclear++
+		if p.set.left.unclear == 1 {
 			p.set.left.line = n
 		}
 	default:

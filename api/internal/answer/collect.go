@@ -209,7 +209,8 @@ func (c *collector[R, P]) choose(results []R) ([]R, selection.Omitted) {
 	}
 	size := 0
 	for i := range results {
-		if size += SizeOf(P(&results[i]).Item()); size > MaxBytes {
+		size += SizeOf(P(&results[i]).Item())
+		if size > MaxBytes {
 			return results[:i], selection.Truncated
 		}
 	}

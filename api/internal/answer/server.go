@@ -81,7 +81,8 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	} else {
 		k := key{mh: string(req.Multihash), query: req.QueryKey, format: req.Format}
 		var shared *entry[R]
-		if shared, c.flight = s.cache.join(ctx, k, state); shared != nil {
+		shared, c.flight = s.cache.join(ctx, k, state)
+		if shared != nil {
 			return shared.next(func(found Found[R]) *Answer {
 				found.Results, _ = selection.Choose[R, P](found.Results, selection.Query{Seed: NewSeed()})
 				return encode(req.Multihash, &req.Query, req.Format, found, c.lane)

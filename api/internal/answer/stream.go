@@ -106,7 +106,8 @@ func (s *stream[R, P]) begin() {
 
 // add appends the line for r, unless the stream is full.
 func (s *stream[R, P]) add(lines []byte, r *R) []byte {
-	if s.full = s.full || s.sent == s.limit; s.full {
+	s.full = s.full || s.sent == s.limit
+	if s.full {
 		return lines
 	}
 	longer, fits := s.appendLine(lines, r)

@@ -217,7 +217,8 @@ func (e *endpoint) readBody(
 		all += time.Since(start)
 		came += n
 		e.peer.bytes.Add(int64(n))
-		if buf = buf[:len(buf)+n]; int64(len(buf)) > final {
+		buf = buf[:len(buf)+n]
+		if int64(len(buf)) > final {
 			return nil, fmt.Errorf("%w: more than %d bytes", ErrTooLarge, final)
 		}
 		switch {

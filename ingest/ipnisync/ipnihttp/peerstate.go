@@ -77,7 +77,8 @@ func (s *peerState) leave(served bool) {
 	defer s.mu.Unlock()
 	switch {
 	case served:
-		if s.answers++; s.answers%answersForPlace == 0 && s.away > 0 {
+		s.answers++
+		if s.answers%answersForPlace == 0 && s.away > 0 {
 			s.away--
 			s.places.Release(1)
 		}

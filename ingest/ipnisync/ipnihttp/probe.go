@@ -94,7 +94,8 @@ func (v *Verdict) summarise(more int) {
 			continue
 		}
 		good++
-		if v.Head = cmp.Or(v.Head, a.Head); a.Head != v.Head && bad == nil {
+		v.Head = cmp.Or(v.Head, a.Head)
+		if a.Head != v.Head && bad == nil {
 			bad = &AddressVerdict{Address: a.Address, Text: "it serves a different head, " + a.Head}
 		}
 	}

@@ -45,7 +45,8 @@ func (c *Client) Publisher(info peer.AddrInfo) (*Publisher, error) {
 		if e == nil || slices.ContainsFunc(p.endpoints, func(has *endpoint) bool { return *has.root == *e.root }) {
 			continue
 		}
-		if p.endpoints = append(p.endpoints, e); len(p.endpoints) == maxAddresses {
+		p.endpoints = append(p.endpoints, e)
+		if len(p.endpoints) == maxAddresses {
 			break
 		}
 	}
@@ -151,7 +152,8 @@ func (b Block) Release() { b.held.release() }
 // Recycle is like Release, but also allows a later fetch to reuse the buffer. It must be called at most once, and only
 // when no references to Bytes remain.
 func (b Block) Recycle() {
-	if b.Release(); b.held != nil { // without a reservation, the buffer may not belong to a fetch
+	b.Release()
+	if b.held != nil { // without a reservation, the buffer may not belong to a fetch
 		recycle(b.Bytes)
 	}
 }

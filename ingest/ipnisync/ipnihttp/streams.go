@@ -147,7 +147,8 @@ func (c *Client) streamEndpoint(info peer.AddrInfo) (*endpoint, error) {
 		if named != "" && named != info.ID || !canDial(a) || multiaddr.Contains(t.addrs, a) {
 			continue
 		}
-		if t.addrs = append(t.addrs, a); len(t.addrs) == maxAddresses {
+		t.addrs = append(t.addrs, a)
+		if len(t.addrs) == maxAddresses {
 			break
 		}
 	}

@@ -145,8 +145,8 @@ func (r *run) readIndex(valueBits uint8) error {
 	}
 	// The index is intact, but may belong to a map with different parameters.
 	n, read := binary.Uvarint(body)
-	if body = body[max(read, 0):]; len(body) < 2 || body[0] > valueBits || body[1] > nodeBits ||
-		uint64(len(body)-2) < 1<<(valueBits-body[0]) {
+	body = body[max(read, 0):]
+	if len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
 		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
 	}
 	r.n, r.shift, r.wide, body = n, body[0], body[1], body[2:]
@@ -232,8 +232,11 @@ func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 		if d >= 0x80 {
 			if len(block) > 1 && block[1] < 0x80 { // fast path: most deltas take two bytes
 				d, n = d&0x7f|uint64(block[1])<<7, 2
-			} else if d, n = binary.Uvarint(block); n <= 0 {
-				return dst, fmt.Errorf("%w: invalid varint", ErrDamaged)
+			} else {
+				d, n = binary.Uvarint(block)
+				if n <= 0 {
+					return dst, fmt.Errorf("%w: invalid varint", ErrDamaged)
+				}
 			}
 		}
 		at += d

@@ -125,7 +125,8 @@ func Progress(w io.Writer, text string) (shown bool) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if text = api.PlainText(text, 0); text != "" {
+	text = api.PlainText(text, 0)
+	if text != "" {
 		text = cutLine + text + wrapLine
 	}
 	if text != t.progress {

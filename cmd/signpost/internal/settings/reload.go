@@ -64,7 +64,8 @@ func (r *Reloader) Reload() {
 			if told {
 				tell()
 			}
-			if change(next.Ctx); !told {
+			change(next.Ctx)
+			if !told {
 				tell()
 			}
 			r.running[name] = next
