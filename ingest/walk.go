@@ -10,7 +10,6 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/store"
 )
@@ -237,35 +236,4 @@ func (w *walk) stuck(ctx context.Context, err error) error {
 	s.i.log.Log(ctx, level, "chain has a gap", "publisher", s.publisher, "ad", w.at.Next,
 		"in", time.Until(trouble.Next), "attempts", trouble.Attempts, "err", err)
 	return s.i.cfg.Store.SetError(s.publisher, "chain has a gap: "+err.Error(), time.Now())
-}
-
-// loadAd returns a decoded ad and its block, from the mirror or the publisher. It checks the hash, but not the
-// signature.
-func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement, []byte, error) {
-	if block, ok := s.mirrorAd(ctx, c); ok {
-		if ad, err := schema.DecodeAdvertisement(c, block); err == nil {
-			return ad, block, nil
-		}
-	}
-	block, err := s.fetch(ctx, c, ipnihttp.HintAdvertisement)
-	if err != nil {
-		return nil, nil, err // err already includes the ad's URL
-	}
-	defer block.Release()
-	ad, err := s.decodeAd(ctx, c, block.Bytes)
-	return ad, block.Bytes, err
-}
-
-// decodeAd decodes an ad. If many ads are queued in memory, it first waits for a CPU turn. Otherwise the walk would
-// outrun the lanes, which would have to refetch the ads that did not fit in the queue. A short walk needs no turn, so
-// it does not wait for the lanes of other publishers.
-func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
-	if s.feed.hasMany() {
-		turn, err := s.i.turns.take(ctx, &s.used)
-		if err != nil {
-			return nil, err
-		}
-		defer turn.leave()
-	}
-	return schema.DecodeAdvertisement(c, block)
 }

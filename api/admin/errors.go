@@ -148,3 +148,15 @@ var statusKinds = map[int]error{
 func oneLine(s string) string {
 	return strings.Join(strings.Fields(s), " ")
 }
+
+// badRequest returns err as an ErrBadRequest.
+func badRequest(err error) error { return kindError{ErrBadRequest, err.Error()} }
+
+// kindError matches the sentinel kind but has its own message.
+type kindError struct {
+	kind error
+	text string
+}
+
+func (e kindError) Error() string { return e.text }
+func (e kindError) Unwrap() error { return e.kind }

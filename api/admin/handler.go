@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"math"
 	"net/http"
 	"net/http/pprof"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -190,95 +188,6 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	return access.guard(limitBodies(mux))
 }
 
-// methods maps the HTTP methods of a path to their implementations. A function's result is sent as JSON, except that an
-// int is sent as a status without a body, and nil as 200 without a body.
-type methods map[string]func(*http.Request) (any, error)
-
-// reply is a JSON response with a status other than 200.
-type reply struct {
-	status int
-	body   any
-}
-
-func (h *handler) serve(by methods) http.HandlerFunc {
-	allowed := slices.Sorted(maps.Keys(by))
-	return func(w http.ResponseWriter, r *http.Request) {
-		if !api.Method(w, r, allowed...) {
-			return
-		}
-		call, ok := by[r.Method]
-		if !ok {
-			call = by[http.MethodGet] // for HEAD
-		}
-		answer, err := call(r)
-		if err != nil {
-			if !WriteError(w, err) && r.Context().Err() == nil { // an internal error, not a canceled request
-				h.log.Error("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
-			}
-			return
-		}
-		switch v := answer.(type) {
-		case nil:
-		case int:
-			w.WriteHeader(v)
-		case reply:
-			api.JSON(w, v.status, v.body)
-		default:
-			api.JSON(w, http.StatusOK, v)
-		}
-	}
-}
-
-// value responds with the result of f.
-func value[T any](f func(context.Context) (T, error)) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) { return f(r.Context()) }
-}
-
-// some responds with the list that f returns, or with 204 if it is empty.
-func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) {
-		list, err := f(r.Context())
-		if len(list) == 0 {
-			return reply{status: http.StatusNoContent}, err // a JSON content type, like storetheindex
-		}
-		return list, err
-	}
-}
-
-// act runs f, and responds with its error or an empty 200.
-func act(f func(*http.Request) error) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) { return nil, f(r) }
-}
-
-// done is like act, for an action that needs only the request's context.
-func done(f func(context.Context) error) func(*http.Request) (any, error) {
-	return act(func(r *http.Request) error { return f(r.Context()) })
-}
-
-// ofPeer reads a peer ID from the last element of the path, and passes it to f.
-func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) {
-		id, err := userinput.PeerID(path.Base(r.URL.Path))
-		if err != nil {
-			return nil, kindError{ErrBadRequest, "Cannot decode peer id"}
-		}
-		return f(r, id)
-	}
-}
-
-// forPeer is like ofPeer, for an action without a response body.
-func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
-	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
-}
-
-// whole replaces a nil list with an empty one, so that it is not encoded as JSON null.
-func whole[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
-}
-
 func (h *handler) status(ctx context.Context) (Status, error) {
 	status, err := h.ix.Status(ctx)
 	if math.IsNaN(status.Usage) || math.IsInf(status.Usage, 0) {
@@ -321,16 +230,6 @@ func (h *handler) sync(r *http.Request, publisher peer.ID) (any, error) {
 		err = kindError{ErrSyncRunning, fmt.Sprintf("Peer %s has already a sync in progress", publisher)}
 	}
 	return http.StatusAccepted, err
-}
-
-// yes parses a Boolean query parameter, which defaults to false.
-func yes(r *http.Request, key string) (bool, error) {
-	text := r.URL.Query().Get(key)
-	is, err := strconv.ParseBool(cmp.Or(text, "false"))
-	if err != nil {
-		return false, kindError{ErrBadRequest, "bad value for " + key + ": " + text}
-	}
-	return is, nil
 }
 
 // syncOptions parses the query and body of a sync request.
@@ -380,15 +279,3 @@ func (h *handler) healthcheck(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = io.WriteString(w, `"OK"`)
 }
-
-// badRequest returns err as an ErrBadRequest.
-func badRequest(err error) error { return kindError{ErrBadRequest, err.Error()} }
-
-// kindError matches the sentinel kind but has its own message.
-type kindError struct {
-	kind error
-	text string
-}
-
-func (e kindError) Error() string { return e.text }
-func (e kindError) Unwrap() error { return e.kind }

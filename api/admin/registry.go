@@ -2,9 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
 	"net/http"
 	"time"
 
@@ -143,17 +140,6 @@ type Telemetry struct {
 	Samples int
 }
 
-// put decodes the request body with read, and passes the value to set.
-func put[T any](read func(*http.Request, any) error, set func(context.Context, T) error) func(*http.Request) (any, error) {
-	return act(func(r *http.Request) error {
-		var v T
-		if err := read(r, &v); err != nil {
-			return err
-		}
-		return set(r.Context(), v)
-	})
-}
-
 // publisher responds with one publisher. PUT and PATCH change its polling first: PUT replaces both durations, and PATCH
 // only those in the request.
 func (h *handler) publisher(r *http.Request, id peer.ID) (any, error) {
@@ -173,17 +159,4 @@ func (h *handler) publisher(r *http.Request, id peer.ID) (any, error) {
 		return p, err
 	}
 	return reg.Publisher(r.Context(), id)
-}
-
-// readJSON decodes the request body, rejecting unknown fields and trailing data. limitBodies limits its size.
-func readJSON(r *http.Request, v any) error {
-	d := json.NewDecoder(r.Body)
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return badRequest(err)
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return badRequest(errors.New("unexpected data after the JSON value"))
-	}
-	return nil
 }

@@ -1,14 +1,8 @@
 package admin
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"net/http"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -317,109 +311,3 @@ const (
 	// maxVersionText limits the length of the version in a request.
 	maxVersionText = 256
 )
-
-// limitBodies limits the size of request bodies, depending on the path.
-func limitBodies(h http.Handler) http.Handler {
-	limits := map[string]int64{takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(limits[r.URL.Path], maxRequestBody))
-		h.ServeHTTP(w, r)
-	})
-}
-
-// NewCoverageHandler serves CoveragePath without authentication. It logs failures to
-// the Logger of cfg.
-func NewCoverageHandler(k RoleKeeper, cfg HandlerConfig) http.Handler {
-	h := newHandler(nil, cfg)
-	return h.serve(methods{http.MethodGet: coverage(k)})
-}
-
-func coverage(k RoleKeeper) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) {
-		c, err := k.Coverage(r.Context())
-		c.Publishers = whole(c.Publishers)
-		return c, err
-	}
-}
-
-// rolesSince responds with the roles, or with 204 if the caller already has the current version.
-func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
-	version := r.URL.Query().Get("version")
-	if len(version) > maxVersionText {
-		version = "" // cannot be a version that an indexer issued
-	}
-	roles, err := k.Roles(r.Context(), version)
-	if err != nil || roles == nil {
-		return http.StatusNoContent, err
-	}
-	roles.Publishers = whole(roles.Publishers)
-	return roles, nil
-}
-
-// batch decodes a batch request, validates it with check, and responds with the results of call.
-func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) {
-		var in In
-		if err := readBody(r, &in); err != nil {
-			return nil, err
-		}
-		if err := check(in); err != nil {
-			return nil, badRequest(err)
-		}
-		out, err := call(r.Context(), in)
-		return whole(out), err
-	}
-}
-
-func checkBatch[T any](list []T) error {
-	if len(list) > MaxBatch {
-		return fmt.Errorf("batch of %d publishers, want at most %d", len(list), MaxBatch)
-	}
-	return nil
-}
-
-func checkTakeOver(t TakeOver) error {
-	for _, o := range t.Offers {
-		if len(o.Applied) > MaxOfferedAds {
-			return fmt.Errorf("%d applied advertisements of %s, want at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
-		}
-	}
-	return checkBatch(t.Offers)
-}
-
-// errNoBody is returned by readBody for an empty body. Its text matches that of encoding/json.
-var errNoBody error = &kindError{ErrBadRequest, "unexpected end of JSON input"}
-
-// readBody decodes a JSON body that may contain peer IDs. It ignores unknown fields, so that a newer assigner can add
-// some.
-func readBody(r *http.Request, v any) error {
-	b, err := io.ReadAll(r.Body)
-	if err != nil {
-		return badRequest(err)
-	}
-	if len(b) == 0 {
-		return errNoBody
-	}
-	if longText(b) {
-		return badRequest(errors.New("peer ID or CID too long"))
-	}
-	if err := json.Unmarshal(b, v); err != nil {
-		return badRequest(err)
-	}
-	return nil
-}
-
-// longText reports whether the JSON text b contains a string that would be decoded as base58 and is longer than any
-// peer ID. Decoding such a string takes quadratic time.
-func longText(b []byte) bool {
-	for {
-		at := bytes.IndexByte(b, '"')
-		if at < 0 {
-			return false
-		}
-		b = b[at+1:]
-		if len(b) > maxPeerText && (b[0] == '1' || b[0] == 'Q') && bytes.IndexByte(b[:maxPeerText], '"') < 0 {
-			return true
-		}
-	}
-}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -16,7 +15,6 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/branch"
 	"github.com/signpost-index/signpost/internal/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -235,38 +233,4 @@ func (f *Frontend) holdings(context.Context) []fanout.Holdings {
 		return nil
 	}
 	return f.assigners.holdings()
-}
-
-// followFrontends polls the other frontends until ctx ends, and repartitions the key space when one joins or leaves.
-func (f *Frontend) followFrontends(ctx context.Context) error {
-	var before []string
-	for range wait.Ticks(ctx, refresh) {
-		self, others := f.others.look(ctx)
-		if now := append([]string{self}, others...); ctx.Err() == nil && !slices.Equal(now, before) {
-			before = now
-			f.shareKeys(self, others)
-		}
-	}
-	return nil
-}
-
-// shareKeys partitions the key space among this frontend, whose URL is self, and others.
-func (f *Frontend) shareKeys(self string, others []string) {
-	var backends []fanout.Backend
-	for _, u := range others {
-		b, err := f.backendAt(&f.frontends, u+strings.TrimSuffix(ownPath, "/"), false)
-		if err != nil {
-			f.log.Error("ignoring an invalid frontend", "frontend", u, "err", err)
-			continue
-		}
-		b.Name = u // must match the name that the other frontend uses for itself
-		backends = append(backends, b)
-	}
-	f.filters.Keep(f.shared.SetFrontends(self, backends))
-	f.disconnectOthers(&f.frontends, backends)
-	if self == "" {
-		f.log.Warn("this frontend is not listed in --frontends; it forwards all lookups to those that are", "frontends", len(backends))
-		return
-	}
-	f.log.Info("filters are sharded across frontends", "self", self, "others", len(backends))
 }

@@ -18,12 +18,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -40,19 +38,14 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/filter"
-	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/clients"
-	"github.com/signpost-index/signpost/internal/follow"
 	"github.com/signpost-index/signpost/internal/members"
-	"github.com/signpost-index/signpost/internal/metering"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/reach"
 	"github.com/signpost-index/signpost/internal/wait"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 // Config configures a frontend. It requires Listener, and at least one of Members, PoolFile, Assigner and Assigners.
@@ -289,76 +282,6 @@ func (f *Frontend) Close() {
 	f.indexers.keepOnly(nil)
 	f.frontends.keepOnly(nil)
 	f.closeIdle()
-}
-
-// ownPath serves a find API that always queries the indexers directly, and never forwards to another frontend.
-// Frontends forward lookups to one another at this path. idPath serves the frontend's ID.
-const (
-	ownPath = "/signpost/v1/own/"
-	idPath  = ownPath + "id"
-)
-
-// handler returns the handler for lookups and advertisement status.
-func (f *Frontend) handler() http.Handler {
-	answers := f.cfg.Denylist.Finder(f.shared, true)
-	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, nil)
-	status := adstatus.NewHandler(indexers, f.log)
-	h := find.NewHandler(answers, find.Config{
-		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,
-	})
-	h = follow.NewFeed(answers.Providers).Handler(h)
-	h = metering.Handler(metering.NewPool(f.indexerURLs, f.http).Report, h)
-	h = api.Below("/routing/",
-		routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
-	h = api.Below(reach.Path, f.visitors.Handler(reach.NewHandler(answers, f.cfg.AllowPrivate)), h)
-	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)
-	h = api.Below(adstatus.ProbePath, status, h)
-	h = api.Below(adstatus.Path, status, h)
-	if f.others != nil {
-		alone := find.NewHandler(f.cfg.Denylist.Finder(f.finder, true),
-			find.Config{Frontend: true, LineToken: keyset.Token(f.cfg.IndexSecret), Logger: f.log, Version: f.cfg.Version})
-		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
-		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
-	}
-	return forPages(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
-}
-
-// indexerURLs returns the base URLs of the indexers' find APIs.
-func (f *Frontend) indexerURLs() (urls []string) {
-	for _, ix := range *f.asked.Load() {
-		urls = append(urls, ix.Find)
-	}
-	return urls
-}
-
-// exposed lists the response headers that cross-origin pages may read. All responses share the slice.
-var exposed = []string{"Location, Retry-After"}
-
-// forPages wraps h with CORS support, and answers preflight requests. It also collapses leading slashes in the path,
-// which occur when a client's base URL ends in a slash. A redirect to the clean path would fail for a cross-origin
-// page.
-func forPages(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "//") {
-			r = r.WithContext(r.Context())
-			u := *r.URL
-			u.Path, u.RawPath = "/"+strings.TrimLeft(u.Path, "/"), ""
-			r.URL = &u
-		}
-		if len(r.Header["Origin"]) > 0 {
-			w.Header()["Access-Control-Expose-Headers"] = exposed
-		}
-		if r.Method != http.MethodOptions || r.Header.Get("Access-Control-Request-Method") == "" {
-			h.ServeHTTP(w, r)
-			return
-		}
-		header := w.Header()
-		header.Set("Access-Control-Allow-Origin", "*")
-		header.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, OPTIONS")
-		header.Set("Access-Control-Allow-Headers", strings.Join(r.Header.Values("Access-Control-Request-Headers"), ", "))
-		header.Set("Access-Control-Max-Age", "86400")
-		w.WriteHeader(http.StatusNoContent)
-	})
 }
 
 // poolFilters adapts a filter.Pool to fanout.Filters.

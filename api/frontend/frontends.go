@@ -14,8 +14,10 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -143,4 +145,38 @@ func (s *sharers) identify(ctx context.Context, base string) (string, error) {
 		err = fmt.Errorf("%s%s: no ID", server, idPath)
 	}
 	return string(id), err
+}
+
+// followFrontends polls the other frontends until ctx ends, and repartitions the key space when one joins or leaves.
+func (f *Frontend) followFrontends(ctx context.Context) error {
+	var before []string
+	for range wait.Ticks(ctx, refresh) {
+		self, others := f.others.look(ctx)
+		if now := append([]string{self}, others...); ctx.Err() == nil && !slices.Equal(now, before) {
+			before = now
+			f.shareKeys(self, others)
+		}
+	}
+	return nil
+}
+
+// shareKeys partitions the key space among this frontend, whose URL is self, and others.
+func (f *Frontend) shareKeys(self string, others []string) {
+	var backends []fanout.Backend
+	for _, u := range others {
+		b, err := f.backendAt(&f.frontends, u+strings.TrimSuffix(ownPath, "/"), false)
+		if err != nil {
+			f.log.Error("ignoring an invalid frontend", "frontend", u, "err", err)
+			continue
+		}
+		b.Name = u // must match the name that the other frontend uses for itself
+		backends = append(backends, b)
+	}
+	f.filters.Keep(f.shared.SetFrontends(self, backends))
+	f.disconnectOthers(&f.frontends, backends)
+	if self == "" {
+		f.log.Warn("this frontend is not listed in --frontends; it forwards all lookups to those that are", "frontends", len(backends))
+		return
+	}
+	f.log.Info("filters are sharded across frontends", "self", self, "others", len(backends))
 }

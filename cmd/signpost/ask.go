@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
@@ -199,129 +196,4 @@ func (t *askingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	})
 	defer timer.Stop()
 	return t.RoundTripper.RoundTrip(r)
-}
-
-// shortID matches an abbreviated peer ID as shown in tables, such as 12D3…aB3xY9.
-var shortID = regexp.MustCompile(`^([0-9A-Za-z]+)(?:…|\.\.\.)([0-9A-Za-z]+)$`)
-
-// wholeID expands an abbreviated peer ID, and returns any other argument unchanged. known returns the candidates, and
-// is called only for an abbreviated ID.
-func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
-	ends := shortID.FindStringSubmatch(arg)
-	if ends == nil {
-		return arg, nil
-	}
-	peers, err := known()
-	if err != nil {
-		return "", err
-	}
-	var found []string
-	for _, id := range peers {
-		if s := id.String(); strings.HasPrefix(s, ends[1]) && strings.HasSuffix(s, ends[2]) && !slices.Contains(found, s) {
-			found = append(found, s)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return "", misused("%q: no known peer has this short ID; give the full ID, which tables show with --%s", arg, flagWide)
-	case 1:
-		return found[0], nil
-	}
-	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
-}
-
-// wholeIDs applies wholeID to each argument. It calls known at most once.
-func wholeIDs(args []string, known func() ([]peer.ID, error)) (whole []string, err error) {
-	known = sync.OnceValues(known)
-	for _, arg := range args {
-		id, err := wholeID(arg, known)
-		if err != nil {
-			return nil, err
-		}
-		whole = append(whole, id)
-	}
-	return whole, nil
-}
-
-// peerOf parses a full or abbreviated peer ID.
-func peerOf(given string, known func() ([]peer.ID, error)) (peer.ID, error) {
-	given, err := wholeID(given, known)
-	if err != nil {
-		return "", err
-	}
-	id, err := peer.Decode(given)
-	if err != nil {
-		return "", misused("%q: give a peer ID, such as 12D3KooW...", given)
-	}
-	return id, nil
-}
-
-// poolPeers returns a function that lists a pool's indexers and publishers, and the peers in its intents.
-func poolPeers(ctx context.Context, client *assigner.Client) func() ([]peer.ID, error) {
-	return func() ([]peer.ID, error) {
-		pool, err := client.Pool(ctx)
-		if err != nil {
-			return nil, err
-		}
-		placed, err := client.Assignments(ctx)
-		if err != nil {
-			return nil, err
-		}
-		wishes, err := client.Intents(ctx)
-		return peersIn(err, pool, placed, wishes)
-	}
-}
-
-// poolPeer resolves a full or abbreviated peer ID, a display name, or an indexer's admin URL to a peer ID.
-func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, error) {
-	given, err := wholeID(given, poolPeers(c.Context, client))
-	if err != nil {
-		return "", err
-	}
-	if id, err := peer.Decode(given); err == nil {
-		return id, nil
-	}
-	var names map[string]string
-	if given != "" {
-		if names, err = poolNames(c.Context, client); err != nil {
-			return "", err
-		}
-	}
-	var found []string
-	for id, name := range names {
-		if id != "" && (name == given || name == text.Host(given)) {
-			found = append(found, id)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return "", misused("%q: give a peer ID, such as 12D3KooW..., or a name that signpost pool list shows", given)
-	case 1:
-		return peer.Decode(found[0])
-	}
-	return "", misused("%q: %d peers have this name; give the ID: %s", given, len(found), strings.Join(found, " or "))
-}
-
-// nodePeers returns a function that lists an indexer's publishers and the peers in its policy.
-func nodePeers(ctx context.Context, client *admin.Client) func() ([]peer.ID, error) {
-	return func() ([]peer.ID, error) {
-		publishers, err := client.Publishers(ctx)
-		if err != nil {
-			return nil, err
-		}
-		policy, err := client.Policy(ctx)
-		return peersIn(err, publishers, policy)
-	}
-}
-
-// peersIn returns all peer IDs that appear in the JSON encoding of answers. It passes err through.
-func peersIn(err error, answers ...any) (ids []peer.ID, _ error) {
-	b, jsonErr := json.Marshal(answers)
-	text.ReplaceIDs(string(b), func(found string) string {
-		if id, err := peer.Decode(found); err == nil {
-			ids = append(ids, id)
-		}
-		return ""
-	})
-	return ids, errors.Join(err, jsonErr)
 }

@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -20,7 +18,6 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/metadata"
@@ -358,42 +355,4 @@ func (p *publishing) work(ctx context.Context) error {
 	}
 	p.say.event("waiting", nil, "serving until interrupted (Ctrl-C)")
 	return nil
-}
-
-// teller reports events, as text on stderr or, with --json, as JSON on stdout.
-type teller struct {
-	out, err io.Writer
-	json     *json.Encoder
-}
-
-func newTeller(stdout, stderr io.Writer, asJSON bool) *teller {
-	t := &teller{out: stdout, err: stderr}
-	if asJSON {
-		t.json = json.NewEncoder(stdout)
-	}
-	return t
-}
-
-func (t *teller) trouble(err error) {
-	t.event("trouble", map[string]any{"error": err.Error()}, "%s", errorText(err))
-}
-
-// progress shows a status line that the next call replaces. An empty text clears it.
-func (t *teller) progress(text string) {
-	if t.json == nil {
-		screen.Progress(t.err, text)
-	}
-}
-
-func (t *teller) event(name string, fields map[string]any, format string, args ...any) {
-	if t.json == nil {
-		fmt.Fprintf(t.err, format+"\n", args...)
-		return
-	}
-	if fields == nil {
-		fields = make(map[string]any)
-	}
-	fields["event"] = name
-	// If stdout fails, there is no place to report the error.
-	_ = t.json.Encode(fields)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
@@ -234,76 +233,4 @@ func (o *Operators) getAdvice(*http.Request) (any, error) {
 		advice.Admin = m.Admin
 	}
 	return advice, nil
-}
-
-// maxListedIndexers limits the number of indexers that a health condition lists.
-const maxListedIndexers = 5
-
-// Checks returns the health checks of the pool.
-func (o *Operators) Checks() []health.Check {
-	return []health.Check{
-		{Code: health.PoolNodeSilent, Look: o.unusableMembers},
-		{Code: health.PoolFileStale, Look: o.Roster.Stale},
-		{Code: health.AssignerNoRoom, Look: o.noRoom},
-		{Code: health.PoolMapFailed, Look: o.Pool.WriteFailures},
-		{Code: health.DrainStuck, Look: o.stuck},
-	}
-}
-
-// unusableMembers describes the members that are unreachable, misconfigured or in a crash loop, except for those that may still
-// be starting.
-func (o *Operators) unusableMembers(now time.Time) string {
-	var names []string
-	broken := []pool.State{pool.StateCrashing, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
-	for _, s := range o.Pool.Members(now) {
-		if slices.Contains(broken, s.State) || !s.Joins && (s.State == pool.StateDown || s.State == pool.StateUnknown) {
-			names = append(names, s.Trouble())
-		}
-	}
-	return text.Some(names, maxListedIndexers, "; ")
-}
-
-// noRoom counts the publishers that no indexer can accept, and gives the states of the indexers. It names pinned
-// publishers, because adding an indexer does not help them.
-func (o *Operators) noRoom(now time.Time) string {
-	last := o.Pool.Outcome()
-	if last.Unplaced == 0 {
-		return ""
-	}
-	members := o.Pool.Members(now)
-	states := text.Tally(members, func(s pool.Seen) string { return string(s.State) })
-	summary := []string{fmt.Sprintf("%s, such as %s", text.Count(last.Unplaced, "publisher"), last.Homeless[0])}
-	summary = append(summary, "indexers: "+cmp.Or(states, "none"))
-	for _, id := range last.Homeless {
-		pins := o.Requests.Current().PinnedTo(id)
-		var pinned []string
-		for _, s := range members {
-			if slices.Contains(s.Preset, id) || slices.Contains(pins, s.ID()) {
-				pinned = append(pinned, s.Name()+" is "+string(s.State))
-			}
-		}
-		if len(pinned) > 0 {
-			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s",
-				id, strings.Join(pinned, ", ")))
-		}
-	}
-	return strings.Join(summary, "; ")
-}
-
-// stuck describes the drains that cannot finish.
-func (o *Operators) stuck(now time.Time) string {
-	for _, m := range o.Pool.Members(now) {
-		if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
-			return fmt.Sprintf("indexer %s: %s", m.Name(), content)
-		}
-	}
-	publishers, some, drains := 0, "", o.Pool.Outcome().Stuck
-	for id, n := range drains {
-		publishers += n
-		some = max(some, id.String())
-	}
-	if publishers == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s at %s, such as %s", text.Count(publishers, "publisher"), text.Count(len(drains), "indexer"), some)
 }

@@ -55,7 +55,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
-	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -202,66 +201,6 @@ func (o *Operators) dispatch(by methods) http.HandlerFunc {
 	}
 }
 
-// request is an operator's HTTP request, together with the event that will record it.
-type request struct {
-	*http.Request
-	o              *Operators
-	event          events.Event
-	changesIntents bool // the command changes the intents store, which must then be replicated
-	// confirmed names both operators while a proposal is being executed. Otherwise it is nil.
-	confirmed *intents.Wish
-	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
-	err error
-}
-
-// invalid records an invalid parameter in r.err.
-func (r *request) invalid(format string, args ...any) {
-	r.err = cmp.Or(r.err, fmt.Errorf("%w: %w", admin.ErrBadRequest, fmt.Errorf(format, args...)))
-}
-
-func (r *request) value(key string) string { return r.URL.Query().Get(key) }
-
-// origin returns who made the request, when and why. An authenticated caller's name takes precedence over the "by"
-// parameter.
-func (r *request) origin() intents.Wish {
-	if r.confirmed != nil {
-		return *r.confirmed
-	}
-	return intents.Plain(intents.Wish{Since: time.Now(), By: cmp.Or(admin.NameOf(r.Request), r.value("by")), Reason: r.value("reason")})
-}
-
-// peer parses a peer ID. what is the prefix of the error message.
-func (r *request) peer(what, text string) peer.ID {
-	id, err := intents.DecodePeer(text)
-	if err != nil {
-		r.invalid("%s%w", what, err)
-	}
-	return id
-}
-
-// publisher parses the "publisher" parameter and records it in the event.
-func (r *request) publisher() peer.ID {
-	r.event.Publisher = r.peer("publisher: ", r.value("publisher"))
-	return r.event.Publisher
-}
-
-// indexer returns the member named by the "indexer" parameter and records it in the event.
-func (r *request) indexer() pool.Seen {
-	m := r.member(r.value("indexer"))
-	r.event.Indexer = m.ID()
-	return m
-}
-
-// boolParam parses a boolean parameter. An optional parameter defaults to false.
-func (r *request) boolParam(key string, optional bool) bool {
-	text := r.value(key)
-	yes, err := strconv.ParseBool(text)
-	if err != nil && (text != "" || !optional) {
-		r.invalid("%s=%q: want true or false", key, text)
-	}
-	return yes
-}
-
 // action wraps the command f with the steps common to all commands. It merges the other assigner's changes, runs f, and
 // creates a proposal if f requires a second operator. Except in a dry run, it then replicates the change and records an
 // event with the outcome.
@@ -336,45 +275,6 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 		return NotKept, nil
 	}
 	return "", nil
-}
-
-// anyMember returns the member with the given peer ID or admin URL. If there is none, it sets r.err.
-func (r *request) anyMember(indexer string) pool.Seen {
-	if indexer == "" {
-		r.invalid("missing indexer: specify its peer ID or admin URL")
-	}
-	id, _ := intents.DecodePeer(indexer) // empty for a URL
-	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
-	if !ok {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list",
-			admin.ErrNotFound, indexer))
-	}
-	return m
-}
-
-// member is like anyMember, but also requires that the member's peer ID is known.
-func (r *request) member(indexer string) pool.Seen {
-	m := r.anyMember(indexer)
-	if m.ID() == "" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s has never responded, so its peer ID is unknown: "+
-			"try again when it is up", admin.ErrUnavailable, m.Admin))
-	}
-	return m
-}
-
-// indexers parses the "indexer" parameter as a comma-separated list of members.
-func (r *request) indexers() (ids []peer.ID) {
-	if r.value("indexer") == "" {
-		return nil
-	}
-	for text := range strings.SplitSeq(r.value("indexer"), ",") {
-		if len(ids) == intents.MaxPinned {
-			r.invalid("want at most %d indexers", intents.MaxPinned)
-			return nil
-		}
-		ids = append(ids, r.member(text).ID())
-	}
-	return ids
 }
 
 // IntentsPage is the response to GET /signpost/v1/intents.

@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"cmp"
+	"io"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/felixge/httpsnoop"
+	"golang.org/x/time/rate"
+	"gopkg.in/natefinch/lumberjack.v2"
+)
+
+// Audit logs the admin requests that require MayAct and those that were refused, with their caller and outcome. A nil
+// *Audit logs nothing. It is safe for concurrent use.
+type Audit struct {
+	log     *slog.Logger // writes to both the daemon's log and the audit file
+	refuses *rate.Limiter
+	closer  io.Closer
+}
+
+const (
+	auditMegabytes = 16
+	auditFiles     = 8 // rotated files, in addition to the current one
+	// refusedPerSecond limits the rate at which refused requests are logged, so that unauthenticated clients cannot
+	// fill the disk.
+	refusedPerSecond = 5
+)
+
+// OpenAudit returns an Audit that writes to log. If file is not empty, it also appends a line of JSON to that file for
+// each request. The file is rotated at 16 MiB, and the last 8 rotated files are kept.
+func OpenAudit(file string, log *slog.Logger) (*Audit, error) {
+	a := &Audit{log: cmp.Or(log, slog.New(slog.DiscardHandler)), refuses: rate.NewLimiter(refusedPerSecond, 10*refusedPerSecond)}
+	if file == "" {
+		return a, nil
+	}
+	w := &lumberjack.Logger{Filename: file, MaxSize: auditMegabytes, MaxBackups: auditFiles}
+	if _, err := w.Write(nil); err != nil { // check that the file can be opened
+		return nil, err
+	}
+	a.log, a.closer = slog.New(slog.NewMultiHandler(a.log.Handler(), slog.NewJSONHandler(w, nil))), w
+	return a, nil
+}
+
+// Close closes the file.
+func (a *Audit) Close() error {
+	if a == nil || a.closer == nil {
+		return nil
+	}
+	return a.closer.Close()
+}
+
+func (a *Audit) write(level slog.Level, r *http.Request, text string, attrs ...any) {
+	if a.log != nil { // nil in the zero Audit
+		a.log.Log(r.Context(), level, text, append(attrs, "remote", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)...)
+	}
+}
+
+// heard serves h, and logs each request that may change something with the caller's name.
+func (a *Audit) heard(h http.Handler, caller Caller) http.Handler {
+	if a == nil {
+		return h
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if needed(r) == MayLook {
+			h.ServeHTTP(w, r)
+			return
+		}
+		start, m := time.Now(), httpsnoop.Metrics{Code: http.StatusOK}
+		defer func() { // also if h panics
+			a.write(slog.LevelInfo, r, "admin action", "caller", caller.Name, "role", caller.Right.String(),
+				"status", m.Code, "elapsed", time.Since(start))
+		}()
+		m.CaptureMetrics(w, func(w http.ResponseWriter) { h.ServeHTTP(w, r) })
+	})
+}
+
+func (a *Audit) refused(r *http.Request, caller string, err error) {
+	if a != nil && a.refuses.Allow() {
+		a.write(slog.LevelWarn, r, "admin request refused", "caller", caller, "err", err)
+	}
+}

@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"path"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+// methods maps the HTTP methods of a path to their implementations. A function's result is sent as JSON, except that an
+// int is sent as a status without a body, and nil as 200 without a body.
+type methods map[string]func(*http.Request) (any, error)
+
+// reply is a JSON response with a status other than 200.
+type reply struct {
+	status int
+	body   any
+}
+
+func (h *handler) serve(by methods) http.HandlerFunc {
+	allowed := slices.Sorted(maps.Keys(by))
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !api.Method(w, r, allowed...) {
+			return
+		}
+		call, ok := by[r.Method]
+		if !ok {
+			call = by[http.MethodGet] // for HEAD
+		}
+		answer, err := call(r)
+		if err != nil {
+			if !WriteError(w, err) && r.Context().Err() == nil { // an internal error, not a canceled request
+				h.log.Error("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
+			}
+			return
+		}
+		switch v := answer.(type) {
+		case nil:
+		case int:
+			w.WriteHeader(v)
+		case reply:
+			api.JSON(w, v.status, v.body)
+		default:
+			api.JSON(w, http.StatusOK, v)
+		}
+	}
+}
+
+// value responds with the result of f.
+func value[T any](f func(context.Context) (T, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) { return f(r.Context()) }
+}
+
+// some responds with the list that f returns, or with 204 if it is empty.
+func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		list, err := f(r.Context())
+		if len(list) == 0 {
+			return reply{status: http.StatusNoContent}, err // a JSON content type, like storetheindex
+		}
+		return list, err
+	}
+}
+
+// act runs f, and responds with its error or an empty 200.
+func act(f func(*http.Request) error) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) { return nil, f(r) }
+}
+
+// done is like act, for an action that needs only the request's context.
+func done(f func(context.Context) error) func(*http.Request) (any, error) {
+	return act(func(r *http.Request) error { return f(r.Context()) })
+}
+
+// ofPeer reads a peer ID from the last element of the path, and passes it to f.
+func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		id, err := userinput.PeerID(path.Base(r.URL.Path))
+		if err != nil {
+			return nil, kindError{ErrBadRequest, "Cannot decode peer id"}
+		}
+		return f(r, id)
+	}
+}
+
+// forPeer is like ofPeer, for an action without a response body.
+func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
+	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
+}
+
+// whole replaces a nil list with an empty one, so that it is not encoded as JSON null.
+func whole[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
+// put decodes the request body with read, and passes the value to set.
+func put[T any](read func(*http.Request, any) error, set func(context.Context, T) error) func(*http.Request) (any, error) {
+	return act(func(r *http.Request) error {
+		var v T
+		if err := read(r, &v); err != nil {
+			return err
+		}
+		return set(r.Context(), v)
+	})
+}

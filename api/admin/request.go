@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+)
+
+// limitBodies limits the size of request bodies, depending on the path.
+func limitBodies(h http.Handler) http.Handler {
+	limits := map[string]int64{takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(limits[r.URL.Path], maxRequestBody))
+		h.ServeHTTP(w, r)
+	})
+}
+
+// errNoBody is returned by readBody for an empty body. Its text matches that of encoding/json.
+var errNoBody error = &kindError{ErrBadRequest, "unexpected end of JSON input"}
+
+// readBody decodes a JSON body that may contain peer IDs. It ignores unknown fields, so that a newer assigner can add
+// some.
+func readBody(r *http.Request, v any) error {
+	b, err := io.ReadAll(r.Body)
+	if err != nil {
+		return badRequest(err)
+	}
+	if len(b) == 0 {
+		return errNoBody
+	}
+	if longText(b) {
+		return badRequest(errors.New("peer ID or CID too long"))
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return badRequest(err)
+	}
+	return nil
+}
+
+// longText reports whether the JSON text b contains a string that would be decoded as base58 and is longer than any
+// peer ID. Decoding such a string takes quadratic time.
+func longText(b []byte) bool {
+	for {
+		at := bytes.IndexByte(b, '"')
+		if at < 0 {
+			return false
+		}
+		b = b[at+1:]
+		if len(b) > maxPeerText && (b[0] == '1' || b[0] == 'Q') && bytes.IndexByte(b[:maxPeerText], '"') < 0 {
+			return true
+		}
+	}
+}
+
+// readJSON decodes the request body, rejecting unknown fields and trailing data. limitBodies limits its size.
+func readJSON(r *http.Request, v any) error {
+	d := json.NewDecoder(r.Body)
+	d.DisallowUnknownFields()
+	if err := d.Decode(v); err != nil {
+		return badRequest(err)
+	}
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return badRequest(errors.New("unexpected data after the JSON value"))
+	}
+	return nil
+}
+
+// yes parses a Boolean query parameter, which defaults to false.
+func yes(r *http.Request, key string) (bool, error) {
+	text := r.URL.Query().Get(key)
+	is, err := strconv.ParseBool(cmp.Or(text, "false"))
+	if err != nil {
+		return false, kindError{ErrBadRequest, "bad value for " + key + ": " + text}
+	}
+	return is, nil
+}

@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+)
+
+// NewCoverageHandler serves CoveragePath without authentication. It logs failures to
+// the Logger of cfg.
+func NewCoverageHandler(k RoleKeeper, cfg HandlerConfig) http.Handler {
+	h := newHandler(nil, cfg)
+	return h.serve(methods{http.MethodGet: coverage(k)})
+}
+
+func coverage(k RoleKeeper) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		c, err := k.Coverage(r.Context())
+		c.Publishers = whole(c.Publishers)
+		return c, err
+	}
+}
+
+// rolesSince responds with the roles, or with 204 if the caller already has the current version.
+func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
+	version := r.URL.Query().Get("version")
+	if len(version) > maxVersionText {
+		version = "" // cannot be a version that an indexer issued
+	}
+	roles, err := k.Roles(r.Context(), version)
+	if err != nil || roles == nil {
+		return http.StatusNoContent, err
+	}
+	roles.Publishers = whole(roles.Publishers)
+	return roles, nil
+}
+
+// batch decodes a batch request, validates it with check, and responds with the results of call.
+func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		var in In
+		if err := readBody(r, &in); err != nil {
+			return nil, err
+		}
+		if err := check(in); err != nil {
+			return nil, badRequest(err)
+		}
+		out, err := call(r.Context(), in)
+		return whole(out), err
+	}
+}
+
+func checkBatch[T any](list []T) error {
+	if len(list) > MaxBatch {
+		return fmt.Errorf("batch of %d publishers, want at most %d", len(list), MaxBatch)
+	}
+	return nil
+}
+
+func checkTakeOver(t TakeOver) error {
+	for _, o := range t.Offers {
+		if len(o.Applied) > MaxOfferedAds {
+			return fmt.Errorf("%d applied advertisements of %s, want at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
+		}
+	}
+	return checkBatch(t.Offers)
+}

@@ -1,0 +1,39 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+const (
+	minToken      = 16
+	maxTokenBytes = 4 << 10
+)
+
+// ReadTokenFile returns the token in a file: its text without surrounding blanks, which must be one word of at least 16
+// characters. If other users can read the file, it removes that permission and logs a warning.
+func ReadTokenFile(path string) (string, error) {
+	b, err := userinput.ReadFile(path, maxCallersBytes)
+	if err != nil {
+		return "", fmt.Errorf("token file: %w", err)
+	}
+	token := strings.TrimSpace(string(b))
+	if err := checkToken(token); err != nil {
+		return "", fmt.Errorf("token file %s: %w", path, err)
+	}
+	secretfile.Protect(path)
+	return token, nil
+}
+
+func checkToken(token string) error {
+	switch {
+	case len(token) < minToken:
+		return fmt.Errorf("want at least %d characters; for example from: openssl rand -hex 32", minToken)
+	case len(token) > maxTokenBytes || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return fmt.Errorf("want one line of printable ASCII without spaces, at most %d characters", maxTokenBytes)
+	}
+	return nil
+}

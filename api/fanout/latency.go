@@ -1,0 +1,52 @@
+package fanout
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// The timeout for a backend adapts to the pool: it is patience times the median latency of all backends, and at least
+// leastPatience. A single slow backend therefore adds little delay, while a pool that is slow overall gets the time
+// that it needs.
+const (
+	patience      = 32
+	leastPatience = 200 * time.Millisecond
+	firstPatience = time.Second // applies until a latency has been measured
+)
+
+// pace estimates the median of the backends' mean latencies, in nanoseconds. It is 0 until the first measurement.
+type pace struct{ atomic.Int64 }
+
+// took moves the estimate toward the mean latency of the backend that has just responded. The estimate falls faster
+// than it rises, so if half of the responses are slow, it follows the fast half.
+func (p *pace) took(mean time.Duration) {
+	switch median := p.Load(); {
+	case median == 0:
+		p.CompareAndSwap(0, int64(mean))
+	case int64(mean) > median:
+		p.CompareAndSwap(median, min(2*median, int64(mean)))
+	default:
+		p.CompareAndSwap(median, max(median/4, int64(mean)))
+	}
+}
+
+// took adds a latency sample to the backend's exponential moving average, and returns the new average. Concurrent calls
+// may lose a sample.
+func (s *state) took(d time.Duration) time.Duration {
+	mean := s.mean.Load()
+	if mean == 0 {
+		mean = int64(d)
+	}
+	mean = max(mean+(int64(d)-mean)/16, 1)
+	s.mean.Store(mean)
+	return time.Duration(mean)
+}
+
+// wait returns the adaptive timeout for a backend's first result.
+func (f *Finder) wait() time.Duration {
+	median := time.Duration(f.pace.Load())
+	if median == 0 {
+		return min(firstPatience, f.timeout)
+	}
+	return min(max(patience*median, leastPatience), f.timeout)
+}

@@ -1,0 +1,106 @@
+package find
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// FindBatch looks up several keys in one request. If the server does not support batches, it looks them up
+// individually.
+func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error) {
+	if c.single.Load() {
+		return oneByOne(ctx, c, keys)
+	}
+	resp, err := c.post(ctx, keys)
+	var partial *PartialError
+	switch {
+	case err == nil:
+	case errors.Is(err, ErrNotFound):
+		return Batch{}, nil
+	case errors.As(err, &partial): // nothing was found, and a backend did not respond
+		return Batch{Unknown: keys, Missing: partial.Missing}, nil
+	case errors.Is(err, errNoBatches):
+		c.single.Store(true)
+		return oneByOne(ctx, c, keys)
+	default:
+		return Batch{}, err
+	}
+	defer resp.Body.Close()
+	var answer struct {
+		MultihashResults []MultihashResult
+		Unknown          [][]byte
+		Truncated        [][]byte
+		Denied           []deniedKey[[]byte]
+	}
+	if err := readJSON(resp.Body, maxFindBytes, &answer); err != nil {
+		return Batch{}, fmt.Errorf("batch at %s: %w", c, err)
+	}
+	var all Batch
+	total := 0
+	for _, mr := range answer.MultihashResults {
+		total += len(mr.ProviderResults)
+		if total > maxResults {
+			return Batch{}, fmt.Errorf("batch at %s: %w: more than %d results", c, ErrMalformed, maxResults)
+		}
+		mr.ProviderResults = slices.DeleteFunc(mr.ProviderResults, func(r ProviderResult) bool { return r.Provider == nil })
+		all.Results = append(all.Results, mr)
+	}
+	for _, mh := range answer.Unknown {
+		all.Unknown = append(all.Unknown, mh)
+	}
+	for _, mh := range answer.Truncated {
+		all.Truncated = append(all.Truncated, mh)
+	}
+	for _, d := range answer.Denied {
+		all.Denied = append(all.Denied,
+			Denied{d.Key, &DeniedError{Kind: cmp.Or(d.Kind, DenyMultihash), Reason: api.PlainText(d.Reason, maxReason)}})
+	}
+	if errors.As(partialOf(resp), &partial) {
+		all.Missing = partial.Missing
+	}
+	return all.inOrder(keys), nil
+}
+
+// maxReason is the maximum number of characters kept of a denial reason in a batch response. It matches the limit for
+// error bodies.
+const maxReason = 1 << 10
+
+// errNoBatches reports that the server does not support batches, so its 404 does not mean "not found".
+var errNoBatches = errors.New("the server does not support batch lookups")
+
+// post sends a batch request. If it returns a response, the status is 200 and the caller must close the body.
+func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Response, error) {
+	body, err := json.Marshal(struct{ Multihashes []multihash.Multihash }{keys})
+	if err != nil {
+		return nil, err
+	}
+	req, err := c.newRequest(ctx, http.MethodPost, api.MediaJSON, body, "multihash")
+	if err != nil {
+		return nil, err
+	}
+	addQuery(req, new(selection.BatchQuery(ctx)))
+	resp, err := c.send(req)
+	if err != nil {
+		return nil, err
+	}
+	ours := resp.Header.Get(headerBatch) != ""
+	if ours && resp.StatusCode == http.StatusOK {
+		return resp, nil
+	}
+	defer resp.Body.Close()
+	if err := refusal(resp); ours || resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests {
+		return nil, err
+	}
+	return nil, errNoBatches
+}

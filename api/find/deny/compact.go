@@ -1,0 +1,184 @@
+package deny
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/find"
+)
+
+// This file parses IPFS's compact denylist format, so that such files can be used unmodified. The format is
+// specified at https://github.com/ipfs/specs/blob/main/src/compact-denylist-format.md
+
+const (
+	// maxHeader is the maximum number of bytes between a YAML line and the end of its header.
+	maxHeader = 1 << 20
+	// maxFunctions limits the number of hash functions in a list, because every lookup has to compute each of them.
+	maxFunctions = 8
+)
+
+// headerEnd is the line that ends a header.
+const headerEnd = "---"
+
+// inHeader reports whether a line that is not a valid entry could belong to a YAML header: a key, a list item or an
+// indented line. A misspelled entry is none of these.
+func inHeader(line string) bool {
+	word, _ := cutWord(line)
+	return strings.HasSuffix(word, ":") || word == "-" || strings.TrimLeft(line, " \t") != line
+}
+
+// checkVersion returns an error if line is a header line that declares an unsupported format version.
+func checkVersion(line string) error {
+	value, ok := strings.CutPrefix(line, "version:")
+	version, _ := cutWord(value)
+	version = strings.Trim(version, `"'`)
+	if !ok || version == "" || version == "1" {
+		return nil
+	}
+	return fmt.Errorf("version %s of IPFS's denylist format; want version 1", shown(version))
+}
+
+// isRule reports whether line is a rule in the compact format.
+func isRule(line string) bool {
+	rule, _ := cutException(line)
+	return strings.HasPrefix(rule, "/")
+}
+
+// cutException removes the prefix that marks a rule as an exception, and reports whether there was one. Like Kubo,
+// it accepts "+" and "-" as well as "!".
+func cutException(rule string) (rest string, is bool) {
+	if strings.IndexByte("!+-", rule[0]) < 0 {
+		return rule, false
+	}
+	return rule[1:], true
+}
+
+// leftRules counts the compact rules that are ignored. An index looks up only multihashes, so it cannot apply rules
+// for paths or names.
+type leftRules struct {
+	paths, names int
+	unclear      int
+	line         int // line number of the first rule that was not understood
+}
+
+func (l leftRules) String() string {
+	var parts []string
+	say := func(n int, what string) {
+		if n > 0 {
+			parts = append(parts, strconv.Itoa(n)+" "+what)
+		}
+	}
+	say(l.paths, "for paths below a CID")
+	say(l.names, "for names and other things that an index does not store")
+	say(l.unclear, fmt.Sprintf("not understood, the first in line %d", l.line))
+	return strings.Join(parts, ", ")
+}
+
+// rule adds a compact rule, or counts it in set.left if it cannot be applied.
+func (p *parser) rule(n int, line string) error {
+	word, hints := cutWord(line)
+	key, exception := cutException(word)
+	e := entry{rank: p.rules + 1}
+	if exception {
+		e.reason = excepted
+	}
+	var k kind
+	var d digest
+	var err error
+	if double, ok := strings.CutPrefix(key, "//"); ok {
+		k = ofDoubleHash
+		d, err = p.doubleHash(double)
+	} else {
+		k = ofMultihash
+		d, err = ruleCID(key)
+	}
+	switch {
+	case errors.Is(err, errPath):
+		p.set.left.paths++
+	case errors.Is(err, errName):
+		p.set.left.names++
+	case err != nil:
+		p.set.left.unclear++
+		if p.set.left.unclear == 1 {
+			p.set.left.line = n
+		}
+	default:
+		p.rules++
+		if len(hints) > maxReason {
+			hints = api.PlainText(hints, maxReason/utf8.UTFMax)
+		}
+		return p.add(k, d, e, hints)
+	}
+	return nil
+}
+
+var (
+	errPath = errors.New("a path below a CID")
+	errName = errors.New("not a CID")
+)
+
+// ruleCID returns the digest for a rule of the form /ipfs/CID or /ipld/CID. A trailing /* is allowed, because that
+// denies the CID itself as well as the paths below it.
+func ruleCID(key string) (d digest, err error) {
+	text, ok := strings.CutPrefix(key, "/ipfs/")
+	if !ok {
+		if text, ok = strings.CutPrefix(key, "/ipld/"); !ok {
+			return d, errName
+		}
+	}
+	text, path, _ := strings.Cut(text, "/")
+	mh, err := find.ParseKey(text)
+	if err != nil {
+		return d, err
+	}
+	if path != "" && path != "*" {
+		return d, errPath
+	}
+	return digestOf(mh), nil
+}
+
+// doubleHash parses a double hash and records its form in set.doubles. See saltDoubleHash for the forms.
+func (p *parser) doubleHash(text string) (d digest, err error) {
+	if b, err := hex.DecodeString(text); err == nil && len(b) == sha256.Size {
+		p.set.doubles.legacy = true
+		return digest(b[:16]), nil
+	}
+	mh, err := find.ParseKey(text)
+	if err != nil {
+		return d, fmt.Errorf("%s is not a double hash: want a multihash in base58 or hex, or 64 hex digits", shown(text))
+	}
+	decoded, err := multihash.Decode(mh)
+	if err != nil || !wholeHash(decoded) {
+		return d, fmt.Errorf("%s is not a double hash: want a complete digest of at least 16 bytes; if it is the content's own hash, "+
+			"use a multihash entry", shown(text))
+	}
+	forms := &p.set.doubles
+	switch {
+	case decoded.Code == multihash.DBL_SHA2_256:
+		forms.salted = true
+	case slices.Contains(forms.functions, decoded.Code):
+	case len(forms.functions) == maxFunctions:
+		return d, fmt.Errorf(
+			"%s exceeds the limit of %d different hash functions; use the same one for all entries",
+			shown(text), maxFunctions)
+	default:
+		forms.functions = append(forms.functions, decoded.Code)
+	}
+	return digest(decoded.Digest[:16]), nil
+}
+
+// wholeHash reports whether mh is the untruncated output of a known hash function, and at least as long as a
+// digest.
+func wholeHash(mh *multihash.DecodedMultihash) bool {
+	size, known := multihash.DefaultLengths[mh.Code]
+	return known && mh.Length == size && size >= len(digest{})
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"net"
+	"net/url"
+	"strings"
+
+	"github.com/multiformats/go-multiaddr"
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
+	var out []multiaddr.Multiaddr
+	for _, text := range settings.ListOf(c, flag) {
+		a, err := parseAddr(text)
+		if err != nil {
+			return nil, misused("--%s %q: %v; give a multiaddr such as /dns/example.com/tcp/443/https, or a URL", flag, text, err)
+		}
+		if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil && flag == flagProviderAddr {
+			return nil, misused(
+				"--%s %q: clients ask for /ipfs/CID at the root of the server and drop the path; give the address without one", flag, text)
+		}
+		out = append(out, a)
+	}
+	return out, nil
+}
+
+// parseAddr parses a multiaddr or a URL. The multiaddr for a URL always includes the port, because Kubo and gateways
+// with boxo before v0.38 skip addresses without one.
+func parseAddr(text string) (multiaddr.Multiaddr, error) {
+	if strings.HasPrefix(text, "/") {
+		return multiaddr.NewMultiaddr(text)
+	}
+	u, err := url.Parse(userinput.URL(text))
+	if err != nil {
+		return nil, err
+	}
+	if port := map[string]string{"http": "80", "https": "443"}[u.Scheme]; port != "" && u.Host != "" && u.Port() == "" {
+		u.Host = net.JoinHostPort(u.Hostname(), port)
+	}
+	return ipnisync.FromURL(u)
+}
+
+// publisherAddrs returns the addresses from which indexers fetch the chain. They are those of --publisher-addr or, by
+// default, the listener's address on the interface that faces the receivers.
+func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
+	addrs, err := addrFlag(p.c, flagPublisherAddr)
+	if err != nil || len(addrs) > 0 {
+		return addrs, err
+	}
+	guess, err := parseAddr(urlAt(ln, localIPFacing(p.own.Announce)))
+	return []multiaddr.Multiaddr{guess}, err
+}

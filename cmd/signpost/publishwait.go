@@ -1,0 +1,253 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// watchInterval is how often the pool is asked whether a head is indexed, if long polls are not available.
+	watchInterval = 200 * time.Millisecond
+	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the
+	// polls.
+	longPollFor = 2 * time.Second
+	// stillAfter is how long to wait for indexing before requesting a probe to find the cause of the delay. stillEvery
+	// is the interval between further probes.
+	stillAfter = 5 * time.Second
+	stillEvery = 30 * time.Second
+	// silentLimit is how long --find may be unresponsive, for example while a frontend restarts.
+	silentLimit = 20 * time.Second
+)
+
+// indexWatch asks a frontend or indexer how far a provider's chain is indexed.
+type indexWatch struct {
+	client *find.Client
+	http   *http.Client
+	ads    *adstatus.Pool
+	say    *teller
+	text   string // the latest status message
+	heard  bool   // the index has answered at least once
+}
+
+// newIndexWatches returns a watch for each URL in a comma-separated list, or nil for "none".
+func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWatch, err error) {
+	if urls == none || urls == "" {
+		return nil, nil
+	}
+	for url := range strings.SplitSeq(urls, ",") {
+		client, err := find.NewClient(strings.TrimSpace(url), hc)
+		if err != nil {
+			return nil, misused("--%s: %v", flagFind, err)
+		}
+		all = append(all, &indexWatch{
+			client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say,
+			text: "the pool does not know this provider yet",
+		})
+	}
+	return all, nil
+}
+
+// waitIndexed waits until each index has everything up to head, and reports each result.
+func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexWatch, head cid.Cid) error {
+	if o.Limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, o.Limit)
+		defer cancel()
+	}
+	var errs []error
+	for _, w := range watches {
+		start, id := time.Now(), p.pub.ProviderID()
+		err := w.until(ctx, id, head, func(ctx context.Context) error { return p.whyNot(ctx, o.Announce, head) })
+		switch {
+		case errors.Is(err, context.DeadlineExceeded):
+			errs = append(errs, fmt.Errorf("not indexed at %s within --%s %v: %s", w.client, flagWaitLimit, o.Limit, w.text))
+			continue
+		case err != nil:
+			errs = append(errs, err)
+			continue
+		}
+		took := time.Since(start)
+		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()},
+			"indexed head %s in %v", head, took.Round(time.Millisecond))
+		// The indexer may have used an older address, so check that the announced one works too.
+		if cause := p.whyNot(ctx, o.Announce, head); errors.As(cause, new(unreachable)) {
+			w.say.event("trouble", map[string]any{"error": cause.Error()},
+				"indexed, but not reachable for new indexers and clients: %v", cause)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// provider returns the index's record of the provider, or nil if it has none.
+func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
+	info, err := w.client.Provider(ctx, id)
+	if info == nil && !errors.Is(err, find.ErrNotFound) {
+		return nil, fmt.Errorf("--%s %s did not report the status: %s", flagFind, w.client, text.Cause(err.Error()))
+	}
+	return info, nil
+}
+
+// compare warns if the index knows an advertisement that the publisher lacks. It must be called before any change,
+// because the index then follows the new head.
+func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
+	ctx, cancel := context.WithTimeout(ctx, stillAfter)
+	defer cancel()
+	info, _ := w.provider(ctx, pub.ProviderID())
+	if info == nil || !info.LastAdvertisement.Defined() {
+		return
+	}
+	last := info.LastAdvertisement
+	if _, err := pub.Block(ctx, last); errors.Is(err, ipnisync.ErrNotFound) {
+		w.say.event("behind", map[string]any{"last": last.String()}, "the pool has newer advertisements of this publisher, up to %s, "+
+			"for example because a backup was restored: publish their content again, so that clients can fetch it", last)
+	}
+}
+
+// until waits until head and all advertisements before it are indexed. If that takes long, it calls why, which reports
+// what is wrong with the publisher, if anything. It returns an error if the index stops responding or ctx is done.
+//
+// Between its checks, until waits in a long poll on head. It checks every watchInterval instead once a long poll has
+// shown that it cannot help, or while the index does not respond.
+func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, why func(context.Context) error) error {
+	defer w.say.progress("")
+	shown, ask, heard := "", time.Now().Add(stillAfter), time.Now()
+	longPolls := true
+	for ctx.Err() == nil {
+		began := time.Now()
+		done, answers, err := w.look(ctx, provider, head)
+		if answers {
+			heard = time.Now()
+		} else if time.Since(heard) > silentLimit {
+			return fmt.Errorf("cannot determine whether it is indexed: %w", err)
+		}
+		if !done && time.Now().After(ask) {
+			if cause := why(ctx); cause != nil {
+				err, w.text = cause, cause.Error()
+			}
+			ask = time.Now().Add(stillEvery)
+		}
+		w.say.progress("not indexed yet: " + w.text)
+		if !done && err != nil && ctx.Err() == nil && err.Error() != shown {
+			shown = err.Error()
+			w.say.event("trouble", map[string]any{"error": shown}, "not indexed yet: %s", shown)
+		}
+		if done {
+			return nil
+		}
+		if answers && longPolls {
+			longPolls = w.longPoll(ctx, head)
+			continue
+		}
+		wait.For(ctx, watchInterval-time.Since(began))
+	}
+	return ctx.Err()
+}
+
+// longPoll waits up to longPollFor until the index reports head as findable or refused. It reports whether another long
+// poll is useful, which is only the case if the index held this one for the whole time and has heard from all its
+// indexers. An index without long polls responds immediately, or with an error.
+func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
+	d := longPollFor
+	if deadline, ok := ctx.Deadline(); ok {
+		d = min(d, time.Until(deadline)/2) // leave time for a last check, which supplies the error message
+	}
+	if d < watchInterval {
+		return false
+	}
+	server, err := fetch.At(w.client.String(), w.http, "")
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, d+stillAfter)
+	defer cancel()
+	start := time.Now()
+	ask := fetch.Ask{Path: adstatus.Path + "ad/" + head.String(), Query: url.Values{"wait": {d.String()}}, Limit: 1 << 20}
+	header, err := server.Do(ctx, ask, nil)
+	return err == nil && header.Get(find.HeaderPartial) == "" && time.Since(start) >= d
+}
+
+// look asks the index once, and records its progress in w.text. answers is false if the index does not respond.
+func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
+	info, ads, err := w.ask(ctx, provider, head, []cid.Cid{head})
+	if errors.Is(err, errNoAdStatus) {
+		err = nil // the provider's record shows when the index has caught up
+	}
+	if info == nil && err != nil {
+		if !w.heard || ctx.Err() == nil { // a request that --wait-limit cuts off says nothing about the index
+			w.text = err.Error()
+		}
+		return false, false, err
+	}
+	w.heard = true
+	switch {
+	case info == nil:
+		return false, true, nil
+	case len(ads) == 0: // the index does not report on advertisements
+	case ads[0].Complete: // the index may know a newer head, as after a backup was restored
+		return true, true, nil
+	case ads[0].Frozen:
+		w.text = "the indexer that fetched it ingests no new content because its disk is nearly full: another indexer must take over"
+		return false, true, errors.New(w.text)
+	}
+	w.text = "the index has not caught up with the newest advertisement"
+	if info.Lag > 0 {
+		w.text = text.Count(info.Lag, "ad") + " left"
+	}
+	if info.LastError != "" {
+		w.text += fmt.Sprintf(", last error: %q", info.LastError)
+		if time.Since(info.LastErrorTime) < time.Minute {
+			err = errors.New(info.LastError)
+		}
+	}
+	return false, true, err
+}
+
+// errNoAdStatus is the error for an index that reports on providers but not on advertisements, as storetheindex does on
+// its find port.
+var errNoAdStatus = errors.New("has not caught up with the newest advertisement, and did not report which older ones it has indexed")
+
+// ask returns the index's record of the provider, or nil if it has none, and the status of each advertisement. An index
+// that has everything up to head is not asked about individual advertisements.
+func (w *indexWatch) ask(
+	ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid,
+) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
+	info, err = w.provider(ctx, provider)
+	if info == nil {
+		return nil, nil, err
+	}
+	// A frozen indexer advances to newer advertisements without storing their content.
+	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) {
+		return info, slices.Repeat([]adstatus.Ad{{Indexed: true, Complete: true}}, len(ads)), nil
+	}
+	for some := range slices.Chunk(ads, adsAtOnce) {
+		told, err := w.ads.Ads(ctx, some)
+		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.client.String()) {
+			err = fmt.Errorf("%s %w", w.client, errNoAdStatus) // it is not unresponsive: it has just returned info
+		}
+		if err != nil {
+			return info, known, err
+		}
+		known = append(known, told...)
+	}
+	return info, known, nil
+}
+
+// adsAtOnce is the maximum number of advertisements in one status request.
+const adsAtOnce = 128

@@ -1,0 +1,116 @@
+package ingest
+
+import (
+	"context"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/schema"
+)
+
+// fetch fetches one block. The caller must release it.
+func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipnihttp.Block, error) {
+	p := s.pub.Load()
+	if p == nil {
+		return ipnihttp.Block{}, ErrUnknownPublisher
+	}
+	start := time.Now()
+	block, err := p.Fetch(ctx, c, hint, s.i.memory)
+	if err != nil {
+		return ipnihttp.Block{}, err
+	}
+	s.fetched(time.Since(start), hint, block.Bytes)
+	return block, nil
+}
+
+// fetched records a successfully fetched block in the metrics, the quota and the session's statistics.
+func (s *session) fetched(took time.Duration, hint ipnihttp.Hint, block []byte) {
+	s.i.metrics.fetchSeconds.Observe(took.Seconds())
+	s.i.metrics.blocksFetched.Inc()
+	s.i.metrics.bytesFetched.Add(float64(len(block)))
+	s.use(0, int64(len(block)))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failures, s.missing, s.served = 0, 0, true
+	if hint == ipnihttp.HintEntryChunk {
+		s.weight += (len(block) - s.weight) / 8
+	}
+}
+
+// quick is implemented by a Publisher that may support two extensions: listing its chain (ipnihttp.ListPath), and
+// fetching many small blocks in one batch request.
+type quick interface {
+	List(ctx context.Context, before cid.Cid) ([]cid.Cid, error)
+	ServesBlocks(hint ipnihttp.Hint) bool
+	Blocks(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint, budget *ipnihttp.Budget) [][]byte
+}
+
+// bulk returns the publisher if batch requests can be used for the given kind of block, and nil otherwise.
+func (s *session) bulk(hint ipnihttp.Hint) quick {
+	p := s.pub.Load()
+	if p == nil || s.i.cfg.MirrorFrom != nil {
+		return nil
+	}
+	if b, ok := p.Publisher.(quick); ok && b.ServesBlocks(hint) {
+		return b
+	}
+	return nil
+}
+
+// fetchMany fetches blocks that are expected to be small in one request, if the publisher supports that. It returns
+// the blocks that it received, which may be none.
+func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint) map[cid.Cid][]byte {
+	b := s.bulk(hint)
+	if b == nil || len(cids) < 2 {
+		return nil
+	}
+	start, came := time.Now(), make(map[cid.Cid][]byte)
+	for n, block := range b.Blocks(ctx, cids, hint, s.i.memory) {
+		if block != nil {
+			s.fetched(time.Since(start), hint, block)
+			came[cids[n]] = block
+		}
+	}
+	return came
+}
+
+// use charges ads and bytes to the publisher's quota, and ends the session if the quota is exceeded.
+func (s *session) use(ads, bytes int64) {
+	if err := s.i.allowances.use(s.publisher, ads, bytes); err != nil {
+		s.i.metrics.overAllowance.Inc()
+		s.stop(errAway{err})
+	}
+}
+
+// loadAd returns a decoded ad and its block, from the mirror or the publisher. It checks the hash, but not the
+// signature.
+func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement, []byte, error) {
+	if block, ok := s.mirrorAd(ctx, c); ok {
+		if ad, err := schema.DecodeAdvertisement(c, block); err == nil {
+			return ad, block, nil
+		}
+	}
+	block, err := s.fetch(ctx, c, ipnihttp.HintAdvertisement)
+	if err != nil {
+		return nil, nil, err // err already includes the ad's URL
+	}
+	defer block.Release()
+	ad, err := s.decodeAd(ctx, c, block.Bytes)
+	return ad, block.Bytes, err
+}
+
+// decodeAd decodes an ad. If many ads are queued in memory, it first waits for a CPU turn. Otherwise the walk would
+// outrun the lanes, which would have to refetch the ads that did not fit in the queue. A short walk needs no turn, so
+// it does not wait for the lanes of other publishers.
+func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
+	if s.feed.hasMany() {
+		turn, err := s.i.turns.take(ctx, &s.used)
+		if err != nil {
+			return nil, err
+		}
+		defer turn.leave()
+	}
+	return schema.DecodeAdvertisement(c, block)
+}
