@@ -17,6 +17,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/signpost-index/signpost/internal/fastpath"
 )
 
 // Media types of IPNI responses. MediaJSON is the form used in Accept headers. JSON responses add a charset, as in the
@@ -41,8 +43,8 @@ func Error(w http.ResponseWriter, status int, text string) {
 	h["Content-Type"], h["X-Content-Type-Options"] = typeText, noSniff
 	w.WriteHeader(status)
 	var b []byte
-	if q, ok := w.(*quickResponse); ok {
-		b = q.AvailableBuffer()
+	if fast, ok := w.(*fastpath.ResponseWriter); ok {
+		b = fast.AvailableBuffer()
 	}
 	_, _ = w.Write(append(append(b, text...), '\n'))
 }

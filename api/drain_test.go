@@ -11,6 +11,10 @@ import (
 // TestAServerThatDrainsAnswersAndSaysSo: it takes new connections and requests on
 // old ones, which know that it is draining and are the last of theirs.
 func TestAServerThatDrainsAnswersAndSaysSo(t *testing.T) {
+	forEachServerKind(t, testAServerThatDrainsAnswersAndSaysSo)
+}
+
+func testAServerThatDrainsAnswersAndSaysSo(t *testing.T, kind serverKind) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -19,7 +23,7 @@ func TestAServerThatDrainsAnswersAndSaysSo(t *testing.T) {
 	defer cancel()
 	draining, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
-		ended <- ServeDraining(ctx, draining, ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ended <- ServeDraining(ctx, draining, ln, kind.handler(func(w http.ResponseWriter, r *http.Request) {
 			if Draining(r.Context()) {
 				_, _ = io.WriteString(w, "leave")
 			}
@@ -29,7 +33,7 @@ func TestAServerThatDrainsAnswersAndSaysSo(t *testing.T) {
 	defer client.CloseIdleConnections()
 	get := func() (text string, last bool) {
 		t.Helper()
-		resp, err := client.Get("http://" + ln.Addr().String())
+		resp, err := client.Get("http://" + ln.Addr().String() + kind.prefix)
 		if err != nil {
 			t.Fatal(err)
 		}

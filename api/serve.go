@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -51,11 +52,14 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	base := context.WithValue(context.WithoutCancel(ctx), drainKey{}, draining)
 	requests, cancelRequests := context.WithCancel(context.WithValue(base, stopKey{}, ctx.Done()))
 	defer cancelRequests()
+	lookups, useFastPath := h.(fastpath.Handler)
+	if useFastPath {
+		h = lookups.Handler
+	}
 	gate := newGate(ln, maxConns)
 	var running sync.WaitGroup // running handlers, including those of hijacked connections
-	handler := counted(logPanics(lettingGo(h, draining), log), &running)
 	srv := &http.Server{
-		Handler:           handler,
+		Handler:           counted(logPanics(closeWhenDraining(h, draining), log), &running),
 		ReadHeaderTimeout: readHeaderTimeout,
 		ReadTimeout:       readHeaderTimeout, // counted extends this for requests with a body
 		WriteTimeout:      WriteTimeout,
@@ -65,9 +69,15 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 		BaseContext:       func(net.Listener) context.Context { return requests },
 		ConnState:         gate.connState,
 	}
-	quick := newQuickListener(requests, gate, handler)
+	var listener net.Listener = gate
+	shutdownFastPath := func(context.Context) error { return nil }
+	if useFastPath {
+		fast := fastpath.NewListener(requests, gate, srv)
+		listener = fast
+		shutdownFastPath = fast.Shutdown
+	}
 	failed := make(chan error, 1)
-	go func() { failed <- srv.Serve(quick) }()
+	go func() { failed <- srv.Serve(listener) }()
 
 	var err error
 	select {
@@ -75,15 +85,15 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	case <-ctx.Done():
 		grace, cancel := context.WithTimeout(requests, shutdownTimeout)
 		defer cancel()
-		if err := srv.Shutdown(grace); !quick.shutdown(grace) || err != nil {
+		if errors.Join(srv.Shutdown(grace), shutdownFastPath(grace)) != nil {
 			log.Info("requests aborted at shutdown", "elapsed", shutdownTimeout)
 		}
 		<-failed
 	}
 	_ = srv.Close() // the listener's own error, if any, was returned by Serve
 	cancelRequests()
-	quick.shutdown(requests)
-	if !gate.drain(stragglerTimeout) || !waitFor(&running, time.After(stragglerTimeout)) {
+	_ = shutdownFastPath(requests) // requests is canceled, so this does not wait
+	if !gate.drain(stragglerTimeout) || !waitFor(&running, stragglerTimeout) {
 		log.Error("request handler still running after shutdown")
 	}
 	return err
@@ -102,14 +112,17 @@ func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
 	})
 }
 
-// waitFor waits for running. It returns false if a receive from until completes first.
-func waitFor[T any](running *sync.WaitGroup, until <-chan T) bool {
+// waitFor waits up to d for running, and reports whether it finished.
+func waitFor(running *sync.WaitGroup, d time.Duration) bool {
 	ended := make(chan struct{})
-	go func() { running.Wait(); close(ended) }()
+	go func() {
+		running.Wait()
+		close(ended)
+	}()
 	select {
 	case <-ended:
 		return true
-	case <-until:
+	case <-time.After(d):
 		return false
 	}
 }
@@ -165,15 +178,13 @@ func (g *gate) Close() error {
 	return g.Listener.Close()
 }
 
-// connState releases a connection's slot when it is closed or hijacked. net/http reports exactly one of these two
-// states for each connection.
+// connState releases a connection's slot when it is closed or hijacked. Exactly one of these two states is reported
+// for each connection, either by net/http or by the fast path.
 func (g *gate) connState(_ net.Conn, state http.ConnState) {
 	if state == http.StateClosed || state == http.StateHijacked {
-		g.release()
+		<-g.slots
 	}
 }
-
-func (g *gate) release() { <-g.slots }
 
 // drain waits up to d for all connections of a closed gate to end, by acquiring every slot. It reports whether they
 // did.
@@ -218,9 +229,9 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// lettingGo adds "Connection: close" to responses while the server is draining, so that clients reconnect and can reach
+// closeWhenDraining adds "Connection: close" to responses while the server is draining, so that clients reconnect and can reach
 // another server. Idle connections stay open, because closing one could race with a request in flight.
-func lettingGo(h http.Handler, draining <-chan struct{}) http.Handler {
+func closeWhenDraining(h http.Handler, draining <-chan struct{}) http.Handler {
 	if draining == nil {
 		return h
 	}

@@ -13,7 +13,29 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/fastpath"
 )
+
+// serverKind is one of the ways in which a request can be served.
+type serverKind struct {
+	lookups bool   // the listener has the fast path
+	prefix  string // the start of the request's path
+}
+
+func (k serverKind) handler(h http.HandlerFunc) http.Handler {
+	if k.lookups {
+		return fastpath.Handler{Handler: h}
+	}
+	return h
+}
+
+// forEachServerKind runs test as a subtest for each way in which a request can be served.
+func forEachServerKind(t *testing.T, test func(*testing.T, serverKind)) {
+	t.Run("ordinary listener", func(t *testing.T) { test(t, serverKind{prefix: "/"}) })
+	t.Run("fast path", func(t *testing.T) { test(t, serverKind{lookups: true, prefix: "/cid/"}) })
+	t.Run("handed over", func(t *testing.T) { test(t, serverKind{lookups: true, prefix: "/"}) })
+}
 
 // serving runs Serve on a listener of its own and returns its address and a
 // function that ends it and returns its result.
@@ -35,8 +57,12 @@ func serving(t *testing.T, h http.Handler, log *slog.Logger) (addr string, stop 
 }
 
 func TestServeLetsRunningRequestsFinish(t *testing.T) {
+	forEachServerKind(t, testServeLetsRunningRequestsFinish)
+}
+
+func testServeLetsRunningRequestsFinish(t *testing.T, kind serverKind) {
 	begun, release := make(chan struct{}), make(chan struct{})
-	addr, stop := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, stop := serving(t, kind.handler(func(w http.ResponseWriter, r *http.Request) {
 		close(begun)
 		<-release
 		if r.Context().Err() != nil {
@@ -46,7 +72,7 @@ func TestServeLetsRunningRequestsFinish(t *testing.T) {
 	}), nil)
 	got := make(chan string, 1)
 	go func() {
-		resp, err := http.Get("http://" + addr)
+		resp, err := http.Get("http://" + addr + kind.prefix)
 		if err != nil {
 			got <- err.Error()
 			return
@@ -77,8 +103,12 @@ func TestServeLetsRunningRequestsFinish(t *testing.T) {
 }
 
 func TestServeReturnsTheListenersError(t *testing.T) {
+	forEachServerKind(t, testServeReturnsTheListenersError)
+}
+
+func testServeReturnsTheListenersError(t *testing.T, kind serverKind) {
 	broken := errors.New("broken")
-	err := Serve(t.Context(), failingListener{broken}, http.NotFoundHandler(), nil)
+	err := Serve(t.Context(), failingListener{broken}, kind.handler(http.NotFound), nil)
 	if !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
 	}
@@ -91,6 +121,10 @@ func (l failingListener) Close() error              { return nil }
 func (l failingListener) Addr() net.Addr            { return &net.TCPAddr{} }
 
 func TestServeLogsAPanicAndCutsItsAnswerOff(t *testing.T) {
+	forEachServerKind(t, testServeLogsAPanicAndCutsItsAnswerOff)
+}
+
+func testServeLogsAPanicAndCutsItsAnswerOff(t *testing.T, kind serverKind) {
 	var out bytes.Buffer
 	var mu sync.Mutex
 	log := slog.New(slog.NewTextHandler(writerFunc(func(b []byte) (int, error) {
@@ -98,13 +132,13 @@ func TestServeLogsAPanicAndCutsItsAnswerOff(t *testing.T) {
 		defer mu.Unlock()
 		return out.Write(b)
 	}), nil))
-	addr, stop := serving(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/abort" {
+	addr, stop := serving(t, kind.handler(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == kind.prefix+"abort" {
 			panic(http.ErrAbortHandler)
 		}
 		panic("a bug")
 	}), log)
-	for _, path := range []string{"/bug", "/abort"} {
+	for _, path := range []string{kind.prefix + "bug", kind.prefix + "abort"} {
 		if resp, err := http.Get("http://" + addr + path); err == nil {
 			resp.Body.Close()
 			t.Errorf("%s: got %d, want a broken connection", path, resp.StatusCode)
@@ -114,7 +148,8 @@ func TestServeLogsAPanicAndCutsItsAnswerOff(t *testing.T) {
 		t.Error(err)
 	}
 	text := out.String()
-	if strings.Count(text, "handler panicked") != 1 || !strings.Contains(text, "path=/bug") || !strings.Contains(text, `panic="a bug"`) {
+	if strings.Count(text, "handler panicked") != 1 || !strings.Contains(text, "path="+kind.prefix+"bug") ||
+		!strings.Contains(text, `panic="a bug"`) {
 		t.Errorf("log: %s", text)
 	}
 }
@@ -126,19 +161,23 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 // TestServeCutsOffAtTheEndOfTheGracePeriod runs in a bubble of fake time, over
 // connections in memory.
 func TestServeCutsOffAtTheEndOfTheGracePeriod(t *testing.T) {
+	forEachServerKind(t, testServeCutsOffAtTheEndOfTheGracePeriod)
+}
+
+func testServeCutsOffAtTheEndOfTheGracePeriod(t *testing.T, kind serverKind) {
 	synctest.Test(t, func(t *testing.T) {
 		ln := newPipeListener()
 		ctx, cancel := context.WithCancel(t.Context())
 		result := make(chan error, 1)
 		ended := make(chan struct{})
 		go func() {
-			result <- Serve(ctx, ln, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			result <- Serve(ctx, ln, kind.handler(func(_ http.ResponseWriter, r *http.Request) {
 				<-r.Context().Done()
 				close(ended)
 			}), nil)
 		}()
 		conn := ln.dial()
-		go func() { _, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: h\r\n\r\n") }()
+		go func() { _, _ = io.WriteString(conn, "GET "+kind.prefix+" HTTP/1.1\r\nHost: h\r\n\r\n") }()
 		go func() { _, _ = io.Copy(io.Discard, conn) }()
 		synctest.Wait()
 		start := time.Now()

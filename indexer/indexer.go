@@ -59,6 +59,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/assigners"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/follow"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metering"
@@ -407,7 +408,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}
 	metrics := promhttp.HandlerFor(ix.registry, promhttp.HandlerOpts{})
 	if ix.cfg.Find != nil {
-		g.Go(func() error { return api.ServeDraining(ctx, ix.cfg.Draining, ix.cfg.Find, ix.findHandler(ctx), ix.log) })
+		g.Go(func() error {
+			return api.ServeDraining(ctx, ix.cfg.Draining, ix.cfg.Find, fastpath.Handler{Handler: ix.findHandler(ctx)}, ix.log)
+		})
 	}
 	serve(ix.cfg.Ingest, ix.ingestHandler())
 	status := ix.syncStatus()

@@ -28,6 +28,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/fastpath"
 )
 
 // lineTo is a client that asks f on a line, which stands already.
@@ -271,7 +272,9 @@ func TestLinesEndWithTheServer(t *testing.T) {
 	served := make(chan error, 1)
 	entered, leave := make(chan struct{}), make(chan struct{})
 	f := &gated{entered: entered, leave: leave}
-	go func() { served <- api.Serve(ctx, ln, NewHandler(f, Config{LineToken: "secret"}), nil) }()
+	go func() {
+		served <- api.Serve(ctx, ln, fastpath.Handler{Handler: NewHandler(f, Config{LineToken: "secret"})}, nil)
+	}()
 	c, err := NewClient("http://"+ln.Addr().String(), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/deadconn"
-	"github.com/signpost-index/signpost/internal/rawio"
+	"github.com/signpost-index/signpost/internal/fastpath"
 )
 
 const (
@@ -147,7 +147,7 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 	deadconn.AllowBackpressure(socket) // an overloaded server stops reading
 	// It is safe to bypass resp.Body. It has buffered nothing, because the server sends nothing before the first
 	// request.
-	if raw := rawio.Conn(socket); raw != socket {
+	if raw := fastpath.RawConn(socket); raw != socket {
 		conn = raw
 	}
 	l := newLine(conn, cancel)

@@ -42,6 +42,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/members"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/reach"
@@ -248,7 +249,9 @@ func (f *Frontend) Run(ctx context.Context) error {
 	defer f.Close()
 	f.started = time.Now() // Open may have waited for an assigner
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, f.handler(), f.log) })
+	g.Go(func() error {
+		return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, fastpath.Handler{Handler: f.handler()}, f.log)
+	})
 	if f.cfg.Metrics != nil {
 		metrics := f.board.Beside(promhttp.HandlerFor(f.registry, promhttp.HandlerOpts{}))
 		g.Go(func() error { return api.Serve(ctx, f.cfg.Metrics, metrics, f.log) })

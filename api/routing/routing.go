@@ -40,7 +40,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/answer"
-	"github.com/signpost-index/signpost/api/internal/httpdate"
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -256,7 +256,7 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer,
 		header["Cache-Control"] = []string{h.cache.Miss()}
 	default:
 		header["Cache-Control"] = []string{h.cache.HitOrStale()}
-		header["Last-Modified"] = []string{httpdate.Now()}
+		header["Last-Modified"] = []string{fastpath.Date()}
 	}
 	h.note(r, outcome, nil)
 	if ndjson {

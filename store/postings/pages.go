@@ -14,8 +14,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/rawio"
 	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/pagecache"
 )
 
 const (
@@ -40,7 +40,7 @@ type pages struct {
 	name   string
 	number uint64
 	file   vfs.File // nil if the file could not be opened
-	cache  rawio.Cache
+	cache  pagecache.Reader
 	bytes  uint64
 	starts []uint32 // the first 32 bits of the first hash in each page
 	broken error    // set if the file is missing or its page index is corrupt

@@ -1,4 +1,4 @@
-package api
+package fastpath
 
 import (
 	"bytes"
@@ -8,41 +8,41 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/signpost-index/signpost/api/internal/httpdate"
 )
 
-// maxQuickBody is the largest body that is buffered until the handler returns, so that the response can be sent in a
+// maxBufferedBody is the largest body that is buffered until the handler returns, so that the response can be sent in a
 // single write with a Content-Length.
-const maxQuickBody = 32 << 10
+const maxBufferedBody = 32 << 10
 
-// quickResponse is the http.ResponseWriter of the fast path. It produces the same responses as net/http, and sends
-// short ones in a single write.
-type quickResponse struct {
+// ResponseWriter is the http.ResponseWriter of the fast path. It sends short responses in a single write. The
+// package comment lists how it differs from the one of net/http.
+type ResponseWriter struct {
 	conn   net.Conn
 	header http.Header
 
-	status  int    // 0 until WriteHeader is called
-	out     []byte // buffered output
-	typed   bool   // the handler set a Content-Type
-	length  int    // Content-Length set by the handler, or -1
-	body    int    // offset of the body in out; valid until began is set
-	written int
-	began   bool // the header is complete, and is either in out or already sent
-	chunked bool
-	last    bool // close the connection after this response
-	timed   bool // the handler changed the write deadline
-	failed  error
+	status          int    // 0 until WriteHeader is called
+	out             []byte // buffered output
+	hasType         bool   // the handler set a Content-Type
+	length          int    // Content-Length set by the handler, or -1
+	body            int    // offset of the body in out; valid until began is set
+	written         int
+	began           bool // the header is complete, and is either in out or already sent
+	chunked         bool
+	closeAfter      bool // close the connection after this response
+	deadlineChanged bool // the handler changed the write deadline
+	failed          error
 }
 
-func (w *quickResponse) reset() {
+func (w *ResponseWriter) reset() {
 	clear(w.header)
-	*w = quickResponse{conn: w.conn, header: w.header, out: w.out[:0], length: -1}
+	*w = ResponseWriter{conn: w.conn, header: w.header, out: w.out[:0], length: -1}
 }
 
-func (w *quickResponse) Header() http.Header { return w.header }
+// Header implements http.ResponseWriter.
+func (w *ResponseWriter) Header() http.Header { return w.header }
 
-func (w *quickResponse) WriteHeader(status int) {
+// WriteHeader buffers the status line and the current headers. Only the first call has an effect.
+func (w *ResponseWriter) WriteHeader(status int) {
 	if w.status != 0 {
 		return
 	}
@@ -50,7 +50,7 @@ func (w *quickResponse) WriteHeader(status int) {
 	b := append(w.out, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(append(append(b, ' '), http.StatusText(status)...), "\r\nDate: "...)
-	b = append(b, httpdate.Now()...)
+	b = append(b, Date()...)
 	b = append(b, "\r\n"...)
 	for key, values := range w.header {
 		switch key {
@@ -60,9 +60,9 @@ func (w *quickResponse) WriteHeader(status int) {
 			}
 			continue
 		case "Content-Type":
-			w.typed = true
+			w.hasType = true
 		case "Connection":
-			w.last = w.last || strings.EqualFold(values[0], "close")
+			w.closeAfter = w.closeAfter || strings.EqualFold(values[0], "close")
 		case "Date", "Transfer-Encoding":
 			continue
 		}
@@ -84,18 +84,19 @@ func appendHeader(b []byte, key, value string) []byte {
 }
 
 // isTrailer reports whether the Trailer header declares key.
-func (w *quickResponse) isTrailer(key string) bool {
+func (w *ResponseWriter) isTrailer(key string) bool {
 	return slices.ContainsFunc(w.header["Trailer"], func(names string) bool {
 		return slices.ContainsFunc(strings.Split(names, ","), func(n string) bool { return strings.EqualFold(strings.TrimSpace(n), key) })
 	})
 }
 
 // hasBody reports whether the response's status permits a body.
-func (w *quickResponse) hasBody() bool {
+func (w *ResponseWriter) hasBody() bool {
 	return w.status >= 200 && w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
 
-func (w *quickResponse) Write(b []byte) (int, error) {
+// Write buffers b, or sends it if the response has been flushed or has outgrown the buffer.
+func (w *ResponseWriter) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	switch {
 	case w.failed != nil:
@@ -107,22 +108,23 @@ func (w *quickResponse) Write(b []byte) (int, error) {
 	}
 	w.written += len(b)
 	if !w.began {
-		if w.out = append(w.out, b...); len(w.out)-w.body > maxQuickBody {
+		w.out = append(w.out, b...)
+		if len(w.out)-w.body > maxBufferedBody {
 			w.begin(false)
 			return len(b), w.send()
 		}
 		return len(b), nil
 	}
-	w.piece(b)
+	w.appendBody(b)
 	return len(b), w.send()
 }
 
 // AvailableBuffer returns an empty slice backed by the unused part of the output buffer. The caller can append to it
 // and pass it to the next Write, which avoids an allocation.
-func (w *quickResponse) AvailableBuffer() []byte { return w.out[len(w.out):] }
+func (w *ResponseWriter) AvailableBuffer() []byte { return w.out[len(w.out):] }
 
-// piece appends part of the body to the output buffer, as a chunk if the response is chunked.
-func (w *quickResponse) piece(b []byte) {
+// appendBody appends part of the body to the output buffer, as a chunk if the response is chunked.
+func (w *ResponseWriter) appendBody(b []byte) {
 	switch {
 	case len(b) == 0:
 	case w.chunked:
@@ -134,12 +136,12 @@ func (w *quickResponse) piece(b []byte) {
 }
 
 // begin completes the header and frames the body that is buffered so far. all is true if that is the entire body.
-func (w *quickResponse) begin(all bool) {
+func (w *ResponseWriter) begin(all bool) {
 	w.began = true
 	body := w.out[w.body:]
 	b := make([]byte, 0, 128) // the remaining header lines, to be inserted before the body
 	if w.hasBody() {
-		if !w.typed && len(body) > 0 && w.header.Get("Content-Encoding") == "" {
+		if !w.hasType && len(body) > 0 && w.header.Get("Content-Encoding") == "" {
 			b = appendHeader(b, "Content-Type", http.DetectContentType(body))
 		}
 		switch {
@@ -159,25 +161,26 @@ func (w *quickResponse) begin(all bool) {
 	}
 	body = bytes.Clone(body)
 	w.out = append(w.out[:w.body], b...)
-	w.piece(body)
+	w.appendBody(body)
 }
 
 func appendLength(b []byte, n int) []byte {
 	return append(strconv.AppendInt(append(b, "Content-Length: "...), int64(n), 10), "\r\n"...)
 }
 
-func (w *quickResponse) send() error {
+func (w *ResponseWriter) send() error {
 	if w.failed == nil && len(w.out) > 0 {
 		_, w.failed = w.conn.Write(w.out)
 	}
-	if w.out = w.out[:0]; cap(w.out) > 2*maxQuickBody {
+	w.out = w.out[:0]
+	if cap(w.out) > 2*maxBufferedBody {
 		w.out = nil // do not retain a large buffer on an idle connection
 	}
 	return w.failed
 }
 
 // FlushError sends the buffered output. It is called by http.ResponseController.
-func (w *quickResponse) FlushError() error {
+func (w *ResponseWriter) FlushError() error {
 	w.WriteHeader(http.StatusOK)
 	if !w.began {
 		w.begin(false)
@@ -186,15 +189,16 @@ func (w *quickResponse) FlushError() error {
 }
 
 // Flush implements http.Flusher.
-func (w *quickResponse) Flush() { _ = w.FlushError() }
+func (w *ResponseWriter) Flush() { _ = w.FlushError() }
 
-func (w *quickResponse) SetWriteDeadline(t time.Time) error {
-	w.timed = true
+// SetWriteDeadline sets the deadline for this response. It is called by http.ResponseController.
+func (w *ResponseWriter) SetWriteDeadline(t time.Time) error {
+	w.deadlineChanged = true
 	return w.conn.SetWriteDeadline(t)
 }
 
 // end sends the rest of the response and reports whether the connection can serve another request.
-func (w *quickResponse) end() bool {
+func (w *ResponseWriter) end() bool {
 	w.WriteHeader(http.StatusOK)
 	if !w.began {
 		w.begin(true)
@@ -212,5 +216,5 @@ func (w *quickResponse) end() bool {
 		}
 		w.out = append(w.out, "\r\n"...)
 	}
-	return w.send() == nil && !w.last && (w.length < 0 || w.written == w.length || !w.hasBody())
+	return w.send() == nil && !w.closeAfter && (w.length < 0 || w.written == w.length || !w.hasBody())
 }

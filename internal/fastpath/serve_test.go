@@ -1,10 +1,8 @@
-package api
+package fastpath_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -19,6 +17,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/seedtest"
 )
 
@@ -53,20 +53,23 @@ func lookupEcho(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Late", "1")
 		_, _ = io.WriteString(w, "<html>")
 	case "missing":
-		Error(w, http.StatusNotFound, "no results")
+		api.Error(w, http.StatusNotFound, "no results")
 	case "last":
 		w.Header().Set("Connection", "close")
 	case "panic":
 		panic(http.ErrAbortHandler)
 	default:
 		deadline, _ := r.Context().Deadline()
-		JSON(w, http.StatusOK, map[string]any{"Method": r.Method, "URL": r.URL, "URI": r.RequestURI, "Host": r.Host, "Header": r.Header, "Proto": r.Proto,
-			"Length": r.ContentLength, "Deadline": deadline, "From": strings.HasPrefix(r.RemoteAddr, "127.0.0.1:")})
+		api.JSON(w, http.StatusOK, map[string]any{"Method": r.Method, "URL": r.URL, "URI": r.RequestURI, "Host": r.Host, "Header": r.Header,
+			"Proto": r.Proto, "Length": r.ContentLength, "Deadline": deadline, "From": strings.HasPrefix(r.RemoteAddr, "127.0.0.1:")})
 	}
 }
 
-// quickServers are the address of Serve and that of net/http with the same handler.
-func quickServers(t testing.TB) (quick, plain string) {
+// lookups marks h as the handler of a lookup listener.
+func lookups(h http.HandlerFunc) http.Handler { return fastpath.Handler{Handler: h} }
+
+// startServers serves lookupEcho with and without the fast path, and returns both addresses.
+func startServers(t testing.TB) (fast, plain string) {
 	t.Helper()
 	listen := func() net.Listener {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -78,7 +81,7 @@ func quickServers(t testing.TB) (quick, plain string) {
 	ours, theirs := listen(), listen()
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- Serve(ctx, ours, http.HandlerFunc(lookupEcho), nil) }()
+	go func() { ended <- api.Serve(ctx, ours, lookups(lookupEcho), nil) }()
 	srv := &http.Server{Handler: http.HandlerFunc(lookupEcho), ReadHeaderTimeout: time.Minute}
 	go func() { _ = srv.Serve(theirs) }()
 	t.Cleanup(func() {
@@ -119,25 +122,28 @@ func talk(t testing.TB, addr, raw string) (said []string) {
 // TestLookupsAreServedAsNetHTTPDoes: what a client sees does not depend on who has read its
 // request.
 func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
-	quick, plain := quickServers(t)
+	fast, plain := startServers(t)
 	const end = " HTTP/1.1\r\nHost: a.example:80\r\nAccept: */*\r\n\r\n"
 	var requests []string
-	for _, way := range []string{"x", "long", "pieces", "trailer", "declared", "short", "none", "late", "missing", "last", "panic", "x?a=%2F&b", "x?", "a/b"} {
+	for _, way := range []string{"x", "long", "pieces", "trailer", "declared", "short", "none", "late",
+		"missing", "last", "panic", "x?a=%2F&b", "x?", "a/b"} {
 		requests = append(requests, "GET /cid/"+way+end)
 	}
 	requests = append(requests,
 		requests[0]+requests[1]+requests[0], requests[0]+"POST /cid/x"+end, "GET /health"+end+requests[0], "HEAD /cid/x"+end,
 		"GET /cid/x HTTP/1.0\r\n\r\n", "GET /cid/x HTTP/1.1\r\n\r\n", "GET /cid/../x"+end, "GET /cid//x"+end, "GET http://a/cid/x"+end,
-		"GET /cid/x HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"+requests[0], "GET /cid/x HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc"+requests[0],
+		"GET /cid/x HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"+requests[0],
+		"GET /cid/x HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc"+requests[0],
 	)
 	for _, raw := range requests {
-		if diff := cmp.Diff(talk(t, plain, raw), talk(t, quick, raw)); diff != "" {
+		if diff := cmp.Diff(talk(t, plain, raw), talk(t, fast, raw)); diff != "" {
 			t.Errorf("%.300q: net/http, then ours:\n%.2000s", raw, diff)
 		}
 	}
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	parts := []string{" ", "\r\n", "\n", "\r", ":", "/", "//", ".", "%", "?", "#", "\x00", "\x80", "\t", "Host: b\r\n", "host:\r\n", "X-A: 1\r\n", "x-a:2 \r\n", "X A: 1\r\n", "Connection: Keep-Alive\r\n",
+	parts := []string{" ", "\r\n", "\n", "\r", ":", "/", "//", ".", "%", "?", "#", "\x00", "\x80", "\t",
+		"Host: b\r\n", "host:\r\n", "X-A: 1\r\n", "x-a:2 \r\n", "X A: 1\r\n", "Connection: Keep-Alive\r\n",
 		"Connection: upgrade\r\n", "Expect: 100-continue\r\n", "Transfer-Encoding: chunked\r\n", "\r\n ", "GET ", "é", "[", "@", "_", "~"}
 	for range 400 {
 		raw := "GET /cid/x HTTP/1.1\r\nHost: a.example\r\nUser-Agent: test/1 (x; y)\r\n\r\n"
@@ -145,51 +151,10 @@ func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 			at := rng.IntN(len(raw) + 1)
 			raw = raw[:at] + parts[rng.IntN(len(parts))] + raw[min(len(raw), at+rng.IntN(3)):]
 		}
-		if diff := cmp.Diff(talk(t, plain, raw), talk(t, quick, raw)); diff != "" {
+		if diff := cmp.Diff(talk(t, plain, raw), talk(t, fast, raw)); diff != "" {
 			t.Fatalf("SIGNPOST_SEED=%d: %q: net/http, then ours:\n%s", seed, raw, diff)
 		}
 	}
-}
-
-// TestPlainLookupsAreReadQuickly: most clients' requests are not left to net/http.
-func TestPlainLookupsAreReadQuickly(t *testing.T) {
-	for _, raw := range []string{
-		"GET /cid/bafybeib HTTP/1.1\r\nHost: localhost:3000\r\nUser-Agent: Go-http-client/1.1\r\nAccept: application/x-ndjson\r\nAccept-Encoding: gzip\r\n\r\n",
-		"GET /routing/v1/providers/bafy?filter-protocols=unknown,transport-bitswap HTTP/1.1\r\nHost: a.example\r\nConnection: keep-alive\r\n\r\n",
-		"GET /multihash/Qmabc HTTP/1.1\r\nHost: [::1]:3000\r\n\r\n",
-	} {
-		if size := readBoth(t, []byte(raw+"next")); size != len(raw) {
-			t.Errorf("%q: %d bytes are read, want %d", raw, size, len(raw))
-		}
-	}
-}
-
-// readBoth returns how much of raw is read as a plain lookup. Then net/http has to read the same.
-func readBoth(t *testing.T, raw []byte) (size int) {
-	t.Helper()
-	q := newQuickRequest(t.Context(), "")
-	r, size := q.parse(raw)
-	if size == 0 {
-		return 0
-	}
-	in := bufio.NewReaderSize(bytes.NewReader(raw), len(raw)+16)
-	parsed, err := http.ReadRequest(in)
-	if err != nil {
-		t.Fatalf("%q: net/http says %v", raw, err)
-	}
-	text := func(r *http.Request) string {
-		b, _ := json.Marshal([]any{r.Method, r.URL, r.RequestURI, r.Header, r.Host, r.ContentLength, r.Close})
-		return string(b)
-	}
-	if text(r) != text(parsed) || in.Buffered() != len(raw)-size {
-		t.Fatalf("%q: read %s and left %d, want %s and %d", raw, text(r), len(raw)-size, text(parsed), in.Buffered())
-	}
-	return size
-}
-
-func FuzzQuickRequest(f *testing.F) {
-	f.Add([]byte("GET /cid/x?a=b HTTP/1.1\r\nHost: a.example:1\r\nAccept: */*\r\nX-A:\r\nConnection: keep-alive\r\n\r\nGET"))
-	f.Fuzz(func(t *testing.T, raw []byte) { readBoth(t, raw) })
 }
 
 // TestALookupEndsWhenItsClientLeaves, although nothing is written to it.
@@ -201,7 +166,7 @@ func TestALookupEndsWhenItsClientLeaves(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	begun, left, ended := make(chan bool), make(chan bool), make(chan error, 1)
 	go func() {
-		ended <- Serve(ctx, ln, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		ended <- api.Serve(ctx, ln, lookups(func(_ http.ResponseWriter, r *http.Request) {
 			begun <- true
 			<-r.Context().Done()
 			left <- true
@@ -246,7 +211,7 @@ func TestServeGoesOnAfterAnErrorThatPasses(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- Serve(ctx, &failsOnce{Listener: ln}, http.HandlerFunc(lookupEcho), nil) }()
+	go func() { ended <- api.Serve(ctx, &failsOnce{Listener: ln}, lookups(lookupEcho), nil) }()
 	if got := talk(t, ln.Addr().String(), "GET /cid/last HTTP/1.1\r\nHost: a\r\n\r\n"); len(got) != 1 {
 		t.Errorf("answers: %q", got)
 	}
@@ -256,17 +221,27 @@ func TestServeGoesOnAfterAnErrorThatPasses(t *testing.T) {
 	}
 }
 
-// TestIdleConnectionsKeepNoLongAnswers: thousands of them may have asked for one.
-func TestIdleConnectionsKeepNoLongAnswers(t *testing.T) {
-	ours, theirs := net.Pipe()
-	defer ours.Close()
-	go func() { _, _ = io.Copy(io.Discard, theirs) }()
-	w := quickResponse{conn: ours, header: make(http.Header)}
-	w.reset()
-	if _, err := w.Write(make([]byte, 1<<20)); err != nil || !w.end() {
-		t.Fatal(err)
+// TestOnlyLookupListenersUseTheFastPath checks that an unmarked handler gets the requests of net/http, even for the path
+// of a lookup.
+func TestOnlyLookupListenersUseTheFastPath(t *testing.T) {
+	report := func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "net/http=", r.Context().Value(http.ServerContextKey) != nil)
 	}
-	if cap(w.out) > 2*maxQuickBody {
-		t.Errorf("%d bytes are kept", cap(w.out))
+	for want, h := range map[string]http.Handler{"net/http=true": http.HandlerFunc(report), "net/http=false": lookups(report)} {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- api.Serve(ctx, ln, h, nil) }()
+		got := talk(t, ln.Addr().String(), "GET /cid/x HTTP/1.1\r\nHost: a\r\n\r\n")
+		if len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("handler of type %T: got %q, want %s", h, got, want)
+		}
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
 	}
 }

@@ -1,53 +1,20 @@
 //go:build linux && !race
 
-package rawio
+package fastpath
 
 import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// Cache reads one file's data from the page cache without blocking. After misses it backs off, by skipping a number of
-// reads. It is safe for concurrent use.
-type Cache struct {
-	pause atomic.Int32 // reads to skip after the next miss; grows eightfold on a miss and halves on a hit
-	skip  atomic.Int32 // remaining reads to skip
-}
-
-// longestPause is the maximum backoff, which a mostly uncached file reaches. A miss makes the kernel allocate memory,
-// which can take milliseconds. Such delays must be rare in a call that bypasses the scheduler.
-const longestPause = 1024
-
-// Read fills b from offset at of the file. If it returns false, the caller must fall back to an ordinary read.
-func (c *Cache) Read(fd uintptr, b []byte, at int64) bool {
-	if c.skip.Load() > 0 {
-		c.skip.Add(-1)
-		return false
-	}
-	to := unix.Iovec{Base: unsafe.SliceData(b)}
-	to.SetLen(len(b))
-	n, _, errno := syscall.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&to)), 1, uintptr(at), uintptr(at>>32), unix.RWF_NOWAIT)
-	pause := c.pause.Load()
-	if errno != 0 || int(n) != len(b) {
-		c.pause.Store(min(8*pause+1, longestPause))
-		c.skip.Store(pause)
-		return false
-	}
-	if pause > 0 {
-		c.pause.Store(pause / 2)
-	}
-	return true
-}
-
-// Conn wraps a TCP connection so that its reads and writes use raw system calls. It returns other connections
+// RawConn wraps a TCP connection so that its reads and writes use raw system calls. It returns other connections
 // unchanged.
-func Conn(c net.Conn) net.Conn {
+func RawConn(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return c
@@ -56,9 +23,12 @@ func Conn(c net.Conn) net.Conn {
 	if err != nil {
 		return c
 	}
-	rc := &conn{Conn: c, raw: raw}
+	rc := &rawConn{Conn: c, raw: raw}
 	rc.in.try = func(fd uintptr) bool { return rc.in.call(unix.SYS_READ, fd) != unix.EAGAIN }
-	rc.out.try = func(fd uintptr) bool { _ = rc.out.call(unix.SYS_WRITE, fd); return true }
+	rc.out.try = func(fd uintptr) bool {
+		_ = rc.out.call(unix.SYS_WRITE, fd)
+		return true
+	}
 	return rc
 }
 
@@ -66,9 +36,9 @@ func Conn(c net.Conn) net.Conn {
 // continuously, the connection's goroutine never blocks, and only sysmon can preempt it.
 const ordinaryEvery = 64
 
-// conn tries a raw system call first. It falls back to the wrapped connection for the rare cases: EOF, expired
+// rawConn tries a raw system call first. It falls back to the wrapped connection for the rare cases: EOF, expired
 // deadlines, and a full send buffer.
-type conn struct {
+type rawConn struct {
 	net.Conn
 	raw     syscall.RawConn
 	in, out direction
@@ -98,10 +68,11 @@ func (d *direction) move(with func(func(uintptr) bool) error, b []byte) int {
 	return d.n
 }
 
-func (c *conn) Read(b []byte) (int, error) {
+func (c *rawConn) Read(b []byte) (int, error) {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()
-	if c.reads++; c.reads%ordinaryEvery != 0 && len(b) > 0 {
+	c.reads++
+	if c.reads%ordinaryEvery != 0 && len(b) > 0 {
 		if n := c.in.move(c.raw.Read, b); n > 0 {
 			return n, nil
 		}
@@ -114,7 +85,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-func (c *conn) Write(b []byte) (int, error) {
+func (c *rawConn) Write(b []byte) (int, error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	n := c.out.move(c.raw.Write, b)

@@ -1,0 +1,43 @@
+//go:build linux && !race
+
+package pagecache
+
+import (
+	"sync/atomic"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Reader reads one file's data from the page cache without blocking. After misses it backs off, by skipping a number of
+// reads. It is safe for concurrent use.
+type Reader struct {
+	pause atomic.Int32 // reads to skip after the next miss; grows eightfold on a miss and halves on a hit
+	skip  atomic.Int32 // remaining reads to skip
+}
+
+// longestPause is the maximum backoff, which a mostly uncached file reaches. A miss makes the kernel allocate memory,
+// which can take milliseconds. Such delays must be rare in a call that bypasses the scheduler.
+const longestPause = 1024
+
+// Read fills b from offset at of the file. If it returns false, the caller must fall back to an ordinary read.
+func (r *Reader) Read(fd uintptr, b []byte, at int64) bool {
+	if r.skip.Load() > 0 {
+		r.skip.Add(-1)
+		return false
+	}
+	to := unix.Iovec{Base: unsafe.SliceData(b)}
+	to.SetLen(len(b))
+	n, _, errno := syscall.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&to)), 1, uintptr(at), uintptr(at>>32), unix.RWF_NOWAIT)
+	pause := r.pause.Load()
+	if errno != 0 || int(n) != len(b) {
+		r.pause.Store(min(8*pause+1, longestPause))
+		r.skip.Store(pause)
+		return false
+	}
+	if pause > 0 {
+		r.pause.Store(pause / 2)
+	}
+	return true
+}
