@@ -88,6 +88,17 @@ func simpleTarget(target []byte) bool {
 	return true
 }
 
+// simpleHost reports whether host is not empty and contains only the ASCII characters of an ordinary name or IP address
+// with an optional port.
+func simpleHost(host string) bool {
+	for _, c := range []byte(host) {
+		if !alphanumeric(c) && strings.IndexByte(".:-[]", c) < 0 {
+			return false
+		}
+	}
+	return host != ""
+}
+
 func alphanumeric(c byte) bool {
 	return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 }
@@ -113,8 +124,7 @@ func (p *parser) parseHeader(lines []byte) bool {
 				return false
 			}
 		case "Host":
-			if host != "" || text == "" ||
-				strings.ContainsFunc(text, func(r rune) bool { return !alphanumeric(byte(r)) && !strings.ContainsRune(".:-[]", r) }) {
+			if host != "" || !simpleHost(text) {
 				return false
 			}
 			host = text

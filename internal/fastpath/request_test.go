@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"testing"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // TestPlainLookupsAreReadQuickly: most clients' requests are not left to net/http.
@@ -34,6 +36,12 @@ func readBoth(t *testing.T, raw []byte) (size int) {
 	if err != nil {
 		t.Fatalf("%q: net/http says %v", raw, err)
 	}
+	if !httpguts.ValidHostHeader(r.Host) { // the server of net/http checks this, but ReadRequest does not
+		t.Fatalf("%q: accepted the invalid host %q", raw, r.Host)
+	}
+	if r.Header["Pragma"] != nil && r.Header["Cache-Control"] == nil { // a documented difference
+		parsed.Header.Del("Cache-Control")
+	}
 	text := func(r *http.Request) string {
 		b, _ := json.Marshal([]any{r.Method, r.URL, r.RequestURI, r.Header, r.Host, r.ContentLength, r.Close})
 		return string(b)
@@ -46,5 +54,6 @@ func readBoth(t *testing.T, raw []byte) (size int) {
 
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("GET /cid/x?a=b HTTP/1.1\r\nHost: a.example:1\r\nAccept: */*\r\nX-A:\r\nConnection: keep-alive\r\n\r\nGET"))
+	f.Add([]byte("GET /cid/x HTTP/1.1\r\nHost: \u0161.example\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, raw []byte) { readBoth(t, raw) })
 }
