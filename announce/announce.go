@@ -1,6 +1,9 @@
 // Package announce re-exports its subpackages message (announce messages and their HTTP transport) and gossip (their
 // libp2p transport). It depends on all of libp2p, so programs that do not need gossip should import package message
 // instead.
+//
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
 package announce
 
 import (

@@ -2,6 +2,9 @@
 // JSON responses, method and Accept header checks, rate limits, TLS, protection of loopback listeners from web pages,
 // and graceful shutdown. For clients, it provides connection pools and an error type for unsuccessful responses.
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // The package guarantees that:
 //
 //   - an error body is one line of plain text that browsers do not interpret as any other type;

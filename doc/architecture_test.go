@@ -2,6 +2,7 @@ package doc
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -88,7 +89,7 @@ func TestPackageTableMatchesImports(t *testing.T) {
 	table := readPackageTable(t)
 	seen := make(map[string]bool)
 	for _, p := range listPackages(t) {
-		name := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
+		name := cmp.Or(strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/"), ".")
 		r, ok := table[name]
 		if !ok {
 			t.Errorf("package %s is not in the table", name)
@@ -152,7 +153,7 @@ func TestTopLevelIsFixed(t *testing.T) {
 	if err != nil {
 		t.Fatalf("git ls-files: %v", err)
 	}
-	fixed := strings.Fields("cmd indexer assigner ingest store announce api internal e2e doc go.mod go.sum LICENSE README.md Makefile")
+	fixed := strings.Fields("cmd indexer assigner ingest store announce api internal e2e doc doc.go go.mod go.sum LICENSE README.md Makefile")
 	for _, file := range strings.Fields(string(out)) {
 		top, _, _ := strings.Cut(file, "/")
 		if !strings.HasPrefix(top, ".") && !slices.Contains(fixed, top) {

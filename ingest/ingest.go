@@ -1,5 +1,8 @@
 // Package ingest fetches the advertisement chains of publishers and applies their advertisements (ads) to the store.
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // # Pipeline
 //
 //	Notify ──► worker (one per publisher, exists only while there is work)

@@ -2,6 +2,9 @@
 // providers and publishers, tracks how much of each publisher's chain is applied, and records which publishers
 // the indexer owns and whether it is frozen. It does no networking and does not decode advertisements (ads).
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // # Finding a method
 //
 // [Open] returns a [Store]. Its methods are grouped by subject, with one source file for each:

@@ -6,6 +6,9 @@
 //	Find(mh) ──┼─► backend b ─┼─► streamed results ─► *find.PartialError
 //	           └─► backend c ─┘                       if a backend did not respond
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // It guarantees the following:
 //
 //   - A backend that is slow, is down or panics delays an answer by at most Config.Timeout, and only its own results

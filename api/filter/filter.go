@@ -2,6 +2,9 @@
 // only the indexers that may have a result. The sets hold 64-bit fingerprints of multihashes. Identifiers and the
 // protocol call a fingerprint a "key", and an indexer a "node".
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // A frontend that has the pool's index secret subscribes to an indexer as a follower. It downloads the existing
 // fingerprints once, region by region, into a [keyset.Set], and long-polls for new ones:
 //

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 )
 
-// TestTheListenerUsesTheFastPath guards the opt-in, without which lookups would still work but cost twice the CPU time.
+// TestTheListenerUsesTheFastPath guards the opt-in, without which lookups would still work but cost much more CPU time.
 // It relies on the order of the response headers: the fast path sends Date first, and net/http does not.
 func TestTheListenerUsesTheFastPath(t *testing.T) {
 	t.Parallel()

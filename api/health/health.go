@@ -5,6 +5,9 @@
 //	                       │  └──► signpost_health_condition{code, severity}
 //	                       └─────► log, when one begins and when it ends
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // Each daemon decides when a condition holds. [Definitions] and doc/reference/health.md give the meaning and remedy of
 // each code.
 package health

@@ -4,6 +4,9 @@
 //	GET /routing/v1/providers/{cid}
 //	GET /routing/v1/peers/{peer ID}
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // It is a thin layer over a [find.Finder]. A Finder returns one result per provider and context ID, which this
 // package groups into "peer" records:
 //

@@ -1,6 +1,9 @@
 // Package tracing creates OpenTelemetry spans for incoming and outgoing HTTP requests, and exports them with OTLP over
 // HTTP.
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // Tracing is disabled unless the operator configures a collector. Traces are propagated in the traceparent header. A
 // frontend starts a new trace for each request instead, because public clients must not control what is traced.
 package tracing

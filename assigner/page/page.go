@@ -5,6 +5,9 @@
 //	Config.Publisher, Find ──────┼─▶ templates ─▶ GET /            the page
 //	Config.Events ───────────────┘           └──▶ GET /?part=live  its dynamic part
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // The page works without JavaScript, by reloading itself. With JavaScript, it fetches the dynamic part every two
 // seconds and replaces the elements that have changed. It loads no external resources, and its security policy permits
 // no other scripts. All text from other sources is escaped.

@@ -5,6 +5,9 @@
 //	                 ▲                  │
 //	                 └────── steps ─────┘
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // Time is virtual and advances in ticks. In each tick, the nodes ingest what their publishers have published, and
 // each assigner makes a plan and executes it. An assigner plans from the state that it saw in the previous tick, so
 // two assigners may disagree.

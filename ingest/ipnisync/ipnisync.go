@@ -1,5 +1,8 @@
 // Package ipnisync re-exports its subpackages ipnihttp (the publisher protocol over HTTP) and streams (its libp2p
 // transport). It depends on all of libp2p, so programs that do not need streams should import package ipnihttp instead.
+//
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
 package ipnisync
 
 import (

@@ -14,6 +14,9 @@
 //	                             Ad(ad CID)      only the first block
 //	                             Entries(ad CID) the remaining blocks, in order
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // The layout is compatible in both directions with the reference implementation (carstore and filestore in
 // storetheindex). See "CAR mirror" in doc/reference/wire.md.
 //

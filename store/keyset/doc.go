@@ -1,6 +1,9 @@
 // Package keyset implements compact approximate sets of keys. A frontend can use the set of an indexer's keys to
 // avoid querying that indexer for multihashes that it does not have.
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // A key is a fingerprint: the first 64 bits of the keyed hash of a multihash.
 //
 // A [Space] maps keys to a smaller range of values, preserving their order, and a [Set] stores those values. There

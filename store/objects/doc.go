@@ -3,6 +3,9 @@
 //
 //	Parse(url) ──► Place ──► Open ──► Files: Put, Get, List, Remove …
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // Writes are atomic: a file is either visible in full or not at all, even if the process crashes.
 //
 // Credentials come from environment variables such as AWS_ACCESS_KEY_ID, from the AWS shared credentials file, or

@@ -4,6 +4,9 @@
 //	store.Checkpoint ──► directory of links ──Take──► place ──Restore──► data directory
 //	 (in the node)        (point in time)                                 (of a new node)
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // A place holds content-addressed files and one manifest per snapshot:
 //
 //	snapshots/20260102T150405.000Z.json   lists the files of the data directory

@@ -3,6 +3,9 @@
 // contents are stored elsewhere. The caller defines what frames mean, and must ensure that only one Log uses a
 // directory at a time.
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // # Guarantees
 //
 //  1. Replay yields an exact prefix of the appended frames, except for those that were dropped.

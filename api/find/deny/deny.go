@@ -7,6 +7,9 @@
 //	provider    12D3KooW... spam             all results of a provider
 //	context     12D3KooW... YmFn malware     a provider's results for a context ID (base64)
 //
+// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
+// recommended packages.
+//
 // A file may also contain rules in IPFS's compact denylist format, alone or mixed with such entries. If several
 // compact rules match a key, the last one wins, so an exception overrides the rules above it. It never overrides
 // the entries shown here. Rules that an index cannot apply, such as those for paths, are counted (see [List.Left])

@@ -1,0 +1,49 @@
+package doc
+
+import (
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// packageComment returns the package comment of the Go files in dir, as a single line.
+func packageComment(t *testing.T, dir string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var words []string
+	for _, name := range files {
+		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.PackageClauseOnly|parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		words = append(words, strings.Fields(f.Doc.Text())...)
+	}
+	return strings.Join(words, " ")
+}
+
+// TestPublicPackagesSayWhetherToUseThem checks that each package with a public API is either listed in the root package
+// comment or says that it is not recommended.
+func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
+	const notice = "This package is supported, but not recommended for new use."
+	root := packageComment(t, "..")
+	public := make(map[string]bool)
+	for _, m := range regexp.MustCompile(`(?m)^pkg (\S+),`).FindAllStringSubmatch(read(t, "surface/go.txt"), -1) {
+		public[m[1]] = true
+	}
+	if len(public) == 0 {
+		t.Fatal("surface/go.txt lists no packages")
+	}
+	for name := range public {
+		listed := strings.Contains(root, "["+module+"/"+name+"]")
+		discouraged := strings.Contains(packageComment(t, filepath.Join("..", name)), notice)
+		if listed == discouraged {
+			t.Errorf("package %s: either list it in the root doc.go, or add %q to its package comment", name, notice)
+		}
+	}
+}
