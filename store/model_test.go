@@ -464,7 +464,6 @@ func (m *model) verifyPublisher(s *Store, pub int) error {
 	if err != nil {
 		return err
 	}
-	//lint:ignore SA1019 programs still call it
 	last, ok, err := s.LastPending(publisherID(pub))
 	if err == nil && (ok != (len(holes) > 0) || (ok && last != holes[len(holes)-1])) {
 		err = fmt.Errorf("last pending of %d: %v %v, want the last of %v", pub, last.Pos, ok, storetest.Positions(holes))

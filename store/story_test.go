@@ -330,7 +330,6 @@ func (st *story) assign(d *datadriven.TestData, pub peer.ID) error {
 	a := Assignment{Publisher: pub, Continued: peer.ID(value(d, "from")), Time: storetest.Time}
 	if name := value(d, "mark"); name != "" {
 		ref := st.ads[name]
-		//lint:ignore SA1019 programs still call it
 		return st.s.AssignWithMark(a, &ref, nil)
 	}
 	return st.s.Assign(a)

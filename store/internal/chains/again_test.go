@@ -30,7 +30,6 @@ func TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered(t *testing.T) {
 	}
 	storetest.Must(t, s.Close())
 	s = storetest.Open(t, fs)
-	//lint:ignore SA1019 programs still call it
 	removed, err := records.On(s).RemovedAt("pub", "prov", old.ContextID, old.Pos)
 	if err != nil || !removed {
 		t.Fatalf("removal of the ad's context is known: %v, %v", removed, err)

@@ -218,7 +218,6 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	}
 	removed := func(pub peer.ID, ad records.Ad, want bool) {
 		t.Helper()
-		//lint:ignore SA1019 programs still call it
 		got, err := records.On(s).RemovedAt(pub, ad.Provider, ad.ContextID, ad.Pos)
 		if got != want || err != nil {
 			t.Errorf("ad at %d of %s removed: %v, %v; want %v", ad.Pos, pub, got, err, want)

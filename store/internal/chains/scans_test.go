@@ -82,7 +82,6 @@ func TestMarkDropsTheWalksItPasses(t *testing.T) {
 		"handoff": func(s *state.State) error {
 			mark := storetest.Link(12, 11)
 			storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{mark}))
-			//lint:ignore SA1019 programs still call it
 			return roles.On(s).AssignWithMark(roles.Assignment{Publisher: "pub"}, &mark, nil)
 		},
 	} {
