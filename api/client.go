@@ -13,8 +13,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/signpost-index/signpost/internal/clients"
-	"github.com/signpost-index/signpost/internal/deadconn"
+	"github.com/signpost-index/signpost/api/internal/deadconn"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -38,14 +38,14 @@ var ErrTooLarge = errors.New("answer too large")
 func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
 
 func init() {
-	clients.Member = func() *http.Client {
+	httpclients.Member = func() *http.Client {
 		t := newTransport(nil)
 		t.DialContext = deadconn.Probe(t.DialContext)
 		t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
 		return clientWith(t)
 	}
-	clients.Outside = func() *http.Client { return clientWith(newTransport(http.ProxyFromEnvironment)) }
-	clients.Roots = func() *x509.CertPool { return clientTLS.Load().Roots() }
+	httpclients.Outside = func() *http.Client { return clientWith(newTransport(http.ProxyFromEnvironment)) }
+	httpclients.Roots = func() *x509.CertPool { return clientTLS.Load().Roots() }
 }
 
 func clientWith(t *http.Transport) *http.Client {

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 )
 
 // trust has the process trust a server.
@@ -56,7 +56,7 @@ func TestMembersOfAPoolAreAskedDirectly(t *testing.T) {
 	if NewHTTPClient().Transport.(plainHost).Proxy != nil {
 		t.Error("members are asked through the proxy of the environment")
 	}
-	if clients.Outside().Transport.(plainHost).Proxy == nil {
+	if httpclients.Outside().Transport.(plainHost).Proxy == nil {
 		t.Error("other servers are not asked through the proxy of the environment")
 	}
 }

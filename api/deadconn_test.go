@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/droptest"
+	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
 // longBody exceeds the write buffer of the transport.

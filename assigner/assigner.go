@@ -29,10 +29,10 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
-	"github.com/signpost-index/signpost/internal/clients"
-	"github.com/signpost-index/signpost/internal/follow"
-	"github.com/signpost-index/signpost/internal/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // Defaults of Config.
@@ -158,7 +158,7 @@ type links struct {
 
 // Open creates an assigner. It makes no calls to indexers until Run is called.
 func Open(cfg Config) (*Assigner, error) {
-	hc, outside := clients.Member(), clients.Outside()
+	hc, outside := httpclients.Member(), httpclients.Outside()
 	untimed := *hc
 	untimed.Timeout = 0 // each announce has a context deadline; Timeout would add two goroutines per call
 	sender := message.NewSender(&untimed)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/clocktest"
+	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 )
 
 const year = 365 * 24 * time.Hour

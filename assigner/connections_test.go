@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/droptest"
+	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
 func TestConnectionsToAFormerMemberAreClosed(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
-	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
 )
 
 // handoverTime is how long both assigners may appear active while a standby steps back: three checks of the primary,

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
 // oursIndexer is a fakeIndexer with roles: an indexer of ours, in memory. An

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/clients"
-	"github.com/signpost-index/signpost/internal/follow"
+	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // openFollower creates the follower of the indexes in Config.Follow. If there are none, the assigner gets no client for
@@ -28,7 +28,7 @@ func (a *Assigner) openFollower() (err error) {
 		if err != nil {
 			return fmt.Errorf("assigner: follow: %w", err)
 		}
-		client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: clients.Roots})
+		client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: httpclients.Roots})
 		cfg.Head = follow.HeadsFrom(client)
 		a.closeFollower = sync.OnceFunc(func() {
 			client.Close()

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
 // Names resolves the host names in pool lines for programs that only need the members,

@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
 func writeFile(t *testing.T, path, text string) {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // The steps of a handoff, as the logs of the two indexers tell them.

@@ -25,9 +25,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -93,7 +93,7 @@ func (m *poolMembers) mayHave(publisher peer.ID) bool { return m.summary || m.pu
 
 func newCopier(ix *Indexer) *copier {
 	token := copyToken(ix.cfg.IndexSecret)
-	hc := clients.Member()
+	hc := httpclients.Member()
 	hc.Timeout = 0
 	c := &copier{ix: ix, wake: make(chan struct{}, 1), path: filepath.Join(ix.cfg.DataDir, copyFile)}
 	c.client = &copies.Client{

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/follow"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // newFollower returns the follower of the indexes in Config.Follow, which may be empty.

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/metering"
+	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
 // meteringRest is how long the counts are cached, as a multiple of the time needed to compute them. Counting thus uses at

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/metering"
+	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
 // TestAnybodyCanReadTheCounts of each provider's multihashes at the admin port, and the status of syncs:

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
 // poolMapFile, in the data directory, stores the assigner's pool map. The map is only a hint, so an unreadable file is

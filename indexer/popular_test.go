@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/seedtest"
 	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/internal/droptest"
+	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
 // TestLostPeerIsDialledAgain watches connections, not libp2p's events: it emits none if the

@@ -5,7 +5,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // confirm withholds the Indexed and Complete flags of a merged status while the crash of one indexer could still make

@@ -18,8 +18,8 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/look"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/webui"
 )
 
 // PagePath is the path of the status page for providers. A peer ID or CID may follow it.
@@ -40,14 +40,14 @@ const (
 var pageHTML string
 
 var pageTemplate = template.Must(template.New("provider").Funcs(template.FuncMap{
-	"head": look.Head, "copy": look.Copy, "linked": linked, "sentence": sentence,
+	"head": webui.Head, "copy": webui.Copy, "linked": linked, "sentence": sentence,
 }).Parse(pageHTML))
 
 // linked returns s as HTML, with each peer ID and CID linked to its page. A multiaddr is styled like an ID.
 func linked(s string) template.HTML {
-	html := look.Text(s)
+	html := webui.Text(s)
 	if strings.HasPrefix(s, "/") {
-		html = `<span class="id">` + look.Address(s) + `</span>`
+		html = `<span class="id">` + webui.Address(s) + `</span>`
 	}
 	return template.HTML(text.ReplaceIDs(string(html), func(id string) string {
 		return `<a class="id" href="./` + id + `">` +
@@ -110,9 +110,9 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Script template.JS
 	}{
 		report, query, waits, report.mood, tried, drawIndexTimes(report.indexTimes, time.Now()),
-		look.Top(PagePath, look.Frontend...), look.CopyJS,
+		webui.Top(PagePath, webui.Frontend...), webui.CopyJS,
 	}) // cannot fail: it writes to memory, and all fields exist
-	look.SetHeaders(w.Header(), look.CopyJS)
+	webui.SetHeaders(w.Header(), webui.CopyJS)
 	w.WriteHeader(status)
 	_, _ = w.Write(out.Bytes())
 }
@@ -184,6 +184,6 @@ func drawIndexTimes(times []indexTime, now time.Time) template.HTML {
 		}
 		longest[n] = t.Longest
 	}
-	return look.Spark("from announce to indexed, longest time in each six hours of the last week", "s",
+	return webui.Spark("from announce to indexed, longest time in each six hours of the last week", "s",
 		indexPeriods*indexPeriod, 0, text.Seconds, longest)
 }

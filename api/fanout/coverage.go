@@ -9,8 +9,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/branch"
-	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // Coverage decides whether an answer is complete although some backends did not respond. Its invariant is that no

@@ -24,7 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 var compare = cmp.Options{

@@ -14,7 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // replica is holds for a backend of a pool with two replicas that is not frozen.

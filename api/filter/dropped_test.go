@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/droptest"
+	"github.com/signpost-index/signpost/internal/testutil/droptest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 

@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/look"
+	"github.com/signpost-index/signpost/internal/webui"
 )
 
 // exampleMultihash is that of exampleCID.
@@ -348,7 +348,7 @@ func TestFrontPageAnswersPeople(t *testing.T) {
 		want        []string
 	}{
 		{"found", key, static{results: found, infos: info, stats: Stats{EntriesEstimate: 12345}}, 200,
-			[]string{"1 provider", provider.ID.String(), string(look.Address(provider.Addrs[0].String())), "Bitswap", "1 hour ago", "CID version 1, raw block, sha2\u2011256", "/cid/" + key}},
+			[]string{"1 provider", provider.ID.String(), string(webui.Address(provider.Addrs[0].String())), "Bitswap", "1 hour ago", "CID version 1, raw block, sha2\u2011256", "/cid/" + key}},
 		{"by multihash", exampleMultihash, static{results: found}, 200, []string{"1 provider"}},
 		{"nowhere", key, static{stats: Stats{IndexSeconds: 0.42}}, 404, []string{"No provider is known", "about 420 ms after", `href="provider/` + key}},
 		{"in part", key, static{results: found, err: missingB}, 200, []string{"There may be more providers: 2 indexers that may know more did not answer"}},

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/internal/droptest"
+	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
 // proxiedLine is a client whose multiplexed connection passes through a proxy.

@@ -23,10 +23,10 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/look"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/webui"
 )
 
 //go:embed page.html
@@ -37,7 +37,7 @@ var checkJS string
 
 // pageTemplate renders the search page: the search form, the results, and examples of API requests.
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
-	"head": look.Head, "copy": look.Copy, "address": look.Address, "short": text.Short, "join": strings.Join,
+	"head": webui.Head, "copy": webui.Copy, "address": webui.Address, "short": text.Short, "join": strings.Join,
 }).Parse(pageHTML))
 
 // exampleCID is the well-known empty UnixFS directory.
@@ -58,7 +58,7 @@ type searchPage struct {
 // pageAnswer is the outcome of a search.
 type pageAnswer struct {
 	Heading string
-	Mood    string // status style from package look; "" for a list of providers
+	Mood    string // status style from package webui; "" for a list of providers
 	Text    string // explains the heading
 	Retry   bool   // a retry may find more results
 	Peer    bool   // the query is a peer ID
@@ -82,14 +82,14 @@ type pageAnswer struct {
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	p := searchPage{
 		Frontend: h.cfg.Frontend, Version: h.cfg.Version, URL: "http://" + r.Host, Query: strings.TrimSpace(r.URL.Query().Get("q")),
-		Top: look.Top("/"), Script: look.CopyJS + template.JS(checkJS), CID: exampleCID,
+		Top: webui.Top("/"), Script: webui.CopyJS + template.JS(checkJS), CID: exampleCID,
 		Size: h.size.Get(struct{}{}, func(time.Time) *pageSize { return askSize(context.WithoutCancel(r.Context()), h.finder) }),
 	}
 	if r.TLS != nil {
 		p.URL = "https://" + r.Host
 	}
 	if p.Frontend {
-		p.Top = look.Top("/", look.Frontend...)
+		p.Top = webui.Top("/", webui.Frontend...)
 	}
 	status := http.StatusOK
 	if p.Query != "" {
@@ -101,7 +101,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	p.Multihash = cid.MustParse(p.CID).Hash().B58String()
 	var page bytes.Buffer
 	_ = pageTemplate.Execute(&page, p) // cannot fail: it writes to memory and uses only existing fields
-	look.SetHeaders(w.Header(), p.Script)
+	webui.SetHeaders(w.Header(), p.Script)
 	w.WriteHeader(status)
 	_, _ = w.Write(page.Bytes())
 }
@@ -232,7 +232,7 @@ type pageRow struct {
 	More       int    // number of addresses not shown
 	Gateway    string // URL of the content on the provider's gateway, or ""
 	Advertised string // how long ago the provider's newest advertisement was indexed, or ""
-	Checked    bool   // the provider offers a protocol that package reach can check
+	Checked    bool   // the provider offers a protocol that package blockcheck can check
 
 	records int
 	atLeast bool // the provider may have more records

@@ -12,9 +12,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
-	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/fetch"
-	"github.com/signpost-index/signpost/internal/frontends"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/droptest"
+	"github.com/signpost-index/signpost/internal/testutil/droptest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 

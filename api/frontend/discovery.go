@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/internal/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
 )

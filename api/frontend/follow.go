@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
-	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store/keyset"
 )

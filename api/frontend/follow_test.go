@@ -20,8 +20,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/frontends"
-	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
 // TestAMemberThatJoinsIsAskedBeforeOthersLetGo: an indexer may remove what a new one has after

@@ -39,13 +39,13 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/api/frontend/internal/blockcheck"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/tracing"
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
-	"github.com/signpost-index/signpost/internal/reach"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -159,7 +159,7 @@ func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
 	}
-	return open(ctx, cfg, clients.Member())
+	return open(ctx, cfg, httpclients.Member())
 }
 
 func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
@@ -237,7 +237,7 @@ func (f *Frontend) SetClientLimit(limit api.LimitConfig) {
 
 // checksOf returns the per-client rate limit for provider checks, with the same trusted proxies as limit.
 func checksOf(limit api.LimitConfig) api.LimitConfig {
-	return api.LimitConfig{Rate: reach.Rate, TrustedProxies: limit.TrustedProxies}
+	return api.LimitConfig{Rate: blockcheck.Rate, TrustedProxies: limit.TrustedProxies}
 }
 
 // Reload makes a running frontend reread the pool file, even if it has not changed. It does not wait for the result,

@@ -8,11 +8,11 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/frontend/internal/blockcheck"
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
-	"github.com/signpost-index/signpost/internal/follow"
-	"github.com/signpost-index/signpost/internal/metering"
-	"github.com/signpost-index/signpost/internal/reach"
+	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -35,7 +35,7 @@ func (f *Frontend) handler() http.Handler {
 	h = metering.Handler(metering.NewPool(f.indexerURLs, f.http).Report, h)
 	h = api.Below("/routing/",
 		routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
-	h = api.Below(reach.Path, f.visitors.Handler(reach.NewHandler(answers, f.cfg.AllowPrivate)), h)
+	h = api.Below(blockcheck.Path, f.visitors.Handler(blockcheck.NewHandler(answers, f.cfg.AllowPrivate)), h)
 	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)
 	h = api.Below(adstatus.ProbePath, status, h)
 	h = api.Below(adstatus.Path, status, h)

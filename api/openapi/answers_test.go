@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/routing"
-	"github.com/signpost-index/signpost/internal/follow"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // shelf knows one provider, which has everything; the missing may have more.

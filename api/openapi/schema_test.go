@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
 // typed are the Go types that cross the wire as encoding/json writes them. The

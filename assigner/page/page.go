@@ -33,8 +33,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/look"
 	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/webui"
 )
 
 // Limits of the page: the indexers per page, the concurrent renderings, and how long a request waits to be rendered.
@@ -87,9 +87,9 @@ var pageJS string
 var (
 	pageTemplate = template.Must(template.New("page").Funcs(templateFuncs).ParseFS(files, "*.html"))
 	script       = template.JS(pageJS)
-	head         = look.Head("Signpost pool")
-	top          = look.Top("", look.Link{URL: "#nodes", Text: "Indexers"}, look.Link{URL: "#publishers", Text: "Publishers"},
-		look.Link{URL: "#moves", Text: "Moves"}, look.Link{URL: "#events", Text: "Events"})
+	head         = webui.Head("Signpost pool")
+	top          = webui.Top("", webui.Link{URL: "#nodes", Text: "Indexers"}, webui.Link{URL: "#publishers", Text: "Publishers"},
+		webui.Link{URL: "#moves", Text: "Moves"}, webui.Link{URL: "#events", Text: "Events"})
 )
 
 // shown is the data passed to the templates.
@@ -130,9 +130,9 @@ func Handler(cfg Config) http.Handler {
 			return
 		}
 		if r.URL.Path != "/" {
-			look.SetHeaders(w.Header())
+			webui.SetHeaders(w.Header())
 			w.WriteHeader(http.StatusNotFound)
-			_ = pageTemplate.ExecuteTemplate(w, "lost", shown{Head: head, Top: look.Top(r.URL.Path, look.Link{URL: "/", Text: "Pool"})})
+			_ = pageTemplate.ExecuteTemplate(w, "lost", shown{Head: head, Top: webui.Top(r.URL.Path, webui.Link{URL: "/", Text: "Pool"})})
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), renderWait)
@@ -152,7 +152,7 @@ func Handler(cfg Config) http.Handler {
 		var body bytes.Buffer
 		// This cannot fail: the template has been parsed, the data has known types, and the output is in memory.
 		_ = pageTemplate.ExecuteTemplate(&body, name, s)
-		look.SetHeaders(w.Header(), script)
+		webui.SetHeaders(w.Header(), script)
 		w.Header().Set("Vary", "Authorization")
 		w.WriteHeader(status)
 		_, _ = w.Write(body.Bytes())
@@ -233,5 +233,5 @@ func (s *shown) Line(name, what, unit string) template.HTML {
 	if unit == "%" {
 		whole = 100
 	}
-	return look.Spark(what+" over the last "+span(c.Over), unit, c.Over, whole, func(v float64) string { return figure(v, unit) }, c.Values)
+	return webui.Spark(what+" over the last "+span(c.Over), unit, c.Over, whole, func(v float64) string { return figure(v, unit) }, c.Values)
 }

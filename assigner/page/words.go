@@ -14,10 +14,10 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/judge"
-	"github.com/signpost-index/signpost/internal/look"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/webui"
 )
 
 // maxText limits the number of characters shown of any external string.
@@ -64,7 +64,7 @@ var templateFuncs = template.FuncMap{
 // state is the display style of an indexer's state. Indexers are sorted by ascending need.
 type state struct {
 	need  int
-	Class string // a class in look.css
+	Class string // a class in webui.css
 	Word  string
 }
 
@@ -246,7 +246,7 @@ func gauges(n Node) []gauge {
 		case near:
 			status = "warn"
 		}
-		return look.Bar(of+" "+figure(percent, "%"), status, percent/100, limit/100)
+		return webui.Bar(of+" "+figure(percent, "%"), status, percent/100, limit/100)
 	}
 
 	percent, limit, disk := n.Usage, n.FreezeAt, gauge{Limit: percentLimit}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // balanced is a pool of ten nodes and Zipf's publishers, in which load has become

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // disturb has something happen to the pool: crashes (most return, some after the grace), losses,

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // TestAFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes at once; the

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // planTimes are the median and the longest of the plans since the from-th.

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -72,7 +72,7 @@ func runAnnounce(c *cli.Context) error {
 	if c.Bool(flagProbe) {
 		return announceAndProbe(c, client, message.Announce{Head: head, Publisher: info}, urls)
 	}
-	sender := message.NewSender(clients.Outside())
+	sender := message.NewSender(httpclients.Outside())
 	send := sender.Send
 	if c.Bool(flagJSON) {
 		send = sender.SendJSON
@@ -155,7 +155,7 @@ var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 // announceAndProbe sends an announce to each URL and prints the receiver's probe result. If a receiver does not support
 // probes, it probes the publisher locally.
 func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announce, urls []string) (bad error) {
-	sender := message.NewSender(clients.Outside())
+	sender := message.NewSender(httpclients.Outside())
 	for _, from := range urls {
 		v, err := sendProbe(c.Context, sender, from, a)
 		if err != nil {

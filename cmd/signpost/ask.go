@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -174,7 +174,7 @@ const silentFor = 3 * time.Second
 func askingClient(c *cli.Context) *http.Client { return patient(c, api.NewHTTPClient()) }
 
 // outsideClient is like askingClient, for commands that may call any server.
-func outsideClient(c *cli.Context) *http.Client { return patient(c, clients.Outside()) }
+func outsideClient(c *cli.Context) *http.Client { return patient(c, httpclients.Outside()) }
 
 // patient modifies hc to print a notice to stderr the first time that a server is slow to respond.
 func patient(c *cli.Context, hc *http.Client) *http.Client {

@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -66,7 +66,7 @@ func runCompare(c *cli.Context) error {
 	if c.Int(flagSample) < 1 {
 		return misused("--%s %d: give 1 or more", flagSample, c.Int(flagSample))
 	}
-	hc := clients.Outside()
+	hc := httpclients.Outside()
 	var indexes []*find.Client
 	for _, u := range c.Args().Slice() {
 		client, err := find.NewClient(u, hc)

@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -46,7 +46,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 		return nil, err
 	}
 	defer streams.Close()
-	client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: clients.Roots})
+	client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: httpclients.Roots})
 	defer client.Close()
 
 	perPublisher := max(c.Int(flagSample)/min(len(candidates), sampledPublishers), 1)

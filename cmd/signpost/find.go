@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -304,5 +304,5 @@ func fetchBlock(ctx context.Context, key cid.Cid, results []find.ProviderResult)
 	for _, r := range results {
 		providers = append(providers, publish.FetchProvider{Addrs: r.Provider.Addrs, Metadata: r.Metadata})
 	}
-	return publish.Fetch(ctx, clients.Outside(), key, providers)
+	return publish.Fetch(ctx, httpclients.Outside(), key, providers)
 }

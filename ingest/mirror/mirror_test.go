@@ -10,7 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/internal/clocktest"
+	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 )
 
 func TestWhatIsWrittenIsRead(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/s3test"
+	"github.com/signpost-index/signpost/internal/testutil/s3test"
 )
 
 func TestMirrorInABucketWithObjectLock(t *testing.T) {

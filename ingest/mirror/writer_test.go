@@ -16,7 +16,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/testutil/race"
 )
 
 func TestNothingIsVisibleBeforeCommitOrAfterAbort(t *testing.T) {

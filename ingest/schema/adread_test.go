@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // TestTheReferenceReadsAdsAlike: its own ones, and damaged ones.

@@ -15,7 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/record/pb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // opensAsInLibp2p fails unless openEnvelope and libp2p agree, and returns their verdict.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // owner has the whole chain of height ads.

@@ -56,7 +56,7 @@ func Count(publishers map[State]int) string {
 	return strings.Join(said, ", ")
 }
 
-// Shade returns the CSS class of the state in package look.
+// Shade returns the CSS class of the state in package webui.
 func (s State) Shade() string { return s.wording().shade }
 
 // Sentence says what the state means for clients, without the cause.

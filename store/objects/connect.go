@@ -7,7 +7,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 )
 
 // MaxTries is the maximum number of attempts for one request.
@@ -21,7 +21,7 @@ func (p Place) Connect(answerWithin time.Duration) (*minio.Core, *http.Transport
 		return nil, nil, err
 	}
 	transport.ResponseHeaderTimeout = answerWithin
-	if roots := clients.Roots(); roots != nil && p.Secure {
+	if roots := httpclients.Roots(); roots != nil && p.Secure {
 		transport.TLSClientConfig.RootCAs = roots
 	}
 	lookup := minio.BucketLookupAuto

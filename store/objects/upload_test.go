@@ -17,7 +17,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
-	"github.com/signpost-index/signpost/internal/s3test"
+	"github.com/signpost-index/signpost/internal/testutil/s3test"
 )
 
 func TestMain(m *testing.M) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/signpost-index/signpost/internal/race"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // randomPostings makes n sorted postings; shared is the part of hashes that

@@ -19,7 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/testutil/race"
 )
 
 func damagedConfig() Config {

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/testutil/race"
 )
 
 // fill puts records of 100 hashes each.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/s3test"
+	"github.com/signpost-index/signpost/internal/testutil/s3test"
 )
 
 func TestSnapshotWithALargeFileInABucketWithObjectLock(t *testing.T) {

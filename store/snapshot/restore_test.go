@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/store/objects"
 )
 

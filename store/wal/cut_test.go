@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // TestCutLeavesWhatStandsBeforeTheDamage: wherever a byte is changed or a

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // TestSalvageReadsBothSidesOfTheDamage: whatever part of a log is damaged, Salvage gives all

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
 // This file converts between Requests and the entries that assigners replicate. Each line of the intents file is one

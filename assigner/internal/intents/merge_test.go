@@ -13,8 +13,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/poolstate"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 func numberedPeer(n int) peer.ID {

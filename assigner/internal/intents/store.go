@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/poolstate"
 )
 
 // Config configures a Store.

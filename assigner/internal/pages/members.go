@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/assigners"
-	"github.com/signpost-index/signpost/internal/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/judge"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/holdings"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // lacksReplicas reports whether the remaining indexers will have fewer than desired complete replicas of p's chain. It

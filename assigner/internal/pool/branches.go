@@ -7,7 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/branch"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // readBranches asks an indexer whether its chains include the newest ads of the members that are unavailable or about

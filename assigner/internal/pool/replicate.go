@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
 // This file replicates the intents through the members. On every poll, an active or passive assigner merges the

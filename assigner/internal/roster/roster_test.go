@@ -18,7 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/internal/members"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
 // fakeDNS is a resolver in memory. A name without addresses fails, one that hangs

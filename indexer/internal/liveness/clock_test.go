@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/clocktest"
+	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 	"github.com/signpost-index/signpost/store"
 )
 

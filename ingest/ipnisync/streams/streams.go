@@ -23,7 +23,7 @@ import (
 	"github.com/multiformats/go-multistream"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/outward"
+	"github.com/signpost-index/signpost/internal/p2pdial"
 )
 
 const (
@@ -57,7 +57,7 @@ func open(allowPrivate bool, more ...libp2p.Option) (*ipnihttp.Streams, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open libp2p streams: %w", err)
 	}
-	h, err := outward.Host(allowPrivate, append([]libp2p.Option{libp2p.ConnectionManager(conns)}, more...)...)
+	h, err := p2pdial.Host(allowPrivate, append([]libp2p.Option{libp2p.ConnectionManager(conns)}, more...)...)
 	if err != nil {
 		return nil, fmt.Errorf("open libp2p streams: %w", err)
 	}
@@ -85,7 +85,7 @@ func (s *dialer) open(ctx context.Context, to peer.AddrInfo) (net.Conn, error) {
 		if sw, ok := s.host.Network().(*swarm.Swarm); ok {
 			sw.Backoff().Clear(to.ID) // the Client and its caller have their own backoff
 		}
-		if err := outward.Connect(ctx, s.host, to); err != nil {
+		if err := p2pdial.Connect(ctx, s.host, to); err != nil {
 			return nil, err
 		}
 	}

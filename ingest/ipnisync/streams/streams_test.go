@@ -28,7 +28,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/outward"
+	"github.com/signpost-index/signpost/internal/p2pdial"
 )
 
 // memory is a chain in memory, and its publisher's key.
@@ -380,7 +380,7 @@ func TestStreamsOnlyGoToPublicAddresses(t *testing.T) {
 	if n := len(h.Network().Conns()); n > 0 {
 		t.Errorf("%d connections", n)
 	}
-	g := outward.Gater{}
+	g := p2pdial.Gater{}
 	for text, public := range map[string]bool{
 		"/ip4/8.8.8.8/tcp/4001": true, "/ip6/2606:4700::1/udp/4001/quic-v1": true,
 		"/ip4/192.168.1.1/tcp/4001": false, "/ip4/169.254.169.254/udp/80/quic-v1": false, "/ip6zone/eth0/ip6/fe80::1/tcp/1": false,

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/internal/clocktest"
+	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 )
 
 // TestRoomThatComesBackIsNoticed without a Put meanwhile.

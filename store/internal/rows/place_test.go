@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/race"
+	"github.com/signpost-index/signpost/internal/testutil/race"
 )
 
 // TestPlacesOfLongHistoriesAreBounded: the oldest of too many runs are not known, and

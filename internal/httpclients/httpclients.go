@@ -1,6 +1,6 @@
-// Package clients exposes HTTP clients from package api to the rest of this module, without adding them to the public
+// Package httpclients exposes HTTP clients from package api to the rest of this module, without adding them to the public
 // API. Package api sets the variables.
-package clients
+package httpclients
 
 import (
 	"crypto/x509"

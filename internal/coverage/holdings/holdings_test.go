@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
 // spans makes ranges of words "from-to".

@@ -1,7 +1,7 @@
-// Package reach checks whether a provider currently has a block, and how fast it responds. The provider's addresses
-// come from advertisements and are untrusted, so all connections go through packages ipnihttp and outward, which block
+// Package blockcheck checks whether a provider currently has a block, and how fast it responds. The provider's addresses
+// come from advertisements and are untrusted, so all connections go through packages ipnihttp and p2pdial, which block
 // private addresses.
-package reach
+package blockcheck
 
 import (
 	"context"
@@ -29,10 +29,10 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/metadata"
-	"github.com/signpost-index/signpost/internal/clients"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/outward"
+	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/p2pdial"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -102,7 +102,7 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 
 // Finding is the result of checking a provider over one protocol.
 type Finding struct {
-	Status string // status style from package look; "ok" only if the provider has the block
+	Status string // status style from package webui; "ok" only if the provider has the block
 	Text   string // never contains data sent by the provider
 }
 
@@ -166,7 +166,7 @@ func judge(err error, took time.Duration) Finding {
 
 // byHTTP fetches the block from the provider's gateway and verifies it against c.
 func byHTTP(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
-	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: clients.Roots})
+	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: httpclients.Roots})
 	defer client.Close()
 	var err error = errNoAddress
 	servers := httpath.Servers(provider.Addrs)
@@ -201,7 +201,7 @@ func fetchBlock(ctx context.Context, hc *http.Client, at *url.URL, c cid.Cid) er
 
 // byBitswap asks the provider whether it has the block, without fetching it.
 func byBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
-	h, err := outward.Host(allowPrivate)
+	h, err := p2pdial.Host(allowPrivate)
 	if err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func byBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.
 		}
 	})
 	provider.Addrs = provider.Addrs[:min(len(provider.Addrs), maxAddrs)]
-	if err := outward.Connect(ctx, h, provider); err != nil {
+	if err := p2pdial.Connect(ctx, h, provider); err != nil {
 		return err
 	}
 	s, err := h.NewStream(ctx, provider.ID, bitswap)

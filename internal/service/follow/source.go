@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/clients"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -57,7 +57,7 @@ type source struct {
 }
 
 func newSource(base *url.URL, interval time.Duration) *source {
-	hc := clients.Outside()
+	hc := httpclients.Outside()
 	hc.Timeout = listTimeout
 	hc.CheckRedirect = func(r *http.Request, via []*http.Request) error {
 		if r.URL.Hostname() != base.Hostname() || len(via) > maxRedirects {

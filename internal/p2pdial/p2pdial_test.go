@@ -1,4 +1,4 @@
-package outward
+package p2pdial
 
 import (
 	"context"

@@ -1,5 +1,5 @@
-// Package outward creates libp2p hosts for dialing untrusted addresses from announces and advertisements.
-package outward
+// Package p2pdial creates libp2p hosts for dialing untrusted addresses from announces and advertisements.
+package p2pdial
 
 import (
 	"context"

@@ -1,8 +1,8 @@
-// Package look provides the elements that all web pages share: the style sheet, the icon, the script for copy buttons,
+// Package webui provides the elements that all web pages share: the style sheet, the icon, the script for copy buttons,
 // the security headers, and small server-rendered charts.
 //
 // Pages inline the style sheet and load no external resources.
-package look
+package webui
 
 import (
 	"crypto/sha256"
@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-//go:embed look.css
+//go:embed webui.css
 var css string
 
 //go:embed copy.js
