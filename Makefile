@@ -91,7 +91,7 @@ TEST = $(GO) test -p $$(expr 2 '*' $$(getconf _NPROCESSORS_ONLN)) -ldflags '-s -
 # NO_RACE matches the packages that gain nothing from the race detector, because they start
 # no goroutines of their own.
 UNITS   = $$($(GO) list ./... | grep -v '/e2e$$' | sort -r)
-NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|e2e/internal/mix|e2e/sidebyside|ingest/metadata|ingest/schema|internal/(coverage/branch|coverage/holdings|durable|filestamp|httpath|indexed|judge|text|userinput|webui)|store/internal/pagecache|store/objects
+NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|e2e/internal/mix|e2e/sidebyside|ingest/metadata|ingest/schema|internal/(coverage/branch|coverage/holdings|durable|filestamp|httpath|judge|text|userinput|webui)|store/internal/pagecache|store/objects
 # REST is the packages that make test runs with unit, because race does not cover them fully: NO_RACE, and
 # LONG, whose tests have a short form or are skipped under the race detector (internal/testutil/race).
 LONG    = $$(grep -rlE 'testing\.Short\(\)|race\.(SkipSequential|Enabled)' --include='*_test.go' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)
