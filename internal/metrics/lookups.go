@@ -1,3 +1,4 @@
+// Package metrics derives the rate, latency and outcomes of lookups from the Prometheus metrics of a daemon.
 package metrics
 
 import (
