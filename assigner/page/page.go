@@ -233,5 +233,6 @@ func (s *shown) Line(name, what, unit string) template.HTML {
 	if unit == "%" {
 		whole = 100
 	}
-	return webui.Spark(what+" over the last "+span(c.Over), unit, c.Over, whole, func(v float64) string { return figure(v, unit) }, c.Values)
+	format := func(v float64) string { return figure(v, unit) }
+	return webui.Spark(what+" over the last "+span(c.Over), unit, c.Over, whole, format, c.Values)
 }
