@@ -204,7 +204,7 @@ func TestSignRefusesWhatNobodyWouldAccept(t *testing.T) {
 		{"own provider missing", withExtended(Provider{ID: other.String()}), true, noKey, "without the ad's own"},
 		{"bad extended ID", withExtended(Provider{ID: id.String()}, Provider{ID: "x"}), true, noKey, "peer ID"},
 		{"key unknown", withExtended(Provider{ID: id.String()}, Provider{ID: other.String()}), true, noKey, "no key of"},
-		{"key of another", withExtended(Provider{ID: id.String()}, Provider{ID: other.String()}), true, stranger, "of another peer"},
+		{"key of another", withExtended(Provider{ID: id.String()}, Provider{ID: other.String()}), true, stranger, "belongs to another peer"},
 		{"long extended metadata", withExtended(Provider{ID: id.String(), Metadata: make([]byte, 1025)}), true, noKey, "metadata of 1025"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
