@@ -24,8 +24,8 @@ import (
 // handoffTimeout is the timeout for fetching the frozen indexer's providers.
 const handoffTimeout = 30 * time.Second
 
-// handoffPosition is the position of the progress mark on an indexer that takes over a chain. New advertisements get
-// higher positions.
+// handoffPosition is the position that an indexer gives to the ad from which it takes over a chain. That ad becomes the
+// chain's checkpoint, and newer ads get higher positions.
 const handoffPosition = store.Position(1) << 32
 
 // local implements the interfaces of package admin for an Indexer.
@@ -37,7 +37,7 @@ func (ix *Indexer) Admin() admin.Indexer { return local{ix} }
 // Roles returns the API through which the assigner assigns and withdraws publishers.
 func (ix *Indexer) Roles() admin.RoleKeeper { return local{ix} }
 
-// Node returns the API that reports the indexer's overall state, and holds or unfreezes it.
+// Node returns the API that reports the indexer's overall state, starts a maintenance hold, and unfreezes the indexer.
 func (ix *Indexer) Node() admin.Node { return local{ix} }
 
 // Operator returns the API for maintaining the indexer's store.
@@ -61,8 +61,8 @@ func (a local) assignerMode() error {
 	return nil
 }
 
-// Assigned lists the publishers that the indexer owns or holds. Held publishers are included because a frozen
-// storetheindex also keeps them in its list.
+// Assigned lists the publishers that are assigned to the indexer. The list includes publishers for which the indexer
+// only keeps older content (the holder role), because a frozen storetheindex also keeps listing its publishers.
 func (a local) Assigned(context.Context) ([]admin.Assignment, error) {
 	if err := a.assignerMode(); err != nil {
 		return nil, err
@@ -74,7 +74,8 @@ func (a local) Assigned(context.Context) ([]admin.Assignment, error) {
 	return out, nil
 }
 
-// Preferred lists the unassigned publishers that have ingested ads, except those unassigned since the process started.
+// Preferred lists the unassigned publishers from which the indexer has ingested ads. It omits publishers that Unassign
+// has removed since the process started.
 func (a local) Preferred(context.Context) ([]peer.ID, error) {
 	if err := a.assignerMode(); err != nil {
 		return nil, err
@@ -123,8 +124,8 @@ func (a local) Unassign(_ context.Context, publisher peer.ID) error {
 	return nil
 }
 
-// Handoff takes over publisher from a frozen indexer. It atomically stores that indexer's provider records, the ad at
-// which it stopped, and the assignment. It then follows the chain from that ad.
+// Handoff takes over publisher from a frozen indexer. It atomically stores the frozen indexer's provider records, the
+// ad at which that indexer stopped, and the assignment. It then syncs the chain from that ad onward.
 func (a local) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) error {
 	if err := a.assignerMode(); err != nil {
 		return err

@@ -56,7 +56,7 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 	return out, nil
 }
 
-// completeUpTo returns the position up to which a publisher's advertisements are Complete.
+// completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
 func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
 	if a, _ := s.ix.store.Assignment(publisher); s.ix.replicas() > 1 && justTakenOver(a) {
 		return 0
@@ -72,7 +72,7 @@ func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
 	return mark
 }
 
-// describe sets the state of an advertisement, in both storetheindex's fields and Signpost's.
+// describe fills in the response a with an advertisement's state. It sets both storetheindex's fields and Signpost's.
 func describe(a *adstatus.Ad, st store.AdState) {
 	a.Verdict, a.Reason, a.Time = st.Verdict.String(), st.Reason, st.Time
 	if t := st.Trouble; t.Attempts > 0 {
@@ -103,8 +103,10 @@ func (s localStatus) Publisher(_ context.Context, id peer.ID) (json.RawMessage, 
 	return json.Marshal(s.ix.publisherStatus(id, st))
 }
 
-// Limits of the probes that web pages request. A publisher is probed at most once per triedFor. A probe times out after
-// probeWithin, because a user is waiting. maxTried limits the number of publishers that the rate limiter tracks.
+// Limits of the publisher probes that web pages request:
+//   - triedFor is the minimum interval between two probes of one publisher.
+//   - probeWithin is the timeout of a probe. It is short because a user is waiting.
+//   - maxTried is the maximum number of publishers that the rate limiter tracks.
 const (
 	triedFor    = time.Minute
 	probeWithin = 15 * time.Second

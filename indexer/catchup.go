@@ -13,24 +13,26 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// A restored indexer normally catches up from its publishers. If a publisher is unreachable, another
-// member of the pool can stand in for it, provided that the member's replica contains everything that
-// the restored indexer may have forgotten:
+// An indexer that was restored from a snapshot normally catches up from its publishers. If a publisher is unreachable,
+// another member of the pool can replace the publisher as the source, provided that the member's replica contains
+// everything that the restored indexer may have forgotten:
 //
-//  1. The member ingests the chain, has applied all that it knows, and is not waiting after a restore
-//     of its own.
-//  2. It became an owner before the restore. A later owner may have copied the snapshot's state.
-//  3. It is at the snapshot's mark, or it has the complete chain through that mark.
+//  1. The member ingests the chain, has applied every ad that it knows of, and is not itself catching up after a
+//     restore.
+//  2. The member became an owner of the publisher before the restore. A later owner may have copied the outdated
+//     content from the restored indexer.
+//  3. The member is at the same checkpoint as the snapshot, or has the complete chain up to and including that
+//     checkpoint.
 //
-// If the member is ahead, the restored indexer discards its outdated replica and copies the member's. A
-// copy only adds records, so the outdated replica would keep the content that was withdrawn after the
-// snapshot. Meanwhile the member answers the lookups, as it does during any backfill.
+// If the member is ahead, the restored indexer discards its outdated replica and copies the member's. A copy only adds
+// records, so the outdated replica would keep the content that was withdrawn after the snapshot. During the copy, the
+// member answers the lookups, as it does during any backfill.
 
 // catchUpEvery is the interval at which a restored indexer asks other members about unreachable publishers.
 const catchUpEvery = 2 * time.Second
 
-// currentFor returns how long this indexer has owned a publisher, if its replica is current by rule 1
-// above. Otherwise it returns 0.
+// currentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
+// returns 0 if the indexer does not ingest the chain, has ads left to apply, or is still catching up after a restore.
 func (r *restored) currentFor(id peer.ID) time.Duration {
 	if waiting := r.waiting.Load(); waiting != nil {
 		if _, found := slices.BinarySearch(*waiting, id); found {
@@ -47,7 +49,8 @@ func (r *restored) currentFor(id peer.ID) time.Duration {
 	return max(time.Since(role.Time), 0)
 }
 
-// catchUp ends the wait for the unreachable publishers of which another member has a current replica.
+// catchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain. If
+// that replica is ahead, catchUp replaces the local replica with a copy.
 func (r *restored) catchUp(ctx context.Context) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
@@ -86,7 +89,8 @@ func (r *restored) catchUp(ctx context.Context) {
 	}
 }
 
-// coversSnapshot reports whether another member's part of a chain satisfies rule 3 above.
+// coversSnapshot reports whether another member's replica includes the checkpoint of the restored snapshot. The replica
+// must either end at that checkpoint, or contain the whole chain up to and including it.
 func coversSnapshot(part copies.Part, own store.RoleState) bool {
 	if part.Top.Equals(own.Ad) {
 		return true
@@ -95,7 +99,8 @@ func coversSnapshot(part copies.Part, own store.RoleState) bool {
 	return includesMark && !part.From.Defined()
 }
 
-// hasOffChainOf reports whether another member's part includes all off-chain content of this indexer.
+// hasOffChainOf reports whether another member's replica includes all of this indexer's off-chain content: content that
+// the publisher no longer serves, such as an abandoned branch.
 func hasOffChainOf(part copies.Part, own store.RoleState) bool {
 	var names []string
 	for _, name := range part.LeftNames {
@@ -104,8 +109,8 @@ func hasOffChainOf(part copies.Part, own store.RoleState) bool {
 	return !own.OffChain || holdings.OffChainCovered(own.OffChainParts, names)
 }
 
-// replace discards the replicas of some publishers and copies them from other members. If it is
-// interrupted, the assigner finds that the publishers lack a replica and assigns them again.
+// replace discards the replicas of some publishers and copies them from other members. If replace is interrupted, the
+// assigner notices the missing replicas and assigns the publishers again.
 func (r *restored) replace(ctx context.Context, publishers []peer.ID) {
 	self := local{r.ix}
 	errs, err := self.releaseAll(ctx, publishers)

@@ -35,29 +35,34 @@ import (
 const (
 	// copyFile, in the data directory, stores the state of the running copy.
 	copyFile = "copy.json"
-	// gatherFor is how long requests are collected before a copy starts, because one scan of the source serves all
-	// publishers that are copied from it. Unfulfilled requests are reconsidered after lookAgain.
+	// gatherFor is how long backfill requests are collected before a copy starts. Batching saves work, because one scan
+	// of the source indexer serves all publishers in the copy. lookAgain is the interval at which unfulfilled requests
+	// are reconsidered.
 	gatherFor = 2 * time.Second
 	lookAgain = 30 * time.Second
 	// askWithin is the timeout for querying all members.
 	askWithin = 10 * time.Second
-	// openWithin replaces askWithin while the assigner is waiting for a response.
+	// openWithin is the shorter timeout for querying all members while the assigner is waiting for this indexer's
+	// response.
 	openWithin = 2 * time.Second
-	// After copyTries attempts without progress, a copy is abandoned if another source exists. Otherwise it is
-	// abandoned once it has stalled for as long as it had been making progress, or for copyPatience if that is shorter.
+	// A stalled copy may be abandoned after copyTries attempts without progress. If another source indexer has the
+	// content, the copy is abandoned immediately. Otherwise it is abandoned when the stall has lasted longer than the
+	// earlier period of progress, or longer than copyPatience.
 	copyTries    = 4
 	copyPatience = time.Hour
 )
 
-// A copy scans the source's whole index, so fetching a small part of a large source from its publishers is faster. A
-// source is large if it has more than largeSource postings. Fetching one multihash takes about as long as scanning
-// sourceReads postings. Tests change both values.
+// These values decide whether content is copied from another indexer or fetched from its publishers. A copy scans the
+// source indexer's whole index, so fetching is faster for a small part of a large index. An index is large if it has
+// more than largeSource postings. Fetching one multihash takes about as long as scanning sourceReads postings. Tests
+// change both values.
 var largeSource, sourceReads uint64 = 50_000_000, 64
 
 // copier backfills the content that precedes the indexer's ranges by copying it from other members of the pool. If no
 // member has the content, or the publisher is faster, the ingester fetches it instead.
 //
-// Backfill requests are stored durably as revisits (see fill). A single goroutine, run, repeats these steps:
+// Each backfill request is stored durably as a store.Revisit (see the fill method), and asks for one part of a chain. A
+// single goroutine, run, repeats these steps:
 //
 //  1. choose asks all members which requested parts they have, and selects the member with the most.
 //  2. carryOut transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy
@@ -80,10 +85,10 @@ type copier struct {
 
 // poolMembers describes the other members of the pool, according to the pool map.
 type poolMembers struct {
-	version    uint64             // of the pool map
+	version    uint64             // version of the pool map
 	replicas   int                // the pool's default number of replicas
 	find       map[peer.ID]string // base URLs of their find APIs
-	publishers map[peer.ID]bool   // publishers that at least one of them had
+	publishers map[peer.ID]bool   // publishers that are assigned to at least one other member
 	summary    bool               // the map does not list publishers, so any member may have any of them
 	alone      bool               // this indexer is the only member
 }
@@ -119,8 +124,8 @@ func newCopier(ix *Indexer) *copier {
 	return c
 }
 
-// copyToken returns the token that proves knowledge of the pool's index secret. Copied hashes are usable only with the
-// same secret.
+// copyToken returns the token with which an indexer proves that it knows the pool's index secret. The proof is required
+// because copied hashes are valid only in a store with the same secret.
 func copyToken(secret []byte) string {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("signpost copy"))
@@ -149,8 +154,8 @@ func (c *copier) setMap(poolMap admin.PoolMap) {
 	wait.Wake(c.wake)
 }
 
-// offers returns a function that builds the offer with which another indexer can resume a publisher. Unlike Close, it
-// does not change this indexer's role.
+// offers returns a function that builds an admin.Offer for a publisher. The offer lets another indexer resume the
+// publisher's chain from this indexer's progress. Unlike Close, offers does not change this indexer's role.
 func (c *copier) offers() func(peer.ID) *admin.Offer {
 	byPublisher, registryErr := c.ix.store.ProvidersByPublisher()
 	return func(publisher peer.ID) *admin.Offer {
@@ -166,8 +171,8 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 	}
 }
 
-// fill requests the content that precedes the indexer's ranges of a publisher. If the indexer already has the whole
-// chain, it requests the off-chain content instead.
+// fill requests a backfill of a publisher's content that is older than the ranges stored here. If the indexer already
+// has the whole chain, fill instead requests the content that the publisher no longer serves (off-chain content).
 func (c *copier) fill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
 	if err := c.ix.store.Backfill(publisher); err != nil {
@@ -198,8 +203,8 @@ func (c *copier) run(ctx context.Context) error {
 	return nil
 }
 
-// wanted lists the requested parts that should be copied: those marked for copying, and those whose publisher is
-// unavailable.
+// wanted lists the pending backfill requests that should be fulfilled by copying from another indexer. A request is
+// listed if it is marked for copying, or if its publisher is unavailable.
 func (c *copier) wanted() (all []copies.Part) {
 	st := c.ix.store
 	ids, err := st.Revisits()
@@ -233,14 +238,15 @@ func isWhole(ranges []store.Range) bool {
 	return false
 }
 
-// source is a member together with the requested parts that it has.
+// source is another pool member from which content could be copied, with its answer: the requested chain parts that it
+// stores.
 type source struct {
 	id peer.ID
 	copies.Answer
 }
 
-// ask queries all members concurrently for the wanted parts. It returns those that responded, starting with the one
-// that has the most parts. silent reports whether any member failed to respond.
+// ask concurrently asks all other pool members which of the wanted chain parts they store. It returns the members that
+// responded, sorted by descending number of parts. The result silent is true if any member failed to respond.
 func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, silent bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -264,11 +270,12 @@ func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.
 	return all, silent
 }
 
-// choose plans a copy from the member that has the most requested parts, and leaves the parts that no member has to the
-// ingester. The result has no parts if there is nothing to copy.
+// choose plans a copy from the pool member that stores the most of the requested chain parts. If no member stores a
+// part, choose leaves it to the ingester, which fetches from the publisher. The result has no Parts if there is nothing
+// to copy.
 func (c *copier) choose(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
-	var failing []peer.ID // publishers from which the indexer may never have fetched anything
+	var failing []peer.ID // unavailable publishers, which may never have been fetched
 	for _, a := range c.ix.store.Assignments() {
 		if a.Role == store.RoleOwner && c.away(a.Publisher) {
 			failing = append(failing, a.Publisher)
@@ -317,7 +324,8 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 	return cp
 }
 
-// slower reports whether copying the parts in a would be slower than fetching them from their publishers.
+// slower reports whether copying the chain parts in a member's answer would be slower than fetching them from their
+// publishers.
 func slower(a copies.Answer) bool {
 	multihashes := uint64(0)
 	for _, p := range a.Parts {
@@ -369,21 +377,22 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	wait.Wake(c.wake) // look for older parts, or for another source
 }
 
-// ended reports whether the request for a part no longer exists. A new request after the publisher was closed or
-// released does not count, because the running copy would lack what changed in between.
+// ended reports whether the backfill request for the chain part p no longer exists. If the publisher was closed or
+// released and then requested again, the original request has still ended: the running copy would miss the changes that
+// happened in between.
 func (c *copier) ended(p copies.Part) bool {
 	w, _, err := c.ix.store.Revisit(p.Publisher)
 	a, _ := c.ix.store.Assignment(p.Publisher)
 	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
 }
 
-// others reports whether a member other than the current source has all parts of cp.
+// others reports whether a pool member other than the current source stores all chain parts that cp transfers.
 func (c *copier) others(ctx context.Context, cp *copies.Copy) bool {
 	all, _ := c.ask(ctx, askWithin, cp.Parts)
 	return slices.ContainsFunc(all, func(s source) bool { return s.id != cp.From && len(s.Parts) == len(cp.Parts) })
 }
 
-// finish records that the parts of a copy are durable.
+// finish records in the store that the copied chain parts are durable, which fulfills their backfill requests.
 func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 	taken := make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {
@@ -402,16 +411,19 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 	}
 	c.ix.log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))
 	if len(taken) > 0 {
-		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil { // on failure, the assigner requests the copy again
+		// If this acknowledgement fails, the assigner requests the copy again.
+		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil {
 			c.ix.log.Warn("cannot notify the source indexer that its content was copied", "from", cp.From, "err", err)
 		}
 	}
 	return nil
 }
 
-// adopt makes the indexer an additional owner of publishers that are new to it. It resumes each chain from the progress
-// of the most advanced member, which keeps its role, and requests a backfill of the older content. It returns the
-// adopted publishers; the caller must handle those that no member has.
+// adopt makes the indexer an additional owner of those publishers in ids for which it has no ads yet. For each
+// publisher, adopt resumes the chain from the progress of the most advanced pool member, and requests a backfill of the
+// older content. That member keeps its own role.
+//
+// adopt returns the adopted publishers. The caller must handle the publishers that no member stores.
 func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
 	members := c.members.Load()

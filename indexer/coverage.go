@@ -11,7 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Coverage returns the indexer's ranges, all of which are durable. The result may be up to coverageAge old.
+// Coverage returns the chain ranges that the indexer stores durably. The result is cached, and may be up to coverageAge
+// old.
 func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	if err := r.assignerMode(); err != nil {
 		return admin.Coverage{}, err
@@ -23,7 +24,7 @@ func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	return said.Coverage, said.err
 }
 
-// covered is a cached result of coverage. It must not be modified.
+// covered is a cached result of the coverage method. It must not be modified.
 type covered struct {
 	admin.Coverage
 	err error
@@ -36,7 +37,8 @@ func (r local) coverage() (admin.Coverage, error) {
 	frozen := r.ix.disk.Frozen()
 	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
-	// Frontends rely on Frozen for holdings.ReliedOn, so do not report a hold that ends before then.
+	// Frontends keep relying on a report of Frozen for the duration holdings.ReliedOn. If a maintenance hold ends
+	// sooner than that, do not report the indexer as frozen.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
 	version, states, err := r.states("")
 	if err != nil {
@@ -65,7 +67,8 @@ func (r local) coverage() (admin.Coverage, error) {
 			p.Passed = passed
 		}
 		p.Also = text.All(st.Also())
-		// A frozen indexer has no gaps to report, because it skips all ads after its reported progress.
+		// A frozen indexer reports no gaps. It skips the content of every ad after its reported progress, so those ads
+		// are not gaps.
 		if !c.Frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
 			r.gaps(&p)
 		}
@@ -74,7 +77,7 @@ func (r local) coverage() (admin.Coverage, error) {
 	return c, nil
 }
 
-// gaps adds the ads above the mark that are known but not stored to p.Gaps.
+// gaps adds to p.Gaps the ads after the checkpoint that are known but whose content is not stored yet.
 func (r local) gaps(p *admin.CoveredPublisher) {
 	progress := r.ix.store.DurableProgress(p.Publisher)
 	p.More = p.More || progress.Pending > len(progress.Holes)

@@ -13,9 +13,9 @@ const (
 	maxPause = time.Minute
 )
 
-// every calls f until ctx ends, pausing for at least the given time between calls. The pause grows to twenty times the
-// duration of the last call, which bounds the share of CPU that f uses, but only up to maxPause, so that one stall does
-// not suspend f for hours.
+// every calls f repeatedly until ctx ends. Between calls, it pauses for twenty times the duration of the last call,
+// which bounds the share of CPU that f uses. The argument least is the minimum pause. A slow call extends the pause to
+// at most maxPause, so that one stall does not suspend f for hours.
 func every(ctx context.Context, least time.Duration, f func()) error {
 	for {
 		start := time.Now()

@@ -24,7 +24,8 @@ import (
 // localFinder serves lookups from this indexer's store. It never writes.
 type localFinder struct {
 	ix *Indexer
-	// forRelay restricts lookups to relayed records. The policy does not apply to them, because storetheindex has its own.
+	// forRelay restricts lookups to the records stored for a storetheindex daemon (relayed records). The indexer's
+	// policy does not apply to these records, because storetheindex has its own policy.
 	forRelay bool
 }
 
@@ -39,11 +40,12 @@ func (f localFinder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2
 // Selects implements selection.Source.
 func (f localFinder) Selects(other any) bool { return other == any(f) }
 
-// Select implements selection.Source. For each visible record that contains mh, it yields the record's provider and then
-// its extended providers. It uses q only if the multihash is popular.
+// Select implements selection.Source. For each visible record that contains mh, it yields the record's provider and
+// then its extended providers. It applies the query q only if the multihash is popular, that is, if it has very many
+// records.
 //
-// A miss is reported as an error if postings for mh may have been lost, or if the indexer was restored and has not
-// caught up yet.
+// A miss is reported as an error if postings for mh may have been lost, or if the indexer was restored from a snapshot
+// and has not caught up yet.
 func (f localFinder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (omitted selection.Omitted, err error) {
@@ -153,8 +155,8 @@ type extendedPeers struct {
 	err error
 }
 
-// extended returns the record of a peer that is listed as an extended provider, or nil for any other peer. The
-// advertisement and publisher fields are those of the main provider.
+// extended returns the provider record of a peer that is listed as an extended provider, or nil for any other peer. The
+// record's advertisement and publisher fields are copied from the main provider that lists the peer.
 func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
 	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
 	if info, ok := known.all[id]; ok && f.ix.policy.Allowed(id) {
@@ -224,7 +226,8 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 		info.LastAdvertisementTime = progress.MarkTime
 		info.Lag = progress.Pending + int(p.LeftOut)
 		if floor := p.SkippedAbove; floor != nil && floor.Pos < progress.Mark.Pos {
-			// The checkpoint has passed advertisements whose content cannot be found yet.
+			// The checkpoint has moved past skipped advertisements, whose content lookups cannot find yet. Report the
+			// last advertisement before the skipped ones.
 			info.LastAdvertisement = floor.Ad
 			info.Lag = max(info.Lag, 1)
 		}
@@ -237,7 +240,8 @@ func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 			info.Publisher.Addrs = httpath.Parse(addrs[:1])
 		}
 	}
-	// Other implementations would try to fetch a placeholder from the publisher.
+	// Hide placeholder CIDs, which stand for an unknown position in a chain. Other implementations would try to fetch
+	// them from the publisher.
 	for _, ad := range []*cid.Cid{&info.LastAdvertisement, &info.FrozenAt} {
 		if bulk.IsPlaceholder(*ad) {
 			*ad = cid.Undef

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
-// newFollower returns the follower of the indexes in Config.Follow, which may be empty.
+// newFollower returns the component that tracks the other indexes listed in Config.Follow. The list may be empty.
 func (ix *Indexer) newFollower() (*follow.Follower, error) {
 	return follow.New(follow.Config{
 		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Site: followingSite{ix}, Head: follow.HeadsFrom(ix.client),
@@ -35,7 +35,7 @@ func (s followingSite) progress(publisher peer.ID) follow.Progress {
 	addrs := st.PublisherAddrs(publisher)
 	mark, height, _ := bulk.InventoryOf(st).EstimatedHeight(publisher)
 	if len(addrs) == 0 && !mark.Defined() {
-		return follow.Progress{} // avoids reading rows for each of many dead publishers
+		return follow.Progress{} // return early, to avoid store reads for many dead publishers
 	}
 	progress := st.ProgressSummary(publisher)
 	p := follow.Progress{
@@ -56,8 +56,9 @@ func (s followingSite) progress(publisher peer.ID) follow.Progress {
 	return p
 }
 
-// Announce implements follow.Site. The announced address has served a signed head, so it is stored for a new publisher. That
-// exempts the publisher from the limits for forged announces.
+// Announce implements follow.Site. If the publisher has no stored address, Announce stores the announced one, which has
+// already served a signed head. A stored address exempts the publisher from the limits that protect against forged
+// announces.
 func (s followingSite) Announce(ctx context.Context, a message.Announce) error {
 	id := a.Publisher.ID
 	if err := s.ix.policy.Admit(id); err != nil {

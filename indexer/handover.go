@@ -17,7 +17,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Close makes the indexer a holder of the publishers. The progress in the offers is durable when Close returns.
+// Close makes the indexer stop ingesting new content of the publishers, while it keeps their existing content (the
+// holder role). It returns an offer for each publisher, with which another indexer can resume the chain. The progress
+// in the offers is durable when Close returns.
 func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, error) {
 	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
@@ -66,7 +68,7 @@ func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 	return o, nil
 }
 
-// TakeOver makes the indexer the owner of publishers that another indexer has closed.
+// TakeOver makes the indexer the owner of publishers that another indexer has given up by calling Close.
 func (r local) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome, error) {
 	if err := r.batchMode(len(t.Offers)); err != nil {
 		return nil, err
@@ -87,7 +89,7 @@ func (r local) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome, e
 	return r.outcomes(publishers, errs), nil
 }
 
-// takeOver makes the indexer the owner of publishers, and resumes their chains from the given marks.
+// takeOver makes the indexer the owner of the publishers in batch, and resumes each chain from the given checkpoint.
 func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []error {
 	errs := ix.store.TakeOver(batch)
 	for n, t := range batch {
@@ -95,7 +97,8 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 			continue
 		}
 		ix.liveness.Assigned(t.Publisher)
-		// A sync that started before the takeover uses positions that are now below the mark, so it would skip new ads.
+		// Cancel any sync that started before the takeover. Such a sync gives ads positions below the new checkpoint,
+		// so it would skip new ads.
 		ix.ingester.Forget(t.Publisher)
 		ix.log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
 		ix.liveness.Sync(infos[n])
@@ -142,7 +145,8 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 }
 
 // offered converts another indexer's provider records for a publisher to store entries. It also returns the publisher's
-// addresses and the mark from which to resume, which is zero if the whole chain must be ingested.
+// addresses, and the checkpoint (mark) from which to resume the chain. The checkpoint is zero if the whole chain must
+// be ingested.
 func (ix *Indexer) offered(
 	publisher peer.ID, infos []find.ProviderInfo,
 ) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
@@ -165,8 +169,9 @@ func (ix *Indexer) offered(
 				p.Extended = new(extendedSet(false, x.Providers, x.Metadatas))
 			}
 			for _, c := range x.Contextual {
-				// Indexers that send context IDs only as JSON strings replace each invalid byte with the three bytes of
-				// U+FFFD. No content has such an ID, and refusing it would block the handoff for ever.
+				// A context ID can grow beyond the size limit if the other indexer sends it only as a JSON string,
+				// because each invalid byte becomes the three bytes of U+FFFD. No content has such an ID, so omit the
+				// context. Rejecting the record would block the handoff for ever.
 				if len(c.ContextID) > store.MaxContextIDBytes {
 					ix.log.Warn("omitting the extended providers of a context: the other indexer did not send its binary ID intact",
 						"provider", p.ID)

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// durableLagLong is how long a commit may wait for its sync before the store is reported as slow.
+	// durableLagLong is how long a commit may wait to be synced to disk before the store is reported as slow.
 	durableLagLong = 5 * time.Second
-	// lately is how long a condition persists after the last event that caused it.
+	// lately is how long a health condition stays active after the last event that caused it.
 	lately = 10 * time.Minute
 	// unfetchedTries is the number of failures after which an announced publisher is reported as never fetched.
 	unfetchedTries = 4

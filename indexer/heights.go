@@ -21,10 +21,10 @@ const alignEvery = 10 * time.Second
 
 // alignHeights corrects the heights of imported chains.
 //
-// The pool compares replicas by the height of their marks. An import does not know the length of a
-// chain, so it counts from the imported mark. Such a replica would look less advanced than one that was
-// fetched from the first advertisement, and would never count as complete. Whenever another owner is at
-// the same mark, this indexer therefore takes over that owner's height if it is greater.
+// The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the
+// chain. An import does not know the length of a chain, so it counts from the imported checkpoint. The imported replica
+// would look less advanced than a replica that was fetched from the first ad, and would never be considered complete.
+// So if another owner is at the same checkpoint and reports a greater height, this indexer adopts that height.
 func (c *copier) alignHeights(ctx context.Context) {
 	members := c.members.Load()
 	estimated := c.estimatedMarks(members)
@@ -63,8 +63,8 @@ type estimatedMark struct {
 	Height uint64
 }
 
-// estimatedMarks returns the progress of the owned publishers that other members have too, and whose
-// height was not counted from the first advertisement.
+// estimatedMarks returns the checkpoints whose height is only an estimate, because it was not counted from the first
+// advertisement. It considers only publishers that this indexer owns and that another pool member may store too.
 func (c *copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark {
 	st := c.ix.store
 	marks := make(map[peer.ID]estimatedMark)

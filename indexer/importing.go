@@ -40,8 +40,9 @@ func (s shortBodies) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// ImportProviders registers the unknown providers of another indexer with their publishers, and syncs those publishers.
-// It does not trust that indexer's advertisements and extended providers, which come from the chains instead.
+// ImportProviders reads another indexer's provider list, registers the providers that are unknown here, and syncs their
+// publishers. It does not trust the advertisement CIDs and extended providers in that list. The syncs obtain that
+// information from the publishers' chains.
 func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 	ix := r.ix
 	if ix.cfg.AssignedOnly {
@@ -75,7 +76,7 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 		taken, err := ix.importProvider(info)
 		switch {
 		case errors.Is(err, ingest.ErrBusy):
-			waiting++ // it is polled later
+			waiting++ // the publisher is polled later
 		case err != nil:
 			return err
 		}
@@ -97,7 +98,7 @@ func (ix *Indexer) importProvider(info find.ProviderInfo) (taken bool, err error
 		return false, err
 	}
 	entry := store.Provider{ID: id, Addrs: text.All(info.AddrInfo.Addrs), Publisher: publisher.ID}
-	if len(ix.store.PublisherAddrs(publisher.ID)) == 0 { // never replace addresses that the publisher has proven
+	if len(ix.store.PublisherAddrs(publisher.ID)) == 0 { // never replace verified addresses
 		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), maxImportedAddrs)])
 	}
 	err = ix.store.RegisterProvider(entry)

@@ -80,7 +80,7 @@ const (
 )
 
 // PollConfig determines when the indexer polls, hides and removes an unresponsive publisher. Contact means a successful
-// fetch of the publisher's signed head. Its fields Interval, Retry, DeactivateAfter and RemoveAfter are durations. For
+// fetch of the publisher's signed head. The fields Interval, Retry, DeactivateAfter and RemoveAfter are durations. For
 // each, zero selects the default and a negative value means never, except that a negative Retry means Interval.
 //
 //	last contact ── Interval ──► polled every Retry
@@ -98,18 +98,20 @@ type Config struct {
 	Relay               net.Listener   // serves as the index store of a storetheindex daemon; may be nil
 	Gossip              *gossip.Config // nil disables gossip
 
-	// RelayToken returns the password that clients of Relay must send. If it is nil, only local clients are served.
+	// RelayToken returns the password that clients of the Relay listener must send. If RelayToken is nil, only local
+	// clients are served.
 	RelayToken func() string
-	// AssignedOnly makes the indexer a member of a pool: it accepts announces only for publishers that
-	// an assigner has assigned to it, and for those whose content it already stores.
+	// AssignedOnly makes the indexer a member of a pool. The indexer then accepts announces only from publishers that
+	// an assigner has assigned to it, or whose content it already stores.
 	AssignedOnly bool
 	// AllowPrivate allows connections to publishers at private and loopback addresses.
 	AllowPrivate bool
 	// AnyPublisher sets Publish in the policy, so that any signer may publish ads for any provider, apart from the
 	// policy's exceptions.
 	AnyPublisher bool
-	// Follow lists the base URLs of other indexes. The indexer syncs their publishers whenever their provider lists show
-	// a new head. It cannot be combined with AssignedOnly; in a pool, the assigner follows.
+	// Follow lists the base URLs of other indexes to track. Whenever the provider list of such an index shows a new
+	// head, the indexer syncs that publisher. Follow cannot be combined with AssignedOnly: in a pool, the assigner
+	// tracks the other indexes instead.
 	Follow []string
 	// FollowInterval is the time between two reads of a followed index's provider list. Zero means one minute.
 	FollowInterval time.Duration
@@ -122,30 +124,33 @@ type Config struct {
 	FetchTimeout time.Duration
 	// PublisherAllowance is the ingest quota of each publisher.
 	PublisherAllowance ingest.Allowance
-	// MirrorTo is where applied ads are written as CAR files. MirrorFrom is where blocks are looked for before they are
-	// fetched from a publisher. Both are URLs in a format that package mirror accepts, or empty to disable the feature.
+	// MirrorTo is the mirror to which applied ads are written as CAR files. MirrorFrom is the mirror that is checked
+	// for a block before the block is fetched from its publisher. Each is a URL in a format that package mirror
+	// accepts, or empty to disable the feature.
 	MirrorTo, MirrorFrom string
-	// FreezePercent is the usage, from 0 to 100, at which the indexer freezes. It applies to the quota and to every
-	// file system that the indexer writes to. Zero means DefaultFreezePercent, and a negative value disables automatic
-	// freezing.
+	// FreezePercent is the disk usage, from 0 to 100, at which the indexer freezes. The limit applies to DiskQuotaBytes
+	// and to every file system that the indexer writes to. Zero means DefaultFreezePercent, and a negative value
+	// disables automatic freezing.
 	FreezePercent float64
 	// DiskQuotaBytes limits the store's size on disk. Zero means no limit.
 	DiskQuotaBytes int64
-	// DiskReserveBytes is the space that must stay free on the store's disk; below it, the store rejects new content.
-	// Unless FreezePercent is negative, the indexer freezes earlier, at 17/16 of the reserve. Zero means the store's
-	// default, and a negative value means no reserve.
+	// DiskReserveBytes is the space that must stay free on the store's disk. With less free space, the store rejects
+	// new content. The indexer freezes slightly earlier, when free space falls to 17/16 of the reserve, unless
+	// FreezePercent is negative. Zero means the store's default, and a negative value means no reserve.
 	DiskReserveBytes int64
 	Processors       int   // see store.Config
 	StoreMemory      int64 // bytes, 0 for the store's default
 	IngestMemory     int64 // bytes, 0 for ingest.DefaultMemoryBytes
-	// IndexSecret is the pool's secret key for the hashes in the index. The store is bound to it on first use, and
-	// rejects any other.
+	// IndexSecret is the pool's secret key for the hashes in the index. The store is bound to this secret on first use,
+	// and rejects any other secret.
 	//
-	// If it is empty, the store uses the file "index-secret" in DataDir, as the signpost command does. The indexer then
-	// neither shares its fingerprints with frontends nor copies content from other indexers. If that file is missing
-	// too, a new store has no secret, so a malicious publisher can craft multihashes that collide in it.
+	// If IndexSecret is empty, the store uses the file "index-secret" in DataDir, as the signpost command does. The
+	// indexer then neither shares its fingerprints with frontends nor copies content from other indexers. If that file
+	// is missing too, a new store has no secret, so a malicious publisher can craft multihashes whose hashes collide in
+	// the store.
 	IndexSecret []byte
-	// NoFilter withholds the fingerprints from frontends, which then query this indexer for every multihash.
+	// NoFilter stops the indexer from sending the fingerprints of its multihashes to frontends. Without fingerprints to
+	// filter by, frontends query this indexer for every multihash.
 	NoFilter bool
 	// Denylist lists the lookups that the indexer refuses. If it is nil, nothing is denied. The caller is responsible
 	// for reloading it from its file.
@@ -155,9 +160,9 @@ type Config struct {
 	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
 	// context, lookup clients are asked to close their connections.
 	Draining <-chan struct{}
-	// AwayFor is how long frontends may skip this indexer after Draining is closed, provided that other indexers have
-	// all of its content. The indexer calls Left once the frontends have been informed, and the caller may then cancel
-	// Run's context. Zero disables this, and Left may then be nil.
+	// AwayFor is how long frontends may answer lookups without this indexer after Draining is closed. They do so only
+	// if other indexers have all of its content. The indexer calls Left once the frontends have been informed, and the
+	// caller may then cancel Run's context. Zero disables the feature, and Left may then be nil.
 	AwayFor time.Duration
 	Left    func()
 	// Access controls which requests the admin API accepts.
@@ -166,10 +171,10 @@ type Config struct {
 	Logger  *slog.Logger
 	// Tracers records spans for lookups and syncs. If it is nil, tracing is disabled.
 	Tracers trace.TracerProvider
-	// LogLevel is Logger's level if that can be changed at run time, and nil otherwise.
+	// LogLevel is the variable that controls Logger's level. It is nil if the level cannot be changed at run time.
 	LogLevel *slog.LevelVar
-	// Roots returns the certificate authorities for publishers, and for indexers whose providers are imported. If it is
-	// nil, the system's roots are used.
+	// Roots returns the certificate authorities that are trusted in connections to publishers, and to indexers whose
+	// providers are imported. If Roots is nil, the system's roots are used.
 	Roots func() *x509.CertPool
 	// Reload makes the process reload its settings. It is nil if that is not supported.
 	Reload func() error
@@ -235,18 +240,21 @@ type Indexer struct {
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
-	// mirror is written to and mirrorFrom is read from. Either may be nil, and they may be the same.
+	// mirror receives the applied ads, and mirrorFrom supplies blocks. Either may be nil, and both may be the same
+	// object.
 	mirror, mirrorFrom *mirror.Mirror
 	mirrorHandler      *mirror.Handler // nil if it is not served
 
 	storeSecret []byte // the store's hash key; see openStore
 
-	unassigned sync.Map // set of publishers released since startup; they are not reported as preferred
+	// unassigned is the set of publishers that were unassigned since startup. Preferred does not list them.
+	unassigned sync.Map
 
 	closers []func() error // close the open components; called in reverse order
-	close   func() error   // calls end once
+	close   func() error   // calls the end method once
 
-	reindexingFailures wait.Streak // failures to read the re-index progress, which each assigner poll requests
+	// reindexingFailures tracks failures to read the reindex progress, which the assigner requests in every poll.
+	reindexingFailures wait.Streak
 	thawFailures       wait.Streak // failures to unfreeze after a maintenance hold
 }
 
@@ -505,8 +513,8 @@ func (ix *Indexer) end() (err error) {
 	return err
 }
 
-// policyChanged adopts the stored publishers that a change has unblocked, and cancels the syncs of those that it has
-// blocked.
+// policyChanged reacts to a change of the policy. It schedules a scan that gives the indexer the owner role for
+// unblocked publishers whose content it stores. It also cancels the syncs of newly blocked publishers.
 func (ix *Indexer) policyChanged(change policy.Change) {
 	ix.inventory.adoptSoon()
 	for _, id := range change.Blocked(maps.Keys(ix.liveness.Snapshot())) {

@@ -18,16 +18,18 @@ import (
 )
 
 const (
-	// inventoryRetry is the delay before a failed adoption or sweep is repeated.
+	// inventoryRetry is the delay before the inventory retries after it has failed to adopt publishers or to delete
+	// released content.
 	inventoryRetry = 10 * time.Second
-	// unassignedRest is how long a report of unassigned content is cached, as a multiple of the time
-	// that it took. It limits these reports to 5 % of one CPU.
+	// unassignedRest is how long a report of unassigned content is cached, as a multiple of the time needed to compute
+	// the report. This limits the reports to 5 % of one CPU.
 	unassignedRest = 20
 )
 
-// inventory ensures that the pool knows about all content of an indexer that is a pool member. It adopts
-// the publishers whose content is already in the store, deletes what released publishers leave behind,
-// and reports the content that remains without a role.
+// inventory ensures that the pool knows about all content of an indexer that is a pool member. It has three tasks:
+//   - Adoption makes the indexer the owner of publishers whose content is already in the store.
+//   - A sweep deletes the records that released publishers leave behind.
+//   - A report lists the content for whose publisher the indexer still has no role.
 type inventory struct {
 	store    bulk.Inventory
 	adoption bulk.Adoption
@@ -38,9 +40,9 @@ type inventory struct {
 	report     memo.Last[string, *admin.Unassigned]
 }
 
-// openInventory adopts the stored publishers if the indexer is a pool member. It does that before the
-// indexer serves anything, so the assigner never sees the content without its roles. If the store
-// cannot be written, the indexer starts nevertheless, and run retries.
+// openInventory creates the inventory. If the indexer is a pool member, openInventory also makes it the owner of the
+// publishers whose content it stores. This happens before the indexer serves anything, so the assigner never sees the
+// content without its roles. If the store cannot be written, the indexer still starts, and the run method retries.
 func openInventory(st *store.Store, cfg Config, allowed func(peer.ID) bool, log *slog.Logger) *inventory {
 	v := &inventory{
 		store:    bulk.InventoryOf(st),
@@ -55,16 +57,19 @@ func openInventory(st *store.Store, cfg Config, allowed func(peer.ID) bool, log 
 	return v
 }
 
-// adoptSoon schedules an adoption. The caller has changed the policy, which may have unblocked publishers.
+// adoptSoon schedules a scan for stored publishers that the indexer should own. It is called after a policy change,
+// which may have unblocked publishers.
 func (v *inventory) adoptSoon() {
 	v.shouldScan.Store(true)
 	wait.Wake(v.wake)
 }
 
-// sweepSoon schedules a sweep. The caller has released publishers or removed a provider.
+// sweepSoon schedules the deletion of leftover records. It is called after publishers are released or a provider is
+// removed.
 func (v *inventory) sweepSoon() { wait.Wake(v.wake) }
 
-// run does the scheduled work until ctx ends. It begins with a sweep, which a restart may have interrupted.
+// run performs the scheduled adoptions and sweeps until ctx ends. It always sweeps once at the start, because a restart
+// may have interrupted a sweep.
 func (v *inventory) run(ctx context.Context) error {
 	var failures wait.Streak
 	for {
@@ -100,13 +105,15 @@ func (v *inventory) adopt(ctx context.Context) error {
 	return err
 }
 
-// unassigned returns the content that the roles of this version do not cover, or nil if there is none.
+// unassigned reports the stored content for whose publishers the indexer has no role, or returns nil if there is none.
+// The report is cached under the key rolesVersion.
 func (v *inventory) unassigned(ctx context.Context, rolesVersion string) *admin.Unassigned {
 	return v.report.Get(rolesVersion, func(time.Time) *admin.Unassigned {
 		// The report is cached for other callers, so it must not depend on this caller's deadline.
 		found, err := v.store.Unassigned(context.WithoutCancel(ctx), v.adoption.Allowed)
 		if err != nil {
-			// The roles are still valid, and the assigner needs them to replace a damaged indexer.
+			// Report the failure without failing the request. The roles are still valid, and the assigner needs them to
+			// replace a damaged indexer.
 			return &admin.Unassigned{Unreadable: true}
 		}
 		if len(found.Publishers)+len(found.Relayed) == 0 {

@@ -17,7 +17,8 @@ type localKeys struct {
 	restored *restored
 }
 
-// OpenKeys fails while a restored indexer is catching up, because a missing fingerprint proves nothing until then.
+// OpenKeys implements filter.Source. It fails while the indexer is catching up after a restore from a snapshot, because
+// a frontend would wrongly treat a missing fingerprint as proof that the content does not exist.
 func (k localKeys) OpenKeys(ctx context.Context, follower string) (filter.Opened, error) {
 	if err := k.restored.miss(); err != nil {
 		return filter.Opened{}, fmt.Errorf("%w: %w", filter.ErrGone, err)

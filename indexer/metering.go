@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
-// meteringRest is how long the counts are cached, as a multiple of the time needed to compute them. Counting thus uses at
-// most 5 % of one CPU regardless of the index size, and nothing while there are no requests.
+// meteringRest is how long the providers' multihash counts are cached, as a multiple of the time needed to compute
+// them. Counting thus uses at most 5 % of one CPU regardless of the index size, and no CPU while there are no requests.
 const meteringRest = 20
 
 // meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
@@ -29,7 +29,7 @@ type meter struct {
 	fresh    time.Time  // when the cached counts expire
 }
 
-// current returns the counts, or nil while another request makes the first count.
+// current returns the multihash counts. It returns nil while another request is computing them for the first time.
 func (m *meter) current() (*metering.Member, error) {
 	if m.counting.TryLock() {
 		defer m.counting.Unlock()
@@ -95,7 +95,8 @@ func (m *meter) count() error {
 	return nil
 }
 
-// chainOf returns the part of a provider's chain that the indexer stores. Without a role, that is the whole chain.
+// chainOf returns the ranges of a provider's chain that the indexer stores. If the indexer has no pool role for the
+// publisher, chainOf returns the whole chain.
 func (m *meter) chainOf(provider peer.ID) (metering.Chain, error) {
 	_, publisher, _, err := m.jobs.store.ProviderEntry(provider)
 	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}

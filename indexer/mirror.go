@@ -13,7 +13,7 @@ import (
 const mirrorTimeout = 30 * time.Second
 
 // openMirrors opens Config.MirrorTo and Config.MirrorFrom, sharing one instance if they are equal. If there is a mirror
-// listener, it creates a handler that serves MirrorTo or, without that, MirrorFrom.
+// listener, it also creates the handler, which serves MirrorTo if that is set, and MirrorFrom otherwise.
 func (ix *Indexer) openMirrors() error {
 	ctx, cancel := context.WithTimeout(context.Background(), mirrorTimeout)
 	defer cancel()

@@ -42,7 +42,7 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	return s, nil
 }
 
-// Hold implements admin.Node. The hold is durable when it returns nil.
+// Hold implements admin.Node. The maintenance hold is durable when Hold returns nil.
 func (n local) Hold(_ context.Context, d time.Duration, reason string) error {
 	return n.ix.disk.HoldFor(d, reason)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// openStore opens the store in the data directory, and sets ix.storeSecret to the secret that it is keyed with.
+// openStore opens the store in the data directory, and sets ix.storeSecret to the secret that keys the store's hashes.
 //
-// A Go program may create a store without a secret. Such a store opens whatever secret is configured. Its hashes differ
-// from the pool's, so the indexer must not offer them to frontends or exchange them with other indexers; clearing
-// ix.cfg.IndexSecret ensures that.
+// A Go program may create a store without a secret. Such a store can be opened regardless of the configured secret. Its
+// hashes differ from the pool's, so the indexer must not offer them to frontends or exchange them with other indexers.
+// To ensure that, openStore clears ix.cfg.IndexSecret.
 func (ix *Indexer) openStore() (*store.Store, error) {
 	cfg := store.Config{
 		Dir:          filepath.Join(ix.cfg.DataDir, "store"),

@@ -57,7 +57,8 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	}
 	for _, p := range o.ix.store.Publishers() {
 		if why := o.ix.cannotReindex(p); why != nil {
-			// If nothing of the chain was ingested, or all of it was released, then nothing can be lost.
+			// Count the publisher as skipped only if it has content that could be lost. It has none if its chain was
+			// never ingested, or was released.
 			if at := o.ix.store.ProgressSummary(p); at.Mark.Ad.Defined() || at.AppliedCount > 0 || at.Pending > 0 {
 				o.ix.log.Warn("cannot re-index publisher", "publisher", p, "err", why)
 				done.PassedOver++
@@ -77,8 +78,8 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	return done, nil
 }
 
-// reindexing returns the number of publishers whose ads still have to be reapplied, and how many of those this indexer
-// cannot reindex.
+// reindexing returns the progress of a reindex. The result left is the number of publishers whose ads still have to be
+// reapplied, and passedOver is how many of those publishers this indexer cannot reindex.
 func (ix *Indexer) reindexing() (left, passedOver int, err error) {
 	publishers, err := ix.store.ReapplyingOf()
 	for p, lost := range publishers {
@@ -89,8 +90,8 @@ func (ix *Indexer) reindexing() (left, passedOver int, err error) {
 	return len(publishers), passedOver, err
 }
 
-// cannotReindex returns the reason why this indexer cannot reapply a publisher's ads even when it is not frozen, or nil
-// if it can.
+// cannotReindex returns the reason why this indexer cannot reapply a publisher's ads, or nil if it can. It does not
+// consider whether the indexer is frozen.
 func (ix *Indexer) cannotReindex(p peer.ID) error {
 	if a, ok := ix.store.Assignment(p); ok && a.Role == store.RoleHolder {
 		return errClosedHere
@@ -119,7 +120,8 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 
 // mayBeWhole returns ErrBusy if lost content may not have been restored yet.
 func (ix *Indexer) mayBeWhole() error {
-	// After a restore, the operator ends the wait for publishers that are gone, whose syncs would never finish.
+	// Running syncs do not block the request if the indexer is only catching up after a restore from a snapshot. The
+	// operator then wants to stop waiting for publishers that are gone, whose syncs would never finish.
 	onlyRestored := ix.restored.miss() != nil && ix.store.Condition().LostShare == 0
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {

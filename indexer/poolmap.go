@@ -45,7 +45,8 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	}
 	r.ix.mapping.Lock()
 	defer r.ix.mapping.Unlock()
-	// If m is not newer than the map in memory, check the file too, because m can replace a damaged one.
+	// If m is not newer than the map in memory, also check the version in the file. If the file is damaged, m replaces
+	// it.
 	if r.ix.copier.members.Load().version >= m.Version && r.ix.readPoolMap().Version >= m.Version {
 		return nil
 	}
@@ -56,10 +57,11 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	return nil
 }
 
-// poolStateFile is this indexer's copy of the pool's intents, in the data directory.
+// poolStateFile is the file in the data directory that stores this indexer's copy of the pool's operator settings
+// (intents).
 const poolStateFile = "poolstate.json"
 
-// openPoolState returns the handler of the indexer's copy of the pool's intents.
+// openPoolState returns the HTTP handler that stores and serves this indexer's copy of the operator settings (intents).
 func (ix *Indexer) openPoolState() http.Handler {
 	state, err := poolstate.Open(filepath.Join(ix.cfg.DataDir, poolStateFile))
 	if err != nil {

@@ -19,26 +19,28 @@ import (
 // This file answers lookups of popular multihashes without reading all of their records.
 //
 // The store divides the records into groups. All records of a group lead to the same providers and protocols, so the
-// newest one, which the store keeps in memory, decides whether the group is visible and wanted. A lookup:
+// newest record shows whether the group is visible and matches the query. The store keeps that record in memory. A
+// lookup:
 //
 //  1. applies the policy and the filters of the query to each group;
 //  2. ranks the providers, including extended ones, and drops those that do not fit in the answer;
 //  3. computes the depth, which is the number of records per provider that fills the answer;
 //  4. reads the newest records of each group down to that depth.
 //
-// The outcome contains what selection.Choose would pick from all records. Among records whose heights are equal or
-// unknown, it prefers those that this indexer received last. Nothing is cached here, so changes to the policy and to
-// publishers take effect immediately.
+// The result contains what selection.Choose would pick from all records. Among records whose heights are equal or
+// unknown, the lookup prefers the records that this indexer received last. Nothing is cached here, so changes to the
+// policy and to publishers take effect immediately.
 
 const (
-	// maxPopularReads limits the depth if providers have very many groups. The newest record of each group is always used.
+	// maxPopularReads limits the number of records that one lookup reads, which matters if providers have very many
+	// groups of records. The newest record of each group is used regardless of the limit.
 	maxPopularReads = 2 * selection.MaxLimit
 	// maxPopularTries limits the attempts of a lookup whose records are modified while it reads them. The last attempt
 	// omits those records and reports truncation.
 	maxPopularTries = 3
 )
 
-// selectPopular returns the results of a popular multihash that q may select.
+// selectPopular returns the results of a popular multihash that are candidates for the answer to the query q.
 func (f localFinder) selectPopular(
 	ctx context.Context, mh multihash.Multihash, q selection.Query,
 ) ([]find.ProviderResult, selection.Omitted, error) {
@@ -80,19 +82,19 @@ type popularLookup struct {
 
 	groups    []wantedGroup
 	providers []wantedProvider
-	indexOf   map[peer.ID]int // into providers
+	indexOf   map[peer.ID]int // index of each provider in the providers slice
 	sources   []resultSource
 }
 
-// wantedGroup is a visible group that has at least one wanted result.
+// wantedGroup is a visible group of records with at least one result that passes the query's filters.
 type wantedGroup struct {
 	*bulk.Group[store.Value]
 	origin recordOrigin
-	refs   []bulk.Ref // the records that the query may want, newest first
-	needed int        // how many of refs can contribute results to the chosen providers
+	refs   []bulk.Ref // the records that may match the query, newest first
+	needed int        // number of refs that can yield results for the chosen providers
 }
 
-// wantedProvider is a provider, possibly an extended one, that has at least one wanted result.
+// wantedProvider is a provider or extended provider with at least one result that passes the query's filters.
 type wantedProvider struct {
 	rank    int
 	tie     uint64
@@ -100,23 +102,24 @@ type wantedProvider struct {
 	results int // a lower bound on the number of its results
 }
 
-// resultSource states that each record of a group has a result for a provider.
+// resultSource links a group of records to a provider for which each of those records yields a result.
 type resultSource struct {
 	group, provider int
-	// sameMetadata is true if these results all have the metadata of an extended provider instead of their record's.
+	// sameMetadata is true if all these results carry the extended provider's own metadata, instead of the metadata of
+	// each record.
 	sameMetadata bool
 }
 
 func (l *popularLookup) omit(o selection.Omitted) { l.omitted = max(l.omitted, o) }
 
-// filterGroups finds the wanted groups and providers.
+// filterGroups finds the groups of records, and the providers, whose results pass the policy and the query's filters.
 func (l *popularLookup) filterGroups() error {
 	groups := l.records.Groups()
 	l.groups = make([]wantedGroup, 0, len(groups))
 	l.providers = make([]wantedProvider, 0, len(groups))
 	l.sources = make([]resultSource, 0, len(groups))
 	l.indexOf = make(map[peer.ID]int, len(groups))
-	anyContext := *l.query // the newest record does not represent the context IDs of its group
+	anyContext := *l.query // omit the context filter: a group's records differ in context ID
 	anyContext.Contexts = nil
 	contexts := contextFingerprints(l.query)
 
@@ -149,7 +152,8 @@ func (l *popularLookup) filterGroups() error {
 	return nil
 }
 
-// addGroup adds a group, given the wanted results of its newest record.
+// addGroup adds a group of records and its providers to the lookup. results are the results of the group's newest
+// record that pass the query's filters.
 func (l *popularLookup) addGroup(g wantedGroup, results []find.ProviderResult) {
 	for i := range results {
 		r := &results[i]
@@ -178,8 +182,9 @@ func contextFingerprints(q *selection.Query) map[uint32]bool {
 	return set
 }
 
-// maxDepth returns the number of records per group that is enough to answer q. If q has Contexts and is Distinct, any
-// number of the matching records may be duplicates, so all of them are needed to tell whether the answer is truncated.
+// maxDepth returns the number of records per group that is enough to answer q. This is normally q's result limit. If q
+// sets both Contexts and Distinct, any number of the matching records may be duplicates, so all of them are needed to
+// tell whether the answer is truncated.
 func maxDepth(q *selection.Query) int {
 	if len(q.Contexts) > 0 && q.Distinct {
 		return selection.MaxLimit
@@ -199,7 +204,8 @@ func wantedRefs(refs []bulk.Ref, contexts map[uint32]bool, q *selection.Query) [
 	for i := 0; i < len(refs) && len(wanted) <= limit; i++ {
 		ref := &refs[i]
 		if len(contexts) > 0 {
-			if contexts[ref.Context] { // may be a false positive, so it must not hide records with the same metadata
+			// A fingerprint match may be a false positive, so do not drop other records with the same metadata.
+			if contexts[ref.Context] {
 				wanted = append(wanted, *ref)
 			}
 		} else if i == 0 || ref.Metadata != refs[i-1].Metadata && !seen[ref.Metadata] {
@@ -249,7 +255,8 @@ func (l *popularLookup) chooseProviders() {
 	l.groups = slices.DeleteFunc(l.groups, func(g wantedGroup) bool { return g.needed == 0 })
 }
 
-// depth returns the smallest number of records per group that fills the answer, or maxDepth if there are too few.
+// depth returns the smallest number of records to read per group so that the answer is full. It returns maxDepth if
+// there are too few records to fill the answer.
 func (l *popularLookup) depth() int {
 	limit := maxDepth(l.query)
 	return 1 + sort.Search(limit-1, func(i int) bool {
@@ -265,8 +272,8 @@ func (l *popularLookup) depth() int {
 	})
 }
 
-// read returns the wanted results of the newest depth records of each group. complete is false if some of these records
-// have been modified since the store made the groups.
+// read reads up to depth records of each group, newest first, and returns the results that match the query. complete is
+// false if any of these records has been modified since the store built the groups.
 func (l *popularLookup) read(depth int) (results []find.ProviderResult, complete bool, err error) {
 	var unread []bulk.Ref
 	for i := range l.groups {

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// progressScan is the maximum number of pending ads that Progress scans for delayed ones.
+// progressScan is the maximum number of pending ads that Progress examines to find ads whose processing has failed.
 const progressScan = 10_000
 
 func (o local) Progress(_ context.Context, publisher peer.ID) (admin.Progress, error) {

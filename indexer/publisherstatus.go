@@ -13,11 +13,11 @@ import (
 type publisherStatus struct {
 	ingest.SyncStatus
 	Readings []judge.Reading `json:",omitempty"`
-	// Hidden is "inactive" or "removed" if lookups omit the publisher's content because it is unresponsive.
+	// Hidden is "inactive" or "removed" if lookups omit the publisher's content because the publisher is unresponsive.
 	Hidden string `json:",omitempty"`
 }
 
-// publisherStatus adds to a sync status what is needed to explain why content is not found.
+// publisherStatus extends a publisher's sync status with the details that explain why its content may not be found.
 func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publisherStatus {
 	status := publisherStatus{SyncStatus: syncs}
 	if phase := ix.liveness.State(id).Phase; phase == store.PhaseInactive || phase == store.PhaseRemoved {
@@ -29,8 +29,8 @@ func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publishe
 		status.Readings = []judge.Reading{reading}
 		return status
 	}
-	// Without a role, clients judge by the provider record. That does not exist before the first
-	// advertisement is applied.
+	// If the indexer has no pool role for the publisher, clients derive the status from the provider record. That
+	// record does not exist until the first advertisement is applied, so report the progress here until then.
 	progress := ix.store.ProgressSummary(id)
 	if ix.policy.Admit(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
 		reading.Plain = true

@@ -76,8 +76,8 @@ func (ix *Indexer) usesAddrs(announced peer.AddrInfo) bool {
 	return !slices.ContainsFunc(announced.Addrs, isNew) && multiaddr.Contains(announced.Addrs, stored[0])
 }
 
-// settled reports whether an announce requires no work: head already has an outcome in this publisher's chain, and no
-// other ad is pending.
+// settled reports whether an announce requires no work. That is the case if the announced head has already been
+// processed in this publisher's chain, and no other ad is pending.
 func (ix *Indexer) settled(publisher peer.ID, head cid.Cid) bool {
 	st, ok, err := ix.store.AdState(head)
 	if err != nil || !ok || st.Publisher != publisher || st.Verdict == store.Pending {
@@ -137,8 +137,8 @@ func (ix *Indexer) probe(ctx context.Context, a message.Announce) (any, error) {
 	return verdict, nil
 }
 
-// probeRemarks returns what keeps content from being indexed although a probe succeeded. A probe sees
-// only the newest advertisement.
+// probeRemarks returns reasons why a publisher's content may not be indexed even though a probe succeeded. The probe
+// itself cannot find these reasons, because it fetches only the newest advertisement.
 func (ix *Indexer) probeRemarks(a message.Announce, verdict ipnisync.Verdict) (remarks []string) {
 	if !verdict.OK {
 		return nil

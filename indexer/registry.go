@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// markStride is how far above a publisher's highest position MarkAdProcessed places an unknown ad. It equals the
-// distance that ingest leaves between two walks.
+// markStride is used when MarkAdProcessed is given an unknown ad. That ad's position is the publisher's highest
+// position plus markStride. Ingest leaves the same distance between the positions of two chain walks.
 const markStride = store.Position(1) << 32
 
 // Limits of the polling overrides for a publisher.
@@ -108,8 +108,8 @@ func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error 
 	return err
 }
 
-// MarkAdProcessed advances the progress mark to ad. It does nothing if ad is at or below the mark. An unknown ad is
-// assumed to be newer than all known ones.
+// MarkAdProcessed advances the checkpoint of the provider's publisher to the given ad. It does nothing if the
+// checkpoint is already at or past that ad. An unknown ad is assumed to be newer than all known ads.
 func (r local) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) error {
 	st := r.ix.store
 	_, publisher, ok, err := st.ProviderEntry(provider)

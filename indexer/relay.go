@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// relayStore implements relay.Store with the store's relayed records. The indexer's policy does not apply to them,
-// because storetheindex has its own.
+// relayStore implements relay.Store with the records that the store keeps for a storetheindex daemon. The indexer's
+// policy does not apply to these records, because storetheindex has its own policy.
 type relayStore struct{ ix *Indexer }
 
 // Find returns the values for mh, except for those that the denylist blocks.

@@ -14,14 +14,15 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// An indexer of a replicated pool adds the age of its progress to advertisement statuses and provider records.
-// Frontends and assigners need it to decide what the pool may report as indexed: see holdings.Confirmed.
+// In a replicated pool, an indexer adds the age of its progress to advertisement statuses and provider records.
+// Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
 
 // replicas returns the number of replicas that the pool keeps, or 0 if no assigner has said so.
 func (ix *Indexer) replicas() int { return ix.copier.members.Load().replicas }
 
-// reliableReplicas returns the value of admin.Coverage.Replicas. A restored indexer that has not caught up does not
-// know what it had before the restore, so frontends must not rely on its coverage.
+// reliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
+// indexer is still catching up after a restore from a snapshot. Such an indexer does not know what content it had
+// before the restore, so frontends must not rely on its coverage.
 func (ix *Indexer) reliableReplicas() int {
 	if n := ix.replicas(); n > 1 && ix.restored.miss() == nil {
 		return n
@@ -29,7 +30,8 @@ func (ix *Indexer) reliableReplicas() int {
 	return 0
 }
 
-// recent returns the Recent field of an advertisement that was processed at this time.
+// recent returns the Recent field for the status of an advertisement that was processed at the given time. It returns
+// nil if the pool is not replicated, or if the advertisement is no longer recent.
 func (ix *Indexer) recent(processed time.Time) *adstatus.Recent {
 	age := ageOf(processed)
 	if ix.replicas() < 2 || age >= holdings.RelayedAfter {
@@ -38,8 +40,8 @@ func (ix *Indexer) recent(processed time.Time) *adstatus.Recent {
 	return &adstatus.Recent{Indexer: ix.id, Replicas: ix.replicas(), AgeSeconds: age.Seconds()}
 }
 
-// ageOf returns the age of a stored time, up to holdings.RelayedAfter. A time that is further in the future than that
-// was stored before the clock was set back, and counts as old.
+// ageOf returns the age of a stored time, capped at holdings.RelayedAfter. If the time is further in the future than
+// that cap, the clock must have been set back, and ageOf returns the maximum age.
 func ageOf(stored time.Time) time.Duration {
 	age := time.Since(stored)
 	if age.Abs() >= holdings.RelayedAfter {
@@ -48,8 +50,8 @@ func ageOf(stored time.Time) time.Duration {
 	return max(age, 0).Truncate(time.Millisecond)
 }
 
-// justTakenOver reports whether an owner has started in the middle of a chain so recently that the content before its
-// start may be on a single indexer, and in none of that indexer's coverage reports.
+// justTakenOver reports whether this indexer very recently took over a publisher in the middle of its chain. The older
+// content may then exist on only one other indexer, and may not appear in that indexer's coverage reports yet.
 func justTakenOver(a store.Assignment) bool {
 	if a.Role != store.RoleOwner || len(a.Ranges) == 0 {
 		return false
@@ -63,7 +65,7 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 	if ix.replicas() < 2 {
 		return info
 	}
-	// An error leaves the record without checkpoints, so that it confirms nothing.
+	// After an error, the record gets no checkpoints, so it is not used as evidence that any ad is indexed.
 	st, known, err := ix.store.RoleState(info.Publisher.ID)
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info
@@ -72,14 +74,16 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
 		return info
 	}
-	// The time is read after the role, so that it is never that of an older checkpoint.
+	// Read the checkpoint's time after the role state. In the opposite order, the time could belong to an older
+	// checkpoint than the one in st.
 	progress := ix.store.DurableProgressSummary(st.Publisher)
 	reached := progress.MarkTime
 	age := ageOf(reached)
 	current := find.Checkpoint{Ad: st.Ad, Height: st.Height, Time: reached.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()}
 	info.Replica.Checkpoints = append(info.Replica.Checkpoints, current)
 	if age < holdings.RelayedAfter {
-		// The preceding advertisement confirms the checkpoint of a replica that is one behind.
+		// Also list the advertisement before the checkpoint. If another replica is one advertisement behind, this entry
+		// shows that both replicas have applied that advertisement.
 		mark := progress.Mark
 		if mark.Ad == st.Ad && mark.Prev.Defined() && !bulk.IsPlaceholder(mark.Prev) && st.Height > 1 {
 			previous := current
@@ -92,8 +96,9 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 }
 
 // checkpointHistory remembers the checkpoints that the indexer put into its coverage reports during the last minute.
-// The current checkpoint of a busy publisher is never old enough to be confirmed by its age, but an earlier one is. The
-// zero value is empty. It is safe for concurrent use.
+// The pool may report a checkpoint as indexed once it is old enough (see holdings.Confirmed). A busy publisher's
+// current checkpoint never gets that old, so earlier checkpoints are needed. The zero value is empty. It is safe for
+// concurrent use.
 type checkpointHistory struct {
 	mu          sync.Mutex
 	byPublisher map[peer.ID][]reportedCheckpoint // oldest first, with increasing heights
@@ -104,7 +109,7 @@ type reportedCheckpoint struct {
 	since time.Time // when it was first reported
 }
 
-// record notes the checkpoints of a coverage report, and forgets the publishers that the report lacks.
+// record adds the checkpoints of a coverage report to the history, and forgets publishers that are not in the report.
 func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -115,7 +120,7 @@ func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 		}
 		list := h.byPublisher[st.Publisher]
 		if len(list) == 0 || list[len(list)-1].Ad != st.Ad {
-			// A checkpoint that is not below the new one is on an abandoned branch.
+			// Drop checkpoints at or above the new height. They belong to an abandoned branch of the chain.
 			list = slices.DeleteFunc(list, func(c reportedCheckpoint) bool { return c.Height >= st.Height })
 			list = append(list, reportedCheckpoint{st.Stand, now})
 		}
@@ -127,8 +132,9 @@ func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 	h.byPublisher = next
 }
 
-// earlier returns, for each of the two ages that confirm a checkpoint, the highest checkpoint of that age below a
-// height.
+// earlier returns up to two past checkpoints of a publisher that are lower than the given height. One is the highest
+// checkpoint that is at least holdings.ReportedAfter old. The other is the highest that is at least
+// holdings.RelayedAfter old. If both are the same checkpoint, it is returned once.
 func (h *checkpointHistory) earlier(publisher peer.ID, below uint64, now time.Time) []find.Checkpoint {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -15,24 +15,26 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// An indexer in a pool can restart without failed lookups, provided that other indexers have all its content:
+// An indexer in a pool can restart without failed lookups, provided that other indexers have all its content. It uses a
+// maintenance hold, which is a promise to ingest no new content until a given time. The steps are:
+//   - On SIGTERM, the indexer freezes and starts the hold.
+//   - The process exits after the frontends have had time to learn of the hold.
+//   - The new process answers lookups, but stays frozen.
+//   - When the hold expires, the indexer unfreezes and catches up.
 //
-//	SIGTERM ─► the indexer holds itself ─► frontends learn of the hold ─► it ends
-//	start ─► it answers lookups, and takes no content ─► the hold ends ─► it unfreezes and catches up
-//
-// Frontends answer lookups without a held indexer, and know when its hold ends. Their results are correct even if they
-// cannot reach the indexer, because it ingests nothing new until then.
+// Frontends know when the hold expires, and until then they can answer lookups without this indexer. Their results are
+// correct even if they cannot reach the indexer, because it ingests nothing new during the hold.
 
 const (
-	// toldWithin is the time that frontends need to learn of a hold. They poll every three seconds, with a timeout of
-	// two.
+	// toldWithin is the time that frontends need to learn of a maintenance hold. They poll every three seconds, with a
+	// timeout of two seconds.
 	toldWithin = 6 * time.Second
-	// catchUpWithin is the maximum time after a hold for which /health fails because the indexer is still catching up.
+	// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
 	catchUpWithin = 30 * time.Second
 )
 
-// leave waits for shutdown to begin, and then holds the indexer. It calls Config.Left once frontends have had time to
-// learn of the hold.
+// leave waits for shutdown to start, and then starts a maintenance hold, during which the indexer stays frozen. It
+// calls Config.Left once frontends have had time to learn of the hold.
 func (ix *Indexer) leave(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -82,7 +84,7 @@ func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []
 	return publishers
 }
 
-// thaw unfreezes the indexer if it was frozen by a hold that has expired.
+// thaw unfreezes the indexer if it was frozen for a maintenance hold that has expired.
 func (ix *Indexer) thaw() {
 	if s := ix.disk.Frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
 		return

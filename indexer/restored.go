@@ -26,17 +26,22 @@ import (
 const restoredFile = "restored"
 
 // restored tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may have
-// reported content as indexed that the snapshot lacks, so a lookup that finds nothing is inconclusive until the indexer
-// has caught up with all publishers. A restart resets the tracking, because the indexer then fetches all heads again.
+// reported content as indexed after the snapshot was taken, and that content is now missing. A lookup that finds
+// nothing is therefore inconclusive until the indexer has caught up with all publishers. A restart resets the tracking,
+// because the indexer then fetches all heads again.
 type restored struct {
-	ix      *Indexer
-	path    string
-	all     []peer.ID                 // the publishers in the store when it was opened
-	heads   map[peer.ID]cid.Cid       // the first head fetched from each; accessed only by look
-	waiting atomic.Pointer[[]peer.ID] // sorted, immutable list of those not caught up; nil if none
+	ix   *Indexer
+	path string
+	all  []peer.ID // the publishers in the store when it was opened
+	// heads holds the first head that was fetched from each publisher. Only the look method accesses it.
+	heads map[peer.ID]cid.Cid
+	// waiting lists the publishers with which the indexer has not caught up yet, or is nil if there are none. The slice
+	// is sorted and immutable.
+	waiting atomic.Pointer[[]peer.ID]
 
-	since      time.Time // when the directory was restored
-	replicated sync.Map  // its keys are the publishers of which another member has a current replica
+	since time.Time // when the directory was restored
+	// replicated is the set of publishers for which another pool member has an up-to-date replica.
+	replicated sync.Map
 }
 
 // openRestored starts tracking the catch-up if the data directory was restored.
@@ -55,7 +60,7 @@ func openRestored(ix *Indexer) *restored {
 	for id, st := range ix.liveness.Snapshot() {
 		r.all = append(r.all, id)
 		if err == nil && st.Phase == store.PhaseActive && st.Contact.Before(file.ModTime()) {
-			ix.liveness.Assigned(id) // the time since the snapshot must not count as unresponsiveness
+			ix.liveness.Assigned(id) // do not count the time since the snapshot against the publisher
 		}
 	}
 	slices.Sort(r.all)
@@ -77,7 +82,7 @@ func (r *restored) look() {
 		r.end("it has caught up with all publishers")
 		return
 	}
-	r.waiting.CompareAndSwap(before, &left) // unless an operator has ended the wait
+	r.waiting.CompareAndSwap(before, &left) // fails if an operator has ended the wait
 }
 
 // settled reports whether the indexer has caught up with a publisher, or no longer needs to.
@@ -100,15 +105,16 @@ func (r *restored) settled(id peer.ID, phase store.Phase) bool {
 		r.heads[id] = head
 	}
 	if _, again, err := st.Revisit(id); err != nil || again || phase == store.PhaseReturning {
-		return false // ads below the mark are still missing
+		return false // ads before the checkpoint are still missing
 	}
-	// A chain that grows continuously is never done up to its latest head, so reaching the first head is enough.
+	// It is enough to reach the first head that was fetched. If a chain grows continuously, the indexer may never reach
+	// its latest head.
 	first, known, err := st.AdState(r.heads[id])
 	return mark.Ad == head || err == nil && known && first.Publisher == id && first.Pos <= mark.Pos
 }
 
-// headOf returns the most recent head that was fetched since the indexer started. none is true if the publisher
-// responded that it has no head.
+// headOf returns the most recent head that was fetched since the indexer started. The result none is true if the
+// publisher responded that it has no head.
 func headOf(s ingest.SyncStatus) (head cid.Cid, none bool) {
 	runs := s.ScanHistory
 	if s.Scan != nil {
@@ -147,7 +153,7 @@ func undecided(missing string) error {
 	return &find.PartialError{Missing: []string{"(" + missing + ")"}}
 }
 
-// namedWaiting is the maximum number of publishers listed in the health condition.
+// namedWaiting is the maximum number of publishers that the health condition of a restored indexer names.
 const namedWaiting = 5
 
 // text returns the detail of the health condition, or "" if the indexer has caught up.

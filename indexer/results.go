@@ -22,7 +22,7 @@ type seenProvider struct {
 	publisher  peer.ID
 	info       *peer.AddrInfo
 	chain      *parsedSet
-	contextual bool // some of its contexts have extended providers
+	contextual bool // some of the provider's contexts have extended providers
 }
 
 // parsedSet is a set of extended providers with parsed addresses.
@@ -31,7 +31,8 @@ type parsedSet struct {
 	infos []peer.AddrInfo // infos[i] belongs to Providers[i]
 }
 
-// parseExtended parses the addresses of a set by calling shown. It returns nil if set is nil.
+// parseExtended parses the addresses of a set of extended providers with the given function. It returns nil if set is
+// nil.
 func parseExtended(set *store.ExtendedSet, shown func([]string) []multiaddr.Multiaddr) *parsedSet {
 	if set == nil {
 		return nil
@@ -74,9 +75,11 @@ type recordOrigin struct {
 	contextual  bool // the record's context may have extended providers
 }
 
-// originOf returns the origin of a record, which depends only on v.Provider and v.Relayed. A record is not visible if
-// its provider is unknown, not allowed or inactive. Providers of relayed records are usually unknown here, so only the
-// policy applies to them, and only storetheindex knows their extended providers.
+// originOf returns the provider and publisher information for a record's results. It depends only on v.Provider and
+// v.Relayed. A record is not visible if its provider is unknown, not allowed or inactive.
+//
+// Records stored for a storetheindex daemon (relayed records) are an exception. Their providers are usually unknown
+// here, so only the policy decides their visibility. Only storetheindex knows their extended providers.
 func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 	if f.forRelay {
 		return recordOrigin{visible: v.Relayed, info: &peer.AddrInfo{ID: v.Provider}}, nil
@@ -115,8 +118,9 @@ func (f localFinder) appendResults(dst []find.ProviderResult, v *store.Value, or
 	return dst, nil
 }
 
-// expand appends the results of a record to dst: the provider itself, then the extended providers of the context, and
-// then those of the chain, unless the context overrides them. The sets may be nil.
+// expand appends the results of a record to dst, in this order: the record's provider, the extended providers of the
+// record's context, and the chain-level extended providers. The last group is omitted if the context overrides it. The
+// arguments chain and contextual may be nil.
 func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chain, contextual *parsedSet,
 	placeOf func(peer.ID, store.Position) store.Place) []find.ProviderResult {
 	at := placeOf(v.Publisher, v.Pos)
@@ -133,8 +137,9 @@ func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chai
 	return dst
 }
 
-// appendResults appends a result for each extended provider of a record. An entry for the record's own provider is
-// included only if it has different metadata, and uses the addresses in own if it has none.
+// appendResults appends a result for each extended provider of the record v. The set may list the record's main
+// provider too. That entry is skipped if its metadata equals the record's. If that entry has no addresses, its result
+// uses the main provider's addresses, from the argument own.
 func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, own *peer.AddrInfo, at store.Place) []find.ProviderResult {
 	for i, x := range set.Providers {
 		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: positionOf(at, true), Provider: &set.infos[i]}
@@ -152,9 +157,12 @@ func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, o
 	return dst
 }
 
-// newerPlace returns the place (chain and height) of the newer of two advertisements: the one that wrote a record, and
-// the one that wrote its extended providers. It returns the zero Place if they are not comparable. Any advertisement
-// that an indexer has not seen yet is above both, so the result shows which indexer is more up to date.
+// newerPlace returns the chain and height to report for an extended provider's result. Two advertisements determine
+// such a result: one wrote the record, and the other wrote the set of extended providers. newerPlace returns the place
+// of the newer advertisement, or the zero Place if the two are not comparable.
+//
+// A later update of the record or of the set has a greater height than both advertisements. So if two indexers return
+// different results, the greater height identifies the more up-to-date one.
 func newerPlace(record, set store.Place) store.Place {
 	switch {
 	case set.Chain != record.Chain || set.Height == 0:

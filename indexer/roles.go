@@ -58,7 +58,7 @@ func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 	return role
 }
 
-// addUnfetched adds the cause to role if nothing was ever fetched from the publisher.
+// addUnfetched sets role.LastError to the reason why nothing was ever fetched from the publisher, if that is the case.
 func (r local) addUnfetched(role *admin.PublisherRole) {
 	if len(r.ix.store.PublisherAddrs(role.Publisher)) > 0 {
 		return
@@ -110,8 +110,8 @@ func (r local) Open(ctx context.Context, publishers []peer.ID) ([]admin.Outcome,
 	return r.outcomes(publishers, r.open(ctx, publishers)), nil
 }
 
-// open makes the indexer the owner of publishers. The indexer copies the content of a new publisher
-// from another indexer, or else syncs it.
+// open makes the indexer the owner of the publishers. For a new publisher, the indexer copies the content from another
+// indexer if possible, and otherwise syncs the chain from the publisher.
 func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error {
 	errs := make(map[peer.ID]error, len(publishers))
 	var allowed []peer.ID
@@ -179,9 +179,9 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 	return errs, nil
 }
 
-// release removes one publisher. It cancels the publisher's sync before it examines the providers, so that the sync
-// cannot add one in between. Another sync may start before the store has released the publisher, so release repeats
-// until nothing remains.
+// release removes one publisher. It first cancels the publisher's sync, so that the sync cannot add a provider while
+// release examines the providers. Another sync may start before the store has released the publisher, so release
+// repeats until nothing remains.
 func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
 	r.ix.liveness.Forget(id)
 	gone := func(p peer.ID) bool { return p == id }

@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// checkpointDir is the directory for checkpoints. It is inside the data directory, so that they can use hard links.
+	// checkpointDir is the directory for checkpoints of the store. It is inside the data directory, so that a
+	// checkpoint can use hard links to the store's files.
 	checkpointDir = "checkpoint"
 	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
 	// obsolete tables on disk.
 	checkpointLease = 5 * time.Minute
 )
 
-// checkpoints leases checkpoints of the store, one at a time.
+// checkpoints creates on-disk checkpoints of the store for snapshots, and leases them to clients, one at a time.
 type checkpoints struct {
 	ix    *Indexer
 	dir   string

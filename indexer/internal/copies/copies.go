@@ -5,15 +5,15 @@
 // The target indexer ([Client]) sends a [Request] for parts of publishers' chains. The source indexer ([Handler])
 // responds with a stream of gob-encoded frames, in this order:
 //
-//  1. The requested parts that the source has completely up to their Top, and where each of them starts.
+//  1. A list of the requested parts that the source stores without gaps up to Part.Top, with the start of each part.
 //  2. The records of those parts, for all publishers together.
 //  3. The postings of those records in hash order, from one sequential scan of the index. The target writes them with
 //     Loader.Put.
-//  4. The parts that the source still has. The target drops any that changed during the transfer.
+//  4. The list of parts again. The target drops any part that changed during the transfer.
 //  5. The ledger, which holds the outcome of each advertisement in the parts.
 //
-// The target keeps a mapping of record IDs in memory. If there are too many records for that, the copy takes several
-// passes, each with its own request and range of record IDs. Only the last pass includes the ledger.
+// The target maps the source's record IDs to its own in memory. If that mapping would be too large, the copy takes
+// several passes, each with its own request and range of record IDs. Only the last pass includes the ledger.
 //
 // The target stores the ledger only after everything else is durable, because a chain walk skips advertisements that
 // are in the ledger. An interrupted pass resumes from the last durable hash.
@@ -38,7 +38,7 @@ import (
 const Path = "/signpost/v1/copy"
 
 const (
-	// stalled is how long either side waits for the other before it gives up.
+	// stalled is how long the source or the target of a copy waits for the other side before it gives up.
 	stalled = 2 * time.Minute
 	// maxRecords is the maximum number of record IDs in one pass. The target uses idBytes of memory for each.
 	maxRecords = 8 << 20
@@ -56,38 +56,40 @@ const (
 // request, and the source fills in the other fields.
 type Part struct {
 	Publisher peer.ID
-	Top       cid.Cid      // the part's last advertisement; if undefined, the source uses its checkpoint
+	Top       cid.Cid      // last ad of the part; if undefined, the source uses its checkpoint
 	Since     store.AdRef  // the target's checkpoint
 	Opened    time.Time    // when the target became the publisher's owner
-	OnlyLeft  bool         // copy only off-chain content
-	Offer     *admin.Offer // how to take over the publisher; set if Top was undefined
-	// CurrentFor is how long the source has owned the publisher, provided that it ingests the chain and has applied
-	// every advertisement that it knows. Otherwise it is 0. It is set together with Offer.
+	OnlyLeft  bool         // copy only content that the publisher no longer serves
+	Offer     *admin.Offer // how to resume the chain; set only if the request had no Top
+	// CurrentFor is how long the source indexer has owned the publisher. It is 0 unless the source ingests the chain
+	// and has applied every advertisement that it knows of. It is set together with Offer.
 	CurrentFor time.Duration
 
 	bulk.ChainPart
 	Multihashes uint64
 }
 
-// Request asks the source for the content of some parts.
+// Request asks the source indexer for the content of some parts of publishers' chains.
 type Request struct {
 	From  peer.ID // the target indexer
 	Ask   bool    // only report which parts are available, without sending content
 	Parts []Part
 	// Most is the maximum number of record IDs in a pass. If it is 0, maxRecords applies.
 	Most uint64
-	// Taken holds, for each publisher, the position up to which the target has copied off-chain content.
+	// Taken acknowledges copied off-chain content, which is content that the publisher no longer serves. For each
+	// publisher, it gives the chain position up to which the target has copied that content.
 	Taken map[peer.ID]uint64
 	Place
 }
 
-// Place is the point at which a copy resumes: a pass, and a hash within that pass.
+// Place is the point at which an interrupted copy resumes. It identifies a pass by its range of record IDs, and a hash
+// within that pass.
 type Place struct {
-	Record, Until uint64        // the pass covers record IDs in [Record, Until); if Until is 0, as many as fit
+	Record, Until uint64        // the pass covers record IDs [Record, Until); Until 0 lets the source choose
 	Hash          postings.Hash // the hash at which the postings resume
 }
 
-// Answer describes the content that the source has.
+// Answer tells the target indexer which of the requested content the source indexer stores.
 type Answer struct {
 	Postings uint64 // total number of postings in the source's store
 	Parts    []Part // the requested parts that are available
@@ -95,12 +97,12 @@ type Answer struct {
 
 // frame is one message in the response stream.
 type frame struct {
-	Has       *Answer // set in the first frame, and again after the postings
+	Has       *Answer // available content; sent first, and again after the postings
 	End       bool    // set in the last frame
 	Ledger    []bulk.LedgerRow
 	Records   []bulk.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
-	Until     uint64           // in the last frame of records, the first record ID after this pass
+	Until     uint64           // first record ID after this pass; set in the last frame with records
 	Next      []byte           // the hash at which the postings of the next frame start
 	Postings  []byte           // a sequence of hashes, each followed by a big-endian 8-byte record ID
 }
@@ -127,7 +129,7 @@ func (s *idSet) has(id uint64) bool {
 type Progress struct {
 	mu    sync.Mutex // guards the fields below
 	now   admin.Copy
-	began float64 // fraction done at the first update, or -1 before it
+	began float64 // fraction done at the first update; -1 until that update
 }
 
 // NewProgress returns a Progress for a copy that is starting or resuming.
@@ -135,8 +137,9 @@ func NewProgress(from, to peer.ID, publishers int) *Progress {
 	return &Progress{began: -1, now: admin.Copy{From: from, To: to, Publishers: publishers, Since: time.Now().UTC()}}
 }
 
-// add records that a number of multihashes were transferred. next is the hash at which the transfer continues, or the
-// zero hash at the end. Hashes are uniformly distributed, so next also gives the fraction done.
+// add records that a number of multihashes were transferred. The argument next is the hash at which the transfer
+// continues, or the zero hash at the end. Hashes are uniformly distributed and sent in order, so this hash also gives
+// the fraction done.
 func (p *Progress) add(multihashes int, next postings.Hash) {
 	done := float64(binary.BigEndian.Uint64(next[:8])) / math.MaxUint64
 	if next == (postings.Hash{}) {

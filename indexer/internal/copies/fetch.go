@@ -29,8 +29,8 @@ type Copy struct {
 	Since  time.Time // start time
 	From   peer.ID   // the source indexer
 	Find   string    // base URL of the source's find API
-	Parts  []Part    // the parts as the source first described them
-	Begun  bool      // the source has described the parts
+	Parts  []Part    // the chain parts to copy, as the source first reported them
+	Begun  bool      // the source has responded, and Parts holds its first report
 }
 
 // Client copies content from other indexers into a store.
@@ -48,13 +48,15 @@ type Client struct {
 }
 
 var (
-	// ErrNothing reports that the source no longer has any of the parts being copied.
+	// ErrNothing reports that the source indexer no longer stores any of the content being copied.
 	ErrNothing = errors.New("the indexer no longer has the content")
 	errFrame   = errors.New("malformed response")
 )
 
-// Ask asks the indexer whose find API is at base which of the wanted parts it has. taken tells that indexer, for each
-// publisher, the position up to which its off-chain content is durable in this store.
+// Ask asks another indexer which of the wanted chain parts it stores. base is the URL of that indexer's find API.
+//
+// The map taken acknowledges copied off-chain content (content that the publisher no longer serves). For each
+// publisher, it gives the position up to which that content is durable in this store.
 func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[peer.ID]uint64) (a Answer, err error) {
 	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: taken}, func(f frame) (bool, error) {
 		if f.Has == nil {
@@ -66,7 +68,8 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[
 	return a, err
 }
 
-// open sends a request and calls take for each frame of the response, until take reports the last frame or fails.
+// open sends a request and calls the function take for each frame of the response, until take reports the last frame or
+// fails.
 func (c *Client) open(ctx context.Context, base string, q Request, take func(frame) (last bool, err error)) error {
 	u, err := url.Parse(base)
 	if err != nil {
@@ -116,7 +119,8 @@ const loadName = "copy"
 // Run copies content until all of it is durable. After an error, calling Run again resumes the copy. Parts that the
 // source no longer has are dropped from cp, and Run returns ErrNothing if none remain.
 func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
-	// End any unfinished earlier load. It would still treat providers as removed that have returned since.
+	// Before a new copy, end any unfinished earlier load. That load remembers removed providers, and would skip their
+	// content even if they have returned since.
 	if !cp.Begun {
 		if err := c.End(); err != nil {
 			return err
@@ -154,7 +158,8 @@ func (cp *Copy) cursor(at Place) []byte {
 	return append(b, at.Hash[:]...)
 }
 
-// place decodes a cursor. If the cursor belongs to another copy, it returns the starting point.
+// place decodes a stored cursor to the point at which this copy resumes. If the cursor belongs to another copy, place
+// returns the starting point.
 func (cp *Copy) place(cursor []byte) (at Place) {
 	if len(cursor) == 24+len(at.Hash) && binary.BigEndian.Uint64(cursor) == cp.Number {
 		at = Place{binary.BigEndian.Uint64(cursor[8:]), binary.BigEndian.Uint64(cursor[16:]), postings.Hash(cursor[24:])}
@@ -162,7 +167,7 @@ func (cp *Copy) place(cursor []byte) (at Place) {
 	return at
 }
 
-// incoming holds the target's state for one pass.
+// incoming holds the state of the receiving indexer during one pass of a copy.
 type incoming struct {
 	c    *Client
 	cp   *Copy
@@ -198,15 +203,16 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	return false, in.records(f)
 }
 
-// has processes the source's description of the parts. It saves the first description, and afterwards drops parts that
-// are gone or have changed.
+// has processes the source's list of available chain parts. The first list is saved. With each later list, the method
+// drops the parts that are missing or have changed.
 func (in *incoming) has(a Answer) error {
 	cp, before := in.cp, len(in.cp.Parts)
 	now := byPublisher(a.Parts)
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
-			// A source that falls behind was restored from a snapshot, so removed content may have reappeared in it.
+			// Drop the part, among other cases, if the source has newly fallen behind this indexer. Such a source was
+			// restored from a snapshot, so removed content may have reappeared in it.
 			return !ok || has.Life != p.Life || has.Behind && !p.Behind || has.From.Defined() && !has.From.Equals(p.From)
 		})
 	} else {
@@ -266,7 +272,8 @@ func (in *incoming) postings(f frame) error {
 		}
 	}
 	next := postings.Hash(f.Next)
-	// After the last postings, store the maximum hash, so that an interrupted pass does not restart from zero.
+	// The zero hash marks the end of the postings. Store the maximum hash instead, so that a pass that is interrupted
+	// now does not restart from zero.
 	if in.at.Hash = next; next == (postings.Hash{}) {
 		in.at.Hash = postings.Hash(bytes.Repeat([]byte{0xff}, len(next)))
 	}

@@ -32,8 +32,8 @@ type Handler struct {
 	Store *store.Store
 	Self  peer.ID
 	Token string // bearer token, derived from the pool's index secret
-	// Offers reads the registry and returns a function that describes how another indexer can take over a publisher.
-	// That function returns nil if this indexer has nothing of the publisher.
+	// Offers reads the provider registry and returns a function that describes how another indexer can resume a
+	// publisher's chain. That function returns nil if this indexer has no progress for the publisher.
 	Offers func() func(peer.ID) *admin.Offer
 	// CurrentFor returns Part.CurrentFor of a publisher. It may be nil.
 	CurrentFor func(peer.ID) time.Duration
@@ -42,7 +42,7 @@ type Handler struct {
 	Ended <-chan struct{}
 
 	mu     sync.Mutex
-	served map[peer.ID]*servedCopy // running copies by the indexer that requested them; guarded by mu
+	served map[peer.ID]*servedCopy // running copies, by requesting indexer; guarded by mu
 }
 
 type servedCopy struct {
@@ -79,11 +79,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, abort := context.WithCancel(r.Context())
 	defer abort()
 	control := http.NewResponseController(w)
-	stop := context.AfterFunc(ctx, func() { _ = control.SetWriteDeadline(time.Unix(1, 0)) }) // interrupts a blocked write
+	// Expire the write deadline on cancellation, to interrupt a blocked write.
+	stop := context.AfterFunc(ctx, func() { _ = control.SetWriteDeadline(time.Unix(1, 0)) })
 	defer stop()
 	enc, begun := gob.NewEncoder(w), false
 	err := h.answer(q, abort, func(f frame) error {
-		// Extend the deadline before checking ctx, so that it cannot overwrite the deadline of an abort.
+		// Extend the write deadline before checking ctx. In the opposite order, the extension could overwrite the
+		// expired deadline that an abort sets.
 		_ = control.SetWriteDeadline(time.Now().Add(stalled))
 		select {
 		case <-h.Ended:
@@ -104,9 +106,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// admit registers a copy for the indexer to, and returns the function that ends it. An indexer runs one copy at a time,
-// so a new request means that it has abandoned the previous one, perhaps on a dropped connection. admit aborts that
-// copy, which would otherwise keep its slot until a write times out.
+// admit registers a copy that is served to the given indexer, and returns the function that unregisters it. If a copy
+// to that indexer is already running, admit aborts it. An indexer runs one copy at a time, so it must have abandoned
+// the earlier copy, perhaps on a dropped connection. The abandoned copy would otherwise keep its slot until a write
+// times out.
 func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -158,7 +161,7 @@ func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) e
 		err = h.postings(q.Hash, ids, p, send)
 	}
 	if err == nil {
-		has, err = h.has(q.Parts) // check again, because a part that was removed during the copy is incomplete
+		has, err = h.has(q.Parts) // check again: a part removed during the copy is incomplete
 	}
 	if err == nil {
 		err = send(frame{Has: &has})
@@ -180,7 +183,7 @@ func byPublisher(parts []Part) map[peer.ID]Part {
 	return of
 }
 
-// ledger sends the ledger entries for the advertisements in parts.
+// ledger sends the stored outcome (ledger entry) of each advertisement in the given chain parts.
 func (h *Handler) ledger(parts []Part, send func(frame) error) (err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, pos uint64) bool {
@@ -196,7 +199,7 @@ func (h *Handler) ledger(parts []Part, send func(frame) error) (err error) {
 	return err
 }
 
-// has returns the wanted parts that the store has.
+// has returns an Answer that lists which of the wanted chain parts the store contains.
 func (h *Handler) has(wanted []Part) (a Answer, err error) {
 	counts, err := h.Store.Counts()
 	// A damaged store offers nothing, because the target could not tell which content was lost.
@@ -269,8 +272,10 @@ func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) 
 	return until, nil
 }
 
-// provider adds to f the provider information that lookups of r need: the addresses and chain-level extended providers,
-// unless told shows that they were already sent, and the extended providers of the record's context.
+// provider adds to the frame f the provider information that lookups of the record r need. That is:
+//   - The provider's addresses and chain-level extended providers. These are sent only once per provider, and the map
+//     told tracks the providers that were sent.
+//   - The extended providers of the record's context.
 func (h *Handler) provider(f *frame, r bulk.StoredRecord, told map[peer.ID]store.ProviderView) (err error) {
 	view, known := told[r.Provider]
 	p := store.Provider{ID: r.Provider, Publisher: r.Publisher}
@@ -296,11 +301,11 @@ func (h *Handler) provider(f *frame, r bulk.StoredRecord, told map[peer.ID]store
 	return nil
 }
 
-// postings sends the postings of the records in ids, starting at the hash from.
+// postings sends the postings of the records in ids, in hash order from the given hash onward.
 func (h *Handler) postings(from postings.Hash, ids *idSet, p *Progress, send func(frame) error) error {
 	ctx := context.Background() // each call is short, so it needs no cancellation
-	// A call with the zero hash flushes earlier writes to the tables that the scan reads. A resumed pass would not
-	// otherwise make such a call.
+	// Calling PostingsFrom with the zero hash flushes earlier writes to the tables that the scan reads. A resumed pass
+	// starts at a later hash, so make that call explicitly.
 	_, _, err := bulk.Of(h.Store).PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
 	var ps []postings.Posting
 	for more := true; more && err == nil; more = from != (postings.Hash{}) {

@@ -13,10 +13,10 @@ import (
 type State struct {
 	Frozen bool
 	Since  time.Time
-	Reason string         // as the store keeps it: By, a colon and the original Why
-	By     admin.FrozenBy // empty if an old release froze the indexer, as is Why
+	Reason string         // stored form: By, a colon, and the original Why
+	By     admin.FrozenBy // the cause; By and Why are empty if an old release froze the indexer
 	Why    string
-	Held   time.Duration // remaining time in which the indexer cannot be unfrozen
+	Held   time.Duration // time left in the maintenance hold, which prevents unfreezing
 }
 
 // Frozen returns the frozen state.
@@ -32,7 +32,7 @@ func (w *Watch) Frozen() (s State) {
 		s.By, s.Why = admin.FrozenBy(by), text
 	}
 	if s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota {
-		s.Why = cmp.Or(w.last.Load().frozenWhy(), s.Why) // the stored figures are those of the moment it froze
+		s.Why = cmp.Or(w.last.Load().frozenWhy(), s.Why) // prefer current disk figures to those stored at the freeze
 	}
 	return s
 }
@@ -56,7 +56,8 @@ func (w *Watch) Freeze() error {
 	return w.freeze(string(admin.FrozenByRequest) + ": an operator asked for it")
 }
 
-// Unfreeze unfreezes the indexer, unless it is held, a volume cannot be measured, or it would freeze again immediately.
+// Unfreeze unfreezes the indexer. It fails during a maintenance hold, if the usage of a volume cannot be measured, or
+// if the indexer would freeze again immediately.
 func (w *Watch) Unfreeze() error {
 	w.measure()
 	w.mu.Lock()

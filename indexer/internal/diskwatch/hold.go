@@ -10,21 +10,23 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// holdFile, in the data directory, stores the hold. Frontends rely on a hold even while the indexer is down, so the
-// indexer refuses to start if the file is unreadable.
+// holdFile, in the data directory, stores the maintenance hold: the indexer's promise to stay frozen until a given
+// time. Frontends rely on that promise even while the indexer is down, so the indexer refuses to start if the file is
+// unreadable.
 const holdFile = "hold.json"
 
-// hold is a promise to stay frozen until a time. The zero value promises nothing.
+// hold is a maintenance hold: the indexer's promise to stay frozen until a given time. The zero value means no hold.
 type hold struct {
 	Until  time.Time
-	Length time.Duration // as requested; 0 in the files of earlier releases
+	Length time.Duration // requested duration; 0 in files written by earlier releases
 	Reason string
 
 	path string
 }
 
-// readHold reads the hold of an earlier process, and puts its end on the monotonic clock. If more than its
-// length seems to be left, the clock was set back: the hold then ends one length from now.
+// readHold reads the maintenance hold that an earlier process stored, and converts its end time to the monotonic clock.
+// If the remaining time exceeds the hold's full length, the wall clock was set back. The hold is then shortened to end
+// at the current time plus that length.
 func readHold(path string, log *slog.Logger) (hold, error) {
 	h := hold{path: path}
 	if err := durable.ReadJSON(path, &h); err != nil {
@@ -47,20 +49,22 @@ func readHold(path string, log *slog.Logger) (hold, error) {
 	return h, nil
 }
 
-// HeldUntil returns the end of the last hold, which may be in the past. It is zero if there never was one.
+// HeldUntil returns the end time of the last maintenance hold, which may be in the past. It returns the zero time if
+// there never was a hold.
 func (w *Watch) HeldUntil() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.hold.Until
 }
 
-// left returns the time until the hold ends, or 0 if it has ended.
+// left returns the time until the maintenance hold ends, or 0 if it has ended.
 func (h hold) left(now time.Time) time.Duration {
 	return max(h.Until.Sub(now), 0)
 }
 
-// HoldFor freezes the indexer if necessary, and promises that it stays frozen for length. It never shortens an existing
-// hold. Both changes are durable when it returns nil.
+// HoldFor starts a maintenance hold: it freezes the indexer if necessary, and promises that the indexer stays frozen
+// for the given duration. It never shortens an existing hold. The freeze and the hold are durable when HoldFor returns
+// nil.
 func (w *Watch) HoldFor(length time.Duration, reason string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,15 +10,15 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// report is the immutable result of one check.
+// report is the immutable result of one check of the disk usage.
 type report struct {
 	percent float64 // usage of the fullest volume
 	volumes []volume
-	limit   float64 // as configured
+	limit   float64 // configured usage limit, in percent
 	near    bool
-	nearest string        // the usage and limit of a volume that is near its limit
+	nearest string        // describes a volume that is near its limit
 	left    time.Duration // estimated time until the limit is reached
-	growing bool          // left is valid
+	growing bool          // usage is growing, so the estimate in left is valid
 	trouble error         // a measurement failed, or the freeze could not be stored
 }
 
@@ -34,7 +34,8 @@ func (r *report) effectiveLimit() float64 {
 	return r.limit
 }
 
-// tightest returns the volume with the least room, or nil if none was measured or there is no limit.
+// tightest returns the volume with the fewest bytes left before its limit. It returns nil if no volume was measured or
+// there is no limit.
 func (r *report) tightest() *volume {
 	var tightest *volume
 	for i := range r.volumes {
@@ -46,8 +47,8 @@ func (r *report) tightest() *volume {
 	return tightest
 }
 
-// frozenWhy describes the current usage of an indexer that a full volume froze. It returns "" if no volume was
-// measured.
+// frozenWhy describes the current disk usage, for an indexer that froze because a volume was full. It returns "" if no
+// volume was measured.
 func (r *report) frozenWhy() string {
 	if len(r.volumes) == 0 {
 		return ""
@@ -114,7 +115,7 @@ func (w *Watch) checkFilling(time.Time) string {
 
 func (w *Watch) checkFrozen(time.Time) string {
 	s := w.Frozen()
-	if !s.Frozen || s.Held > 0 { // a hold for a restart ends automatically
+	if !s.Frozen || s.Held > 0 { // a maintenance hold ends automatically
 		return ""
 	}
 	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), cmp.Or(s.Why, s.Reason))

@@ -25,10 +25,10 @@ type volume struct {
 	growth growth.Forecast
 
 	measuring *measurement // nil unless a measurement is running
-	err       error        // of the last measurement that returned
+	err       error        // error of the last completed measurement
 }
 
-// size returns the capacity to which percentages refer.
+// size returns the capacity in bytes from which the usage percentage is computed.
 func (v *volume) size() float64 {
 	if v.quota {
 		return float64(v.usage.Total)
@@ -44,7 +44,8 @@ func (v *volume) percent() float64 {
 	return 100 * float64(v.usage.Used) / v.size()
 }
 
-// bounds returns the figures that determine the limit of v. A quota is a disk without a reserve.
+// bounds returns the used, free and reserved bytes of v, which determine its limit. A quota is treated as a disk
+// without a reserve.
 func (v *volume) bounds() admin.Disk {
 	return admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree}
 }
@@ -61,8 +62,8 @@ func (v *volume) room(limit float64) float64 {
 	return v.bounds().Room(limit)
 }
 
-// describe returns the current usage of v and the limit that applies to it, which is the configured percentage or the
-// reserve, whichever is reached first.
+// describe returns which limit applies to v, and a text with that limit and the current usage. The limit is the
+// configured percentage or the reserve, whichever is reached first.
 func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 	if v.quota {
 		return admin.FrozenByQuota, fmt.Sprintf("the store uses %s, %.1f %% of the %s quota, and the limit is %g %%",
@@ -76,8 +77,8 @@ func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 		v.dirs[0], v.percent(), free, limit)
 }
 
-// full returns the reason to freeze because of v, in the form that the store keeps: an admin.FrozenBy, a colon and a
-// description. It returns "" if v has room.
+// full returns the reason to freeze if v has reached its limit, and "" otherwise. The reason has the form that the
+// store keeps: an admin.FrozenBy value, a colon and a description.
 func (v *volume) full(limit float64) string {
 	if !v.known || v.room(limit) > 0 {
 		return ""
@@ -89,17 +90,17 @@ func (v *volume) full(limit float64) string {
 // checkInterval is the interval between measurements, each of which takes less than a millisecond.
 const checkInterval = 250 * time.Millisecond
 
-// Thresholds for the warning that a volume is near its limit. The warning clears at higher thresholds, so that it does
-// not flap.
+// Thresholds for the warning that a volume is near its limit. The warning starts when little space or time is left. It
+// clears only when somewhat more is left, so that it does not flap.
 const (
 	nearPart  = 0.10 // remaining room, as a fraction of the size
 	nearTime  = 10 * time.Minute
 	nearDay   = 24 * time.Hour // replaces nearTime once growth has been observed for nearTime
 	clearPart = 0.12
-	clearMore = 2 // factor on the time threshold
+	clearMore = 2 // multiplies the time threshold while the warning is active
 )
 
-// near reports whether v is close to its limit. was is the previous result.
+// near reports whether v is close to its limit. The argument was is the result of the previous check.
 func (v *volume) near(limit float64, was bool) bool {
 	part, patience := nearPart, nearTime
 	if v.growth.Observed() >= nearTime {
@@ -115,7 +116,7 @@ func (v *volume) near(limit float64, was bool) bool {
 	return v.room(limit) < part*v.size() || growing && left < patience
 }
 
-// groupByDevice merges the entries that are on the same device.
+// groupByDevice merges the volumes that are on the same device.
 func groupByDevice(all []*volume, device func(dir string) (string, error)) (volumes []*volume, err error) {
 	on := make(map[string]*volume)
 	for _, v := range all {
@@ -132,7 +133,7 @@ func groupByDevice(all []*volume, device func(dir string) (string, error)) (volu
 	return volumes, nil
 }
 
-// mirrorMinFree is the reserve, in bytes, on the file system of a mirror.
+// mirrorMinFree is the number of bytes that must stay free on the file system of a mirror.
 const mirrorMinFree = 256 << 20
 
 // deviceOf returns an identifier for the file system that contains dir.

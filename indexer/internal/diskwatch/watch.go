@@ -1,8 +1,9 @@
 // Package diskwatch monitors an indexer's disk usage, and decides when the indexer is frozen.
 //
-// The store persists the frozen state, and a [Watch] is the only component that changes it: when a volume is full, when
-// an operator requests it, or for a maintenance hold. A hold is a durable promise to frontends that the indexer stays
-// frozen until a given time. All APIs and health conditions take their description of that state from the Watch.
+// The store persists the frozen state, and a [Watch] is the only component that changes this state. The Watch freezes
+// the indexer when a volume is full, on an operator's request, or for a maintenance hold. A hold is a durable promise
+// to frontends that the indexer stays frozen until a given time. All APIs and health conditions take their description
+// of that state from the Watch.
 //
 // statfs on a network file system can block indefinitely and cannot be canceled. Each volume is therefore measured by
 // its own goroutine, without holding a lock, so a hung volume delays neither health checks, nor the other volumes, nor
@@ -65,7 +66,8 @@ type Watch struct {
 	last atomic.Pointer[report] // before the first check, its percent is -1
 }
 
-// Open finds the volumes and reads the hold of an earlier process. Nothing is measured until Run is called.
+// Open finds the volumes to monitor, and reads the maintenance hold that an earlier process stored. Nothing is measured
+// until Run is called.
 func Open(cfg Config) (*Watch, error) {
 	written := []*volume{
 		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes},
@@ -106,7 +108,8 @@ func (w *Watch) SetStat(stat func(dir string) (*disk.UsageStat, error)) {
 	w.stat = stat
 }
 
-// SetLimit changes the limit, starting with the next check. It does not unfreeze the indexer.
+// SetLimit changes the disk usage at which the indexer freezes, starting with the next check. It does not unfreeze the
+// indexer.
 func (w *Watch) SetLimit(percent float64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -143,8 +146,8 @@ type measurement struct {
 	done    chan struct{} // closed after the result is stored in the volume
 }
 
-// measure updates the usage of all volumes. It waits for each until statTimeout after its measurement started, so a
-// hung volume delays only the first call. The caller must not hold mu.
+// measure updates the usage of all volumes. It waits for each measurement until that measurement is statTimeout old. A
+// hung measurement is not restarted, so it delays only the first call of measure. The caller must not hold mu.
 func (w *Watch) measure() {
 	w.mu.Lock()
 	var running []*measurement

@@ -1,5 +1,5 @@
 // Package growth estimates how fast sampled values grow, using exponentially weighted moving averages. A [Forecast]
-// follows one value, such as disk usage. [Rates] follows the multihash count of each publisher.
+// tracks one value, such as disk usage. [Rates] tracks the multihash count of each publisher.
 //
 // The caller supplies all timestamps, and nothing is persisted.
 package growth
@@ -16,12 +16,12 @@ const (
 	// longTerm is the time constant of the long-term growth rate. It keeps one idle minute from changing a forecast
 	// of several days.
 	longTerm = time.Hour
-	// forecastSoon is the horizon within which the short-term rate is used, because the long-term rate would react too
-	// late.
+	// forecastSoon selects the growth rate for a forecast. If the short-term rate would use up the remaining room
+	// within this time, the forecast uses that rate, because the long-term rate would react too late.
 	forecastSoon = 20 * time.Minute
-	// forecastMin is the minimum observation time for a forecast.
+	// forecastMin is how long a value must have been sampled before a forecast is made.
 	forecastMin = 5 * time.Second
-	// forecastMax is the maximum horizon of a forecast.
+	// forecastMax is the longest time that a forecast may predict.
 	forecastMax = 365 * 24 * time.Hour
 )
 
@@ -37,13 +37,14 @@ type Forecast struct {
 // mean is an exponentially weighted moving average. The zero value has no samples.
 type mean struct{ sum, weight float64 }
 
-// fade decays the weight of all samples by the elapsed time passed. After the time constant over, their weight is 1/e.
+// fade decays the weight of all samples for the elapsed time. The argument passed is that time, and over is the time
+// constant, in which a weight falls to 1/e.
 func (m *mean) fade(passed, over time.Duration) {
 	kept := math.Exp(-passed.Seconds() / over.Seconds())
 	m.sum, m.weight = kept*m.sum, kept*m.weight
 }
 
-// add decays the average, and adds a value that was in effect for the duration passed.
+// add decays the average as the fade method does, and adds a value that was in effect during the elapsed time.
 func (m *mean) add(value float64, passed, over time.Duration) {
 	m.fade(passed, over)
 	weight := -math.Expm1(-passed.Seconds() / over.Seconds())
@@ -80,8 +81,9 @@ func (f *Forecast) Observed() time.Duration { return f.at.Sub(f.first) }
 // Rate returns the short-term growth per second, or 0 if it is not known yet.
 func (f *Forecast) Rate() float64 { return f.minute.value() }
 
-// Until returns the time until room is used up. It uses the long-term rate, unless the short-term rate would use up
-// room within forecastSoon. It returns false if that time exceeds forecastMax, or if there are too few samples.
+// Until estimates the time until the value has grown by the amount room. It uses the short-term rate if that rate gives
+// a time below forecastSoon, and the long-term rate otherwise. It returns false if the estimate exceeds forecastMax, or
+// if there are too few samples.
 func (f *Forecast) Until(room float64) (time.Duration, bool) {
 	if room <= 0 {
 		return 0, true

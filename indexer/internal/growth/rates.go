@@ -17,8 +17,8 @@ const (
 	SampleInterval = time.Minute
 )
 
-// Rates tracks a moving average of each publisher's multihashes per second. It samples only the steady state,
-// in which the indexer follows new ads, because initial syncs and backfills do not predict future load. The averages
+// Rates tracks a moving average of each publisher's multihashes per second. It samples only the steady state, in which
+// the indexer only ingests newly published ads. Initial syncs and backfills do not predict future load. The averages
 // are not persisted. It is safe for concurrent use.
 type Rates struct {
 	mu    sync.Mutex
@@ -26,15 +26,16 @@ type Rates struct {
 	at    time.Time // time of the last update
 }
 
-// publisherRate is one publisher's average rate. The weight of the mean is the share of recent time that was sampled.
+// publisherRate is one publisher's average rate. The weight of the embedded mean is the fraction of recent time for
+// which there are samples.
 type publisherRate struct {
 	mean
 	count  uint64
 	steady int // number of consecutive updates in the steady state
 }
 
-// Update records new counts. The increase since the previous update is sampled only if the publisher was steady in this
-// update and the two before it.
+// Update records each publisher's current multihash count. The increase since the previous update becomes a sample only
+// if the publisher was in the steady state in this update and the two before it.
 func (r *Rates) Update(now time.Time, counts map[peer.ID]store.PutCount) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,7 +61,8 @@ func (r *Rates) Update(now time.Time, counts map[peer.ID]store.PutCount) {
 	r.known, r.at = next, now
 }
 
-// Rate returns a publisher's average rate, and the share of recent time, from 0 to 1, on which it is based.
+// Rate returns a publisher's average multihashes per second. weight, from 0 to 1, is the fraction of recent time for
+// which the average has samples.
 func (r *Rates) Rate(id peer.ID) (perSecond, weight float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,8 +1,11 @@
-// Package lag measures for how long each publisher has had advertisements waiting without making progress.
+// Package lag measures the ingest lag of each publisher. The lag is how long the publisher's checkpoint has stayed
+// unchanged while advertisements were waiting to be applied.
 //
-// A publisher's lag starts when it is first observed with pending work at its current progress mark, so a publisher that
-// was idle for long does not lag as soon as it announces. In the first measurement, the lag starts at the time of the
-// mark. Each measurement produces an immutable report, which readers use without a lock.
+// The lag starts at the first measurement that finds pending work at the current checkpoint. A publisher that was idle
+// for a long time therefore does not appear to lag as soon as it announces. The first measurement after startup is an
+// exception: there, the lag starts at the time when the checkpoint last advanced.
+//
+// Each measurement produces an immutable report, which readers use without a lock.
 package lag
 
 import (
@@ -25,7 +28,8 @@ import (
 const (
 	// Interval is the interval at which Watch.Measure should be called.
 	Interval = 5 * time.Second
-	// laggingAfter is how long a mark may stall with pending ads before the publisher is reported as lagging.
+	// laggingAfter is how long a publisher's checkpoint may stay unchanged, while ads are pending, before the publisher
+	// is reported as lagging.
 	laggingAfter = 30 * time.Minute
 	// laggardsShown is the maximum number of publishers with their own lag metric.
 	laggardsShown = 20
@@ -34,12 +38,12 @@ const (
 // behind describes a publisher with known ads that are not yet applied.
 type behind struct {
 	publisher peer.ID
-	since     time.Time     // when the mark stalled
-	lag       time.Duration // time from since to the report
+	since     time.Time     // when the checkpoint stopped advancing
+	lag       time.Duration // duration of the stall when the report was made
 	mark      cid.Cid
 	pending   int     // number of pending ads
-	gap       cid.Cid // the ad at a gap in the chain, if any
-	why       string  // the error at that gap
+	gap       cid.Cid // the missing or undecodable ad that stops the sync, if any
+	why       string  // the error for that ad
 }
 
 // lagReport is an immutable snapshot of the lag of all publishers.
@@ -80,7 +84,7 @@ func (w *Watch) Checks() []health.Check {
 	}
 }
 
-// Measure replaces the report. It must not be called concurrently.
+// Measure measures the lag of all publishers and replaces the report. It must not be called concurrently.
 func (w *Watch) Measure(ctx context.Context) {
 	now, before := w.now(), w.result()
 	v := lagReport{of: make(map[peer.ID]behind)}

@@ -19,8 +19,8 @@ const (
 	defaultGraceRetry = 24 * time.Hour
 )
 
-// PollConfig is the polling schedule. It is public as indexer.PollConfig, which documents it, so its exported fields
-// and its comparability must be kept.
+// PollConfig is the polling schedule. It is documented at its public alias, indexer.PollConfig. Because of that alias,
+// the type must keep its exported fields and remain comparable.
 type PollConfig struct {
 	Interval time.Duration
 	// Retry is the time between polls. If it is negative, Interval is used.
@@ -28,7 +28,8 @@ type PollConfig struct {
 	DeactivateAfter time.Duration
 	RemoveAfter     time.Duration
 
-	// After a removal, the publisher's addresses are kept for the duration grace, and polled every graceRetry.
+	// grace is how long the addresses of a removed publisher are kept. During that time, the publisher is polled at the
+	// interval graceRetry.
 	grace, graceRetry time.Duration
 }
 
@@ -51,8 +52,8 @@ func (c PollConfig) of(st store.PublisherState) PollConfig {
 	return c
 }
 
-// recent returns how long the outcome of an attempt remains evidence about this indexer's own connectivity. Within that
-// time, every reachable publisher is polled again and gets one retry, allowing for a few late scheduler rounds.
+// recent returns how long the result of contacting a publisher is used to judge this indexer's own connectivity. The
+// time is long enough for every reachable publisher to be polled again and retried once, even if a few passes run late.
 func (c PollConfig) recent() time.Duration {
 	return c.Interval + c.Retry + 3*minPassInterval
 }
@@ -62,15 +63,15 @@ type pollAction uint8
 
 const (
 	pollWait       pollAction = iota // do nothing
-	pollAsk                          // fetch its head
-	pollDeactivate                   // hide its providers
-	pollRemove                       // remove its content
-	pollReindex                      // index its chain from the first ad
+	pollAsk                          // fetch the publisher's head
+	pollDeactivate                   // hide the publisher's providers
+	pollRemove                       // remove the publisher's content
+	pollReindex                      // index the publisher's chain from the first ad
 	pollForget                       // forget the addresses of a removed publisher
 )
 
-// nextPoll returns the action that is due for a publisher. With pollWait, it also returns when to check again, where
-// the zero time means never.
+// nextPoll returns the action that is due for a publisher. If the action is pollWait, the returned time is when to
+// check again, and the zero time means never.
 func nextPoll(st store.PublisherState, c PollConfig, now time.Time) (pollAction, time.Time) {
 	if c.Interval <= 0 {
 		if st.Phase == store.PhaseReturning {
@@ -107,8 +108,9 @@ func askAt(due, now time.Time) (pollAction, time.Time) {
 // Unanswered reports whether the last attempt to reach a publisher failed.
 func Unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
 
-// resumed returns a stored state with its times on the monotonic clock. Times in the future become now,
-// because polling would otherwise pause until then. The outcome of the last attempt is preserved.
+// resumed converts the times in a stored publisher state to the monotonic clock. A time in the future is replaced by
+// the current time, because polling would otherwise pause until then. The converted times still show whether the last
+// attempt failed.
 func resumed(st store.PublisherState, now time.Time) store.PublisherState {
 	failed := Unanswered(st)
 	st.Contact = wait.Past(st.Contact, now)
@@ -120,10 +122,10 @@ func resumed(st store.PublisherState, now time.Time) store.PublisherState {
 	return st
 }
 
-// afterFailure returns a publisher's state after an attempt that failed at now. It adds the time since the last attempt or
-// contact to st.Silent, with two limits:
-//
-//   - Time before from is excluded, because this indexer may have been offline. If from is zero, nothing is added.
+// afterFailure returns a publisher's state after a failed attempt to reach it. It adds the time since the last attempt
+// or contact to st.Silent, the time for which the publisher has been unresponsive. Two limits apply:
+//   - Only time after the argument from is added, because this indexer may have been offline earlier. If that argument
+//     is zero, nothing is added.
 //   - At most twice the polling interval is added, because a longer pause means that the indexer was not polling.
 func afterFailure(st store.PublisherState, c PollConfig, from, now time.Time) store.PublisherState {
 	if !from.IsZero() {

@@ -18,7 +18,7 @@ import (
 // reindexRetry is the delay before retrying a reindex that ingest rejected.
 const reindexRetry = time.Minute
 
-// pass holds the state of one pass of review over all publishers.
+// pass holds the state of one call of the review method, which visits all publishers.
 type pass struct {
 	now     time.Time
 	frozen  bool             // the indexer is frozen
@@ -69,9 +69,9 @@ func (t *Tracker) review(ctx context.Context, now time.Time) time.Time {
 	return l.next
 }
 
-// decide applies any due phase change to one publisher, and returns the due action. The caller executes pollAsk, at
-// addrs, and pollReindex. stopSync is true if ingest keeps retrying an unresponsive publisher and should be stopped,
-// because polling takes over.
+// decide applies any phase change that is due for one publisher, and returns the action that is due. The caller must
+// execute the actions pollAsk (using addrs) and pollReindex. stopSync tells the caller to stop the publisher's sync,
+// which keeps failing; polling then replaces the sync's retries.
 func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string, stopSync bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,7 +141,7 @@ func (t *Tracker) ask(id peer.ID, addrs []string, now time.Time) {
 }
 
 // reindex starts a resync of a removed publisher that has returned. If the indexer restarts before the resync finishes,
-// it is requested again.
+// the resync is requested again.
 func (t *Tracker) reindex(id peer.ID, now time.Time) {
 	err := t.syncs.Sync(id, ingest.SyncOptions{Resync: true})
 	t.mu.Lock()
@@ -151,7 +151,7 @@ func (t *Tracker) reindex(id peer.ID, now time.Time) {
 	if err == nil {
 		t.reindexFailures.End()
 	}
-	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // its address is about to be stored
+	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // the address will be stored shortly
 		e.notBefore = now.Add(reindexRetry)
 		level := t.reindexFailures.Fail(slog.LevelWarn)
 		t.log.Log(context.Background(), level,
@@ -171,7 +171,9 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	}
 	for _, id := range ids {
 		gone := func(p peer.ID) bool { return p == id || t.State(p).Phase == store.PhaseRemoved }
-		var candidates []peer.ID // includes providers of publishers removed earlier, which this one may have shared
+		// Include the providers of publishers that were removed earlier. Such a provider was kept if this publisher
+		// also published for it.
+		var candidates []peer.ID
 		for p, providers := range byPublisher {
 			if gone(p) {
 				candidates = append(candidates, providers...)
@@ -188,7 +190,7 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	t.removeFailures.End()
 }
 
-// ServedOnlyBy returns the candidate providers for which only gone publishers have published.
+// ServedOnlyBy returns the providers in candidates whose publishers all satisfy the predicate gone.
 func ServedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, gone func(peer.ID) bool) (providers []peer.ID, err error) {
 	for _, p := range candidates {
 		only, err := st.ServedOnlyBy(ctx, p, gone)
@@ -242,8 +244,8 @@ func (t *Tracker) removeOne(ctx context.Context, id peer.ID, candidates []peer.I
 	return t.SyncRevisits()
 }
 
-// SyncRevisits starts a sync of each publisher that has ads to reprocess. These ads were skipped, or relied on the
-// same ad in the chain of a publisher that has been removed.
+// SyncRevisits starts a sync of each publisher that has ads to reprocess. An ad needs reprocessing if it was skipped.
+// It also does if its content was indexed through another publisher's chain, and that publisher has been removed.
 func (t *Tracker) SyncRevisits() error {
 	ids, err := t.store.Revisits()
 	for _, id := range ids {

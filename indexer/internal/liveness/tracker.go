@@ -2,13 +2,13 @@
 // that stay unresponsive.
 //
 // An unresponsive publisher goes from the active phase to inactive (hidden from lookups), and then to removed. If it
-// responds again, an inactive publisher becomes active immediately, and a removed one is in the returning phase until
-// its chain has been reindexed. No publisher is hidden or removed while fewer than half of the recently tried
-// publishers are reachable, because the fault is then probably in the indexer's own network.
+// responds again, an inactive publisher becomes active immediately, and a removed publisher enters the returning phase,
+// in which it stays until its chain has been reindexed. No publisher is hidden or removed while fewer than half of the
+// recently tried publishers are reachable, because the fault is then probably in the indexer's own network.
 //
 // A [Tracker] keeps the state in memory and saves it as the store's publisher states. Only [Tracker.Run] removes
-// publishers and changes their phases, except that [Tracker.Reached] revives them. The schedule itself is a pure
-// function, nextPoll.
+// publishers and changes their phases. The exception is [Tracker.Reached], which revives a publisher that responds
+// again. The schedule itself is a pure function, nextPoll.
 package liveness
 
 import (
@@ -30,19 +30,21 @@ import (
 )
 
 const (
-	// maxPolls limits the concurrent polls. A poll that has no result after pollTimeout is assumed to have turned
-	// into a sync and no longer occupies a slot. It is repeated after twice that time.
+	// maxPolls limits the concurrent polls. If a poll has no result after pollTimeout, it has probably turned into a
+	// sync, and is excluded from the limit. After twice that time, the publisher may be polled again.
 	maxPolls    = 32
 	pollTimeout = 2 * time.Minute
 	// maxSyncFailures is the number of consecutive failures after which the sync of an unresponsive publisher is
-	// stopped. Ingest would retry every few minutes, whereas polling retries only every PollConfig.Retry.
+	// stopped. Polling then takes over, which is cheaper: it retries every PollConfig.Retry, whereas a sync retries
+	// every few minutes.
 	maxSyncFailures = 4
-	// retryAnnounceFor is how long after an announce ingest keeps retrying, regardless of maxSyncFailures.
+	// retryAnnounceFor is how long a failing sync keeps retrying after an announce, regardless of maxSyncFailures.
 	retryAnnounceFor = time.Hour
 	// minPassInterval and maxPassInterval are the minimum and maximum interval between passes over all publishers.
 	minPassInterval = time.Second
 	maxPassInterval = time.Minute
-	// pausePerPublisher extends minPassInterval on an indexer with more than 20,000 publishers.
+	// pausePerPublisher, multiplied by the number of publishers, is a minimum pause between passes. It exceeds
+	// minPassInterval on an indexer with more than 20,000 publishers.
 	pausePerPublisher = 50 * time.Microsecond
 	// maxRemovals limits the removals in one pass.
 	maxRemovals = 256
@@ -59,14 +61,14 @@ type Syncer interface {
 // Config configures a Tracker.
 type Config struct {
 	Store      *store.Store
-	Admit      func(peer.ID) error // publishers for which it fails are neither polled nor removed
+	Admit      func(peer.ID) error // a publisher that it rejects is neither polled nor removed
 	Polling    PollConfig
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Tracker tracks the liveness of all publishers of one indexer. It is safe for concurrent use. mu is never held during a
-// call to the store or to the Syncer.
+// Tracker tracks the liveness of all publishers of one indexer. It is safe for concurrent use. mu is never held during
+// a call to the store or to the Syncer.
 type Tracker struct {
 	store   *store.Store
 	syncs   Syncer
@@ -77,19 +79,19 @@ type Tracker struct {
 	now     func() time.Time
 	wake    chan struct{} // capacity 1; triggers another pass
 
-	// inactive is the set of hidden publishers, and failing the set of those that did not respond to the last attempt.
-	// Lookups read both without mu.
+	// inactive is the set of publishers whose content is hidden. failing is the set of publishers that did not respond
+	// to the last attempt. Lookups read both sets without locking mu.
 	inactive, failing sync.Map
 
 	mu      sync.Mutex
 	entries map[peer.ID]*publisherEntry
 	changed map[peer.ID]bool // entries that need to be saved
 
-	// majorityReachableSince is the time since which at least half of the tried publishers have been reachable. It is
-	// zero while fewer are.
+	// majorityReachableSince is the time since which at least half of the recently tried publishers have been
+	// reachable. It is zero while fewer than half are reachable.
 	majorityReachableSince time.Time
 
-	// These are safe for concurrent use.
+	// These failure streaks are safe for concurrent use, so mu does not guard them.
 	loadFailures, saveFailures, removeFailures, reindexFailures wait.Streak
 }
 
@@ -160,8 +162,8 @@ func (t *Tracker) load() error {
 	return nil
 }
 
-// entry returns a publisher's entry. For an unknown publisher, it creates one with now as the last contact. The caller
-// holds mu.
+// entry returns a publisher's entry. For an unknown publisher, it creates an entry whose last contact is the given
+// time. The caller holds mu.
 func (t *Tracker) entry(id peer.ID, now time.Time) *publisherEntry {
 	e := t.entries[id]
 	if e == nil {
@@ -210,8 +212,8 @@ func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 	t.publish(id, e)
 }
 
-// countRecent counts the publishers that were tried recently, and those among them whose last attempt succeeded. A new
-// publisher is counted as reached. The caller holds mu.
+// countRecent counts the publishers that the indexer recently tried to reach, and how many of them responded to the
+// last attempt. A new publisher is counted as reached. The caller holds mu.
 func (t *Tracker) countRecent(now time.Time) (tried, reached int) {
 	since := now.Add(-t.cfg.recent())
 	for _, e := range t.entries {
@@ -226,7 +228,8 @@ func (t *Tracker) countRecent(now time.Time) (tried, reached int) {
 	return tried, reached
 }
 
-// updateMajority updates t.majorityReachableSince, which determines whether failures are held against publishers. The caller holds mu.
+// updateMajority updates t.majorityReachableSince. Failed attempts add to a publisher's unresponsive time only while
+// that field is set. The caller holds mu.
 func (t *Tracker) updateMajority(now time.Time) {
 	ok := silenceCounts(t.countRecent(now))
 	switch {
@@ -285,15 +288,16 @@ func (t *Tracker) State(publisher peer.ID) (st store.PublisherState) {
 	return st
 }
 
-// IsReachable reports whether a publisher is active and responded to the last attempt. If not, its announces are
-// processed even if they contain nothing new, because they may mean that it is back.
+// IsReachable reports whether a publisher is active and responded to the last attempt. For any other publisher, the
+// indexer processes even an announce that contains nothing new, because the announce may mean that the publisher is
+// back.
 func (t *Tracker) IsReachable(publisher peer.ID) bool {
 	st := t.State(publisher)
 	return st.Phase == store.PhaseActive && !Unanswered(st)
 }
 
-// Announced remembers the addresses of a known publisher's announce until the publisher is reached.
-// Polls try them too, because a new address may not work yet when it is announced.
+// Announced remembers the addresses in a known publisher's announce, until the publisher is reached. Polls also try
+// these addresses, because a new address may start to work only some time after it is announced.
 func (t *Tracker) Announced(info peer.AddrInfo) {
 	var addrs []string
 	for _, addr := range info.Addrs[:min(len(info.Addrs), store.MaxAnnouncedAddrs)] {
@@ -318,7 +322,8 @@ func (t *Tracker) IsGone(publisher peer.ID) bool {
 // Assigned resets a newly assigned publisher's time without contact, because the indexer was not polling it before.
 func (t *Tracker) Assigned(id peer.ID) { t.SetSilence(id, 0) }
 
-// SetSilence sets for how long a publisher counts as unresponsive. Further time is counted from now on.
+// SetSilence sets how long a publisher is considered to have been unresponsive. Later failures add only time that
+// passes after this call.
 func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -381,7 +386,7 @@ func (t *Tracker) SetPolling(id peer.ID, interval, retry time.Duration) (known b
 		return false, nil
 	}
 	_, err = t.store.UpdatePublisherState(id, func(st *store.PublisherState) {
-		st.PollInterval, st.PollRetry = interval, retry // only the run loop writes the other fields
+		st.PollInterval, st.PollRetry = interval, retry // only Run writes the other fields
 	})
 	if err == nil {
 		err = t.store.Sync()
@@ -402,7 +407,8 @@ func (t *Tracker) Snapshot() map[peer.ID]store.PublisherState {
 	return all
 }
 
-// KnownState returns Snapshot()[id], without visiting the other publishers if this one already has an entry.
+// KnownState returns one publisher's state, like Snapshot()[id]. If the publisher already has an entry, KnownState
+// avoids the cost of visiting all publishers.
 func (t *Tracker) KnownState(id peer.ID) (st store.PublisherState, ok bool) {
 	t.mu.Lock()
 	e := t.entries[id]
@@ -454,8 +460,9 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// minPause returns the minimum time between two passes, however often wake is signalled. A pass visits every
-// publisher, and after a restart every publisher signals wake, so a constant pause would make the total cost quadratic.
+// minPause returns the minimum time between two passes, regardless of signals on the wake channel. The pause grows with
+// the number of publishers. Each pass visits every publisher, and after a restart every publisher triggers a pass, so a
+// constant pause would make the total cost quadratic.
 func (t *Tracker) minPause() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()

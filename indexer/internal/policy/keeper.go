@@ -31,7 +31,7 @@ type Store interface {
 // Config configures a Keeper.
 type Config struct {
 	Store Store
-	// AnyPublisher forces Publish in the rules, whatever is stored.
+	// AnyPublisher sets the Publish field of the rules to true, regardless of the stored policy.
 	AnyPublisher bool
 	// AssignedOnly restricts the indexer to the publishers that are assigned to it.
 	AssignedOnly bool
@@ -61,7 +61,8 @@ func Open(cfg Config) (*Keeper, error) {
 		}
 	}
 	if cfg.AnyPublisher && !rules.Publish {
-		// The exceptions were the peers that may publish. With Publish set they would be those that may not.
+		// Without Publish, PublishExcept lists the peers that may publish for others. With Publish, the same list would
+		// forbid those peers to do so, so clear it.
 		rules.Publish = true
 		rules.PublishExcept = nil
 	}
@@ -83,7 +84,7 @@ func (k *Keeper) MayPublish(id, provider peer.ID) bool {
 }
 
 // Responsible reports whether the indexer is responsible for a publisher, regardless of the rules. A standalone indexer
-// is responsible for all publishers, and a member of a pool for those that are assigned to it.
+// is responsible for all publishers. A member of a pool is responsible only for its assigned publishers.
 func (k *Keeper) Responsible(publisher peer.ID) bool {
 	if !k.cfg.AssignedOnly {
 		return true
@@ -116,7 +117,7 @@ func (k *Keeper) SetAllowed(id peer.ID, allow bool) error {
 	return k.update(func(rules admin.Policy) admin.Policy { return withAllowed(rules, id, allow) })
 }
 
-// update applies edit to the rules, and then stores and activates the result.
+// update applies the function edit to the rules, and then stores and activates the result.
 func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -145,8 +146,9 @@ func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 // Change describes one change of the rules.
 type Change struct{ before, after *policy }
 
-// Blocked returns the peers that the change has blocked. It considers the known publishers and the exceptions of the new
-// rules, which may include an unknown publisher that is in its first sync. The result may contain duplicates.
+// Blocked returns the peers that were allowed before the change and are blocked after it. It checks the known
+// publishers, and also the peers in the new rules' AllowExcept list, because such a peer may be in its first sync and
+// not known yet. The result may contain duplicates.
 func (c Change) Blocked(known iter.Seq[peer.ID]) []peer.ID {
 	candidates := slices.AppendSeq(slices.Collect(known), maps.Keys(c.after.allowExcept))
 	return slices.DeleteFunc(candidates, func(id peer.ID) bool { return !c.before.allowed(id) || c.after.allowed(id) })

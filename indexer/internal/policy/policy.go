@@ -17,7 +17,8 @@ type policy struct {
 	publishers    map[peer.ID]publisherSet // by provider
 }
 
-// publisherSet holds the peers that may publish for one provider: only the listed ones, or anyone but those.
+// publisherSet defines which peers may publish for one provider. If the field anyone is true, all peers except the
+// listed ones may publish. Otherwise only the listed peers may.
 type publisherSet struct {
 	anyone bool
 	listed map[peer.ID]bool
@@ -50,8 +51,8 @@ func newPolicy(rules admin.Policy) (*policy, error) {
 	return p, nil
 }
 
-// checkSize limits a policy that arrives over HTTP. An imported policy may be larger, and single peers can
-// still be added to it.
+// checkSize returns an error if a policy that arrives over HTTP lists too many peers. The limit does not apply to an
+// imported policy, or to adding a single peer.
 func checkSize(rules admin.Policy) error {
 	n := len(rules.AllowExcept) + len(rules.PublishExcept)
 	for _, l := range rules.Publishers {
