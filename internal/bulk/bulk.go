@@ -21,55 +21,66 @@ var Of func(store any) Store
 // Several methods deal with off-chain content, which their names call "left". This is content that can no longer be
 // fetched from the publisher's chain, such as that of an abandoned branch.
 type Store interface {
-	// Loader starts a load, or resumes the unfinished load with the same name. At most one Loader per name may be in
-	// use at a time.
+	// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
+	// in use at a time.
 	//
-	// A publisher's loaded content is treated as if it came from a single old advertisement. That advertisement is
-	// positioned at the top of the publisher's backfill request (Revisit.Fill), or at its checkpoint if there is no
-	// request. Newer advertisements, removals and updates therefore take precedence, whether they arrive before or
-	// after the load. To load while the publisher's advertisements are being applied, request the backfill first, so
-	// that the store remembers their removals.
+	// A publisher's loaded content is treated as if it came from a single old advertisement. That advertisement has the
+	// position of the newest advertisement in the publisher's backfill request (Revisit.Fill). If there is no such
+	// request, it has the position of the publisher's checkpoint. Newer advertisements, removals and updates therefore
+	// take precedence, whether they arrive before or after the load. To load while the publisher's advertisements are
+	// being applied, request the backfill first, so that the store remembers the removals in those advertisements.
 	//
 	// Loading is idempotent. Content that an operator has removed since the load started stays removed.
 	Loader(name string) (Loader, error)
 
-	// RecordsOf appends records to dst, starting at record ID from, and stops after about limit records; it may return
-	// slightly more. want selects records by their publisher and by the positions of the first and last advertisement
-	// that added to them. Pass next as from to continue. The scan is complete when next is 0, and may return empty
-	// pages before then.
+	// RecordsOf appends one page of records to dst, in order of record ID. The page has about limit records, possibly
+	// slightly more. The predicate want selects records by their publisher, and by the positions of the first and last
+	// advertisement that added to them.
+	//
+	// The argument from is the first record ID. To continue, pass the result next in its place. The scan is complete
+	// when next is 0, and may return empty pages before then.
 	RecordsOf(dst []StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64,
 		limit int) (_ []StoredRecord, next uint64, err error)
-	// PostingsFrom appends to dst the postings whose record ID satisfies want, in hash order starting at from. It stops
-	// after about limit postings; it may return slightly more. Pass next as from to continue. The scan is complete when
+	// PostingsFrom appends one page of postings to dst, in hash order. The page has about limit postings, possibly
+	// slightly more. The predicate want selects postings by record ID.
+	//
+	// The argument from is the first hash. To continue, pass the result next in its place. The scan is complete when
 	// next is the zero Hash, and may return empty pages before then. A scan that starts at the zero Hash sees all
 	// postings that were written before it started.
 	PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int,
 		want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
-	// LedgerOf appends up to limit ledger entries to dst, starting at key from. want selects entries by publisher and
-	// position. Entries of imported advertisements are always included, because their publishers are unknown. Pass next
-	// as from to continue. The scan is complete when next is nil, and may return empty pages before then.
+	// LedgerOf appends one page of up to limit ledger entries (outcomes of advertisements) to dst. The predicate want
+	// selects entries by publisher and position. Entries of imported advertisements are always included, because their
+	// publishers are unknown.
+	//
+	// The argument from is the first key. To continue, pass the result next in its place. The scan is complete when
+	// next is nil, and may return empty pages before then.
 	LedgerOf(dst []LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int) (_ []LedgerRow, next []byte, err error)
-	// PartTo describes the contiguous part of a publisher's chain that the store has, ending at the advertisement top.
-	// ok is false if the store has no complete part that ends there. If left is true, the part covers only off-chain
-	// content. mark is the checkpoint of the requesting store, and determines ChainPart.Behind.
+	// PartTo describes the contiguous part of a publisher's chain that is stored here and ends at the advertisement
+	// top. ok is false if no complete part ends there. If the argument left is true, the part covers only off-chain
+	// content, which the publisher no longer serves. The argument mark is the checkpoint of the requesting store, and
+	// determines ChainPart.Behind.
 	PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p ChainPart, ok bool, err error)
-	// LeftElsewhere records that another store has all of the publisher's off-chain content up to position to. This
-	// store then stops reporting that content.
+	// LeftElsewhere records that another store has a copy of the publisher's off-chain content, up to the given
+	// position. Off-chain content is content that the publisher no longer serves. This store then stops reporting that
+	// content.
 	LeftElsewhere(publisher peer.ID, to uint64) error
 
-	// FillLeft requests a backfill of off-chain content from other stores, for a publisher whose complete chain this
-	// store already has. FillByCopy selects the method. The content is treated as older than all other content.
+	// FillLeft requests a backfill, from other stores, of content that the publisher no longer serves (off-chain
+	// content). It is for a publisher whose complete chain is already in this store. FillByCopy selects how the request
+	// is fulfilled. The backfilled content is treated as older than all other content.
 	FillLeft(publisher peer.ID) error
-	// FillByCopy selects how the request to backfill a publisher's chain up to top is fulfilled. If copied is true, the
-	// caller loads the content with a Loader and then calls Filled. Otherwise the ingester fetches it by walking the
-	// chain. FillByCopy does nothing if the request no longer exists.
+	// FillByCopy selects how a backfill request is fulfilled. The request is identified by its publisher and its newest
+	// advertisement, top. If the argument copied is true, the caller must load the content with a Loader and then call
+	// Filled. Otherwise the ingester fetches the content by walking the chain. FillByCopy does nothing if the request
+	// no longer exists.
 	FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error
 	// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps existing entries.
 	AddLedger(entries []LedgerRow) error
-	// Filled records that part p of a publisher's chain, which ends at top, is durable. since is the checkpoint that
-	// this store had when it requested the part, and at is that checkpoint's position. If p does not reach back to the
-	// start of the chain, the backfill request remains open for the older advertisements. Filled does nothing if the
-	// part is no longer requested.
+	// Filled records that a copied part p of a publisher's chain is durable. The part ends at the advertisement top.
+	// The arguments since and at are the CID and the position of this store's checkpoint when it requested the part. If
+	// p does not reach back to the start of the chain, the backfill request remains open for the older advertisements.
+	// Filled does nothing if the part is no longer requested.
 	Filled(publisher peer.ID, top cid.Cid, p ChainPart, since cid.Cid, at uint64) error
 
 	// Metering returns the counts for each provider, and the total number of multihashes. It reads all records and
@@ -85,16 +96,16 @@ type Store interface {
 // A call that fails with ErrFrozen or ErrNoSpace can be retried later, even if it was partly applied. After ErrFailed,
 // the caller must restart the load.
 type Loader interface {
-	// Cursor returns the cursor of the latest Put that is durable together with all earlier ones, or nil if there is
-	// none.
+	// Cursor returns the point from which to resume the load. That is the cursor of the latest Put call such that this
+	// call and all earlier ones are durable. It returns nil if there is no such call.
 	Cursor() []byte
 	// Hash returns the keyed hash of a multihash. It is the same in all stores that share an index secret.
 	Hash(mh multihash.Multihash) postings.Hash
 	// Removed reports whether an operator has removed the provider since the load started.
 	Removed(provider peer.ID) (bool, error)
-	// Add creates records, or finds those created by an earlier attempt, and returns the ID to use in the postings of
-	// each. An ID of 0 means that the record has been removed, and Put skips its postings. The IDs are valid only for
-	// this Loader, so a resumed load must add its records again.
+	// Add creates records, or finds the records that an earlier attempt created. For each record, it returns the ID to
+	// use in that record's postings. An ID of 0 means that the record has been removed, and Put skips its postings. The
+	// IDs are valid only for this Loader, so a resumed load must add its records again.
 	Add(records []LoadRecord) (ids []uint64, err error)
 	// Put writes postings, which may be visible to lookups immediately. They can be in any order, but hash order is
 	// cheaper. cursor tells the caller where to resume after a crash, and is limited to MaxCursorBytes. A nil cursor
@@ -126,24 +137,28 @@ type StoredRecord struct {
 
 // ChainPart describes a part of a publisher's chain for which a store has all content.
 type ChainPart struct {
-	From cid.Cid // the part starts after this advertisement; undefined if it starts with the first
-	// Left is the position of the newest advertisement with off-chain content in this store, or the position just
-	// before the advertisement that follows it. It is 0 if there is no off-chain content.
+	From cid.Cid // the ad just before the part; undefined if the part starts the chain
+	// Left is the position of the newest advertisement whose content is stored here but is no longer served by the
+	// publisher (off-chain content). It may also be a later position, just before that of the next advertisement. Left
+	// is 0 if there is no off-chain content.
 	Left uint64
-	// LeftNames holds the known names of the part's off-chain content (see RoleState.OffChainParts).
+	// LeftNames lists the known identifiers of the part's off-chain content, such as abandoned branches (see
+	// RoleState.OffChainParts).
 	LeftNames [][16]byte
-	// Behind is true if this store has not applied all removals that the requesting store has applied. Mark is the
-	// newest advertisement up to which it has applied them.
+	// Behind is true if the requesting store has applied removals that this store has not. Mark is the newest
+	// advertisement up to which this store has applied removals.
 	Behind bool
 	Mark   cid.Cid
-	// Life changes whenever the publisher's content is removed other than by an advertisement.
+	// Life is a version number that changes whenever the publisher's content is removed by anything other than an
+	// advertisement.
 	Life uint64
 
-	// Has reports whether the content that the advertisements at positions first to last added to a record belongs to
-	// the part.
+	// Has reports whether content of a record belongs to the part. The arguments are the positions of the first and the
+	// last advertisement that added that content.
 	Has func(first, last uint64) bool `json:"-"`
-	// HasAd reports whether the advertisement at pos belongs to the part. The ledger also lists advertisements that the
-	// part does not fully cover: newer ones, and older ones that are still being backfilled.
+	// HasAd reports whether the advertisement at position pos belongs to the part. It is needed because the ledger also
+	// lists advertisements that the part does not fully cover: newer ones, and older ones that are still being
+	// backfilled.
 	HasAd func(pos uint64) bool `json:"-"`
 }
 

@@ -15,22 +15,22 @@ import (
 // InventoryOf returns the Inventory of a *store.Store. It is set by package store.
 var InventoryOf func(store any) Inventory
 
-// Inventory reconciles the records in a store with the store's roles in a pool. The assigner plans only from roles, so
-// a record whose publisher has no role is never replicated and receives no removals. An Inventory is safe for
-// concurrent use.
+// Inventory reconciles the records in a store with the store's roles (owner or holder of a publisher) in a pool. The
+// assigner sees only roles. If the store has no role for a record's publisher, the record is never replicated and
+// receives no removals. An Inventory is safe for concurrent use.
 type Inventory interface {
 	// Adopt makes the store the owner of every publisher for which it has content but no role, and returns those
 	// publishers. It also works on a frozen store. The roles are durable when Adopt returns. Publishers that were
 	// unassigned or released are not adopted.
 	Adopt(ctx context.Context, a Adoption) ([]peer.ID, error)
 
-	// SweepReleased deletes the records of released publishers. Release itself only removes providers
-	// that no other publisher shares. SweepReleased reads all records if a publisher without a role
-	// may still have some, and returns immediately otherwise.
+	// SweepReleased deletes the remaining records of released publishers. Records can remain because Release keeps
+	// providers that another publisher shares. If such records may exist, SweepReleased reads all records. Otherwise it
+	// returns immediately.
 	SweepReleased(ctx context.Context) error
 
-	// Unassigned reports the content that no role covers. It ignores peers for which allowed is false,
-	// because lookups do not return their content. It reads one record of each provider.
+	// Unassigned reports the content for whose publishers the store has no role. It ignores peers that the predicate
+	// allowed rejects, because lookups do not return their content. It reads one record of each provider.
 	Unassigned(ctx context.Context, allowed func(peer.ID) bool) (Unassigned, error)
 
 	// EstimatedHeight returns a publisher's checkpoint and its estimated height. ok is false if there is no checkpoint,
@@ -38,7 +38,8 @@ type Inventory interface {
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)
 
 	// RaiseHeight raises the height of an owned publisher's checkpoint to the height that another indexer reports for
-	// the same advertisement. It never lowers the height, and does nothing if mark is not the current checkpoint.
+	// the same advertisement, mark. It never lowers the height, and does nothing if that advertisement is not the
+	// current checkpoint.
 	RaiseHeight(publisher peer.ID, mark cid.Cid, height uint64) error
 
 	// AddImportedAds records that another implementation applied these advertisements, and that
@@ -51,24 +52,24 @@ type Adoption struct {
 	Time time.Time
 	// Allowed reports whether the policy allows a peer. Other peers are not adopted.
 	Allowed func(peer.ID) bool
-	// Relayed converts relayed records to ordinary ones. It must be false while a storetheindex
-	// daemon uses the store, because the daemon cannot read converted records.
+	// Relayed tells Adopt to convert the records stored for a storetheindex daemon to ordinary records. It must be
+	// false while such a daemon uses the store, because the daemon cannot read converted records.
 	Relayed bool
-	// NamePart returns a new name for the store's content of a chain up to the advertisement end.
+	// NamePart returns a new identifier for the stored content of a chain, up to and including the given advertisement.
 	NamePart func(end cid.Cid) [16]byte
 }
 
-// Unassigned is content that lookups return and that no role covers. Both lists are sorted.
+// Unassigned describes content that lookups return although the store has no pool role for it. Both lists are sorted.
 type Unassigned struct {
 	Publishers []peer.ID // publishers without a role
-	Relayed    []peer.ID // providers with relayed records
+	Relayed    []peer.ID // providers with records stored for a storetheindex daemon
 }
 
 // ImportedReason is the reason in the ledger entries that Inventory.AddImportedAds writes.
 const ImportedReason = "imported from storetheindex"
 
-// IsPlaceholder reports whether a checkpoint was synthesized by Inventory.Adopt for content whose position in its chain
-// is unknown. No publisher serves such an advertisement.
+// IsPlaceholder reports whether a checkpoint is a placeholder instead of a real advertisement. Inventory.Adopt creates
+// placeholders for content whose position in its chain is unknown. No publisher serves a placeholder.
 func IsPlaceholder(mark cid.Cid) bool {
 	return mark.Defined() && mark.Prefix().MhType == multihash.IDENTITY && bytes.Contains(mark.Hash(), []byte(placeholderText))
 }

@@ -8,26 +8,31 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// NewLookups returns a Lookups[store.Value] for a *store.Store. Each result has its own cache, so call it once per
-// store. It is set by package store.
+// NewLookups returns a Lookups[store.Value] for a *store.Store. Each result has its own cache, so call NewLookups only
+// once per store. Package store sets this variable.
 var NewLookups func(store any) any
 
-// MaxFew is the maximum number of postings of a multihash that is not popular.
+// MaxFew is the threshold for popular multihashes: a multihash with more postings than this is popular.
 const MaxFew = 256
 
-// Lookups finds the records of a multihash, and lets the caller choose among those of a popular one without reading
-// them all. It is safe for concurrent use. V is store.Value, which this package cannot import.
+// Lookups finds the records of a multihash. For a popular multihash, which has very many records, it provides a
+// summary, so that the caller can choose records without reading all of them. A Lookups is safe for concurrent use. V
+// is store.Value, which this package cannot import.
 type Lookups[V any] interface {
-	// FindFew is like Store.Find, unless the multihash is popular. It then returns no records, at little cost. A multihash
-	// may still count as popular for some time after its records have been removed.
+	// FindFew is like Store.Find, except for a popular multihash (see MaxFew). For such a multihash, FindFew quickly
+	// returns no records and sets popular. A multihash may remain popular for some time after its records have been
+	// removed.
 	FindFew(mh multihash.Multihash) (records []V, popular bool, err error)
 
-	// FindPopular returns a summary of all records of a multihash. It reflects every change that completed before the
-	// call. The first call reads the row of each record; later calls read only rows that have changed. Concurrent calls
-	// share that work. Canceling ctx ends only the wait for another call, so that slow reads complete eventually.
+	// FindPopular returns a summary of all records of a multihash. The summary reflects every change that completed
+	// before the call. The first call reads the row of each record; later calls read only rows that have changed.
+	// Concurrent calls share that work. Canceling ctx stops a call that is waiting for another call, but does not
+	// interrupt the reads, so even slow reads complete eventually.
 	FindPopular(ctx context.Context, mh multihash.Multihash) (Popular[V], error)
 
-	// ProviderVersion returns the version to remember for a Store.ProviderView that is read after the call.
+	// ProviderVersion returns the current version of the provider registry. To cache a Store.ProviderView, call
+	// ProviderVersion before reading the view. Later, pass the version to ProviderChanged to check whether the cached
+	// view is still valid.
 	ProviderVersion() uint64
 
 	// ProviderChanged reports whether a provider's view may have changed since ProviderVersion returned version.
@@ -39,8 +44,8 @@ type Popular[V any] interface {
 	// Groups returns the records, divided into groups. The caller must not modify the result.
 	Groups() []Group[V]
 
-	// Read reads records. The i-th result belongs to refs[i], and is nil if the record has been updated or removed since
-	// the summary was made.
+	// Read returns the records that refs refer to, in the same order. A result is nil if its record has been updated or
+	// removed since the summary was made.
 	Read(refs []Ref) ([]*V, error)
 }
 
@@ -59,7 +64,7 @@ type Group[V any] struct {
 type Ref struct {
 	ID  uint64
 	Pos uint64 // a store.Position
-	// Context and Metadata are the fingerprints of the context ID and the metadata.
+	// Context and Metadata are short hashes (see Fingerprint) of the record's context ID and metadata.
 	Context, Metadata uint32
 }
 

@@ -26,13 +26,13 @@ type serverConn struct {
 	parser parser
 	w      ResponseWriter
 	in     [readBufferSize]byte
-	have   int // number of unprocessed bytes at the start of in
+	have   int // number of unprocessed bytes at the start of the buffer c.in
 
 	readUntil, writeUntil time.Time
 
-	timer   *time.Timer        // runs watch after watchAfter
+	timer   *time.Timer        // calls the watch method after watchAfter
 	cancel  context.CancelFunc // cancels the context that all requests on the connection share
-	watched chan int           // receives the number of bytes that watch read into in
+	watched chan int           // receives the number of bytes that c.watch added to c.in
 }
 
 func newServerConn(l *Listener, conn net.Conn) *serverConn {
@@ -78,15 +78,15 @@ func (c *serverConn) serve() (rest []byte, ok bool) {
 	}
 }
 
-// read waits up to about timeout for more input and appends it to c.in. It returns false if the connection has failed or
-// the server is shutting down.
+// read waits for more input, for up to approximately the given timeout, and appends it to c.in. It returns false if the
+// connection has failed or the server is shutting down.
 func (c *serverConn) read(timeout time.Duration) bool {
 	if until := time.Now().Add(timeout); until.Sub(c.readUntil).Abs() > deadlineSlack {
 		c.readUntil = until.Add(deadlineSlack / 2)
 		_ = c.conn.SetReadDeadline(c.readUntil)
 	}
 	select {
-	case <-c.l.stopping: // check now, because the call above may have overwritten the shutdown deadline
+	case <-c.l.stopping: // check again: setting the deadline may have overwritten Shutdown's deadline
 		return false
 	default:
 	}
@@ -129,7 +129,8 @@ func (c *serverConn) handle(r *http.Request) (ok bool) {
 }
 
 // watch reads from the connection while a slow request runs, and cancels the request's context if the client
-// disconnects. All requests on the connection share that context, which is safe because no further request can follow.
+// disconnects. All requests on the connection share that context. Canceling it is safe, because no request can follow a
+// disconnect.
 func (c *serverConn) watch() {
 	n, err := c.conn.Read(c.in[:1])
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -138,7 +139,8 @@ func (c *serverConn) watch() {
 	c.watched <- n
 }
 
-// unwatch prevents watch from starting, or interrupts it and waits for it to return.
+// unwatch prevents the watch method from starting. If that method is already running, unwatch interrupts it and waits
+// for it to return.
 func (c *serverConn) unwatch() {
 	if c.timer.Stop() {
 		return

@@ -7,8 +7,9 @@
 // # Design
 //
 // A [Listener] reads each new connection itself, and calls the server's handler directly for as long as the requests
-// are simple lookups. At the first other request, it passes the connection and the unprocessed bytes to net/http, which
-// keeps the connection from then on. TLS connections go to net/http immediately. A request is a simple lookup if:
+// are simple lookups. At the first request of any other kind, the Listener passes the connection and the unprocessed
+// bytes to net/http, which keeps the connection from then on. TLS connections go to net/http immediately. A request is
+// a simple lookup if:
 //
 //   - it is an HTTP/1.1 GET of a path below /cid/, /multihash/ or /routing/v1/providers/;
 //   - its path consists of ASCII letters, digits and single slashes;
@@ -28,11 +29,11 @@
 //     modify the header, or use any of them after it returns.
 //   - All requests on a connection share one context, so it is not canceled when the handler returns. It has no values
 //     for [http.ServerContextKey] and [http.LocalAddrContextKey].
-//   - A client disconnect cancels the context only after the handler has run for 20 ms, and not at all if the client has
-//     already sent the start of another request.
+//   - A client disconnect cancels the context only after the handler has run for 20 ms, and not at all if the client
+//     has already sent the start of another request.
 //   - "Pragma: no-cache" does not add a Cache-Control header to the request.
 //
-// And for these in the [ResponseWriter]:
+// The handler must also allow for these differences in the [ResponseWriter]:
 //
 //   - It supports Flush, SetWriteDeadline and trailers, but not Hijack, SetReadDeadline or EnableFullDuplex.
 //   - The first call of WriteHeader is final, so informational (1xx) responses are not supported.
@@ -43,8 +44,8 @@
 // Clients can observe these differences:
 //
 //   - Response headers are not sorted.
-//   - A body of up to 32 KiB that the handler does not flush is sent with a Content-Length. net/http switches to chunked
-//     encoding above 2 KiB.
+//   - A body of up to 32 KiB that the handler does not flush is sent with a Content-Length. net/http switches to
+//     chunked encoding above 2 KiB.
 //   - Timeouts may expire up to 5 seconds early or late, because deadlines are not updated for every request.
 //
 // # Raw system calls
@@ -52,8 +53,8 @@
 // The first ordinary system call after an idle period wakes the runtime's sysmon thread, which then polls every 20 µs
 // for blocked calls. A daemon that serves a few lookups at a time goes idle thousands of times per second, and these
 // wakeups can consume a quarter of its CPU time. [RawConn] therefore reads and writes non-blocking sockets with raw
-// system calls, which bypass the Go scheduler. A Listener applies it to all of its TCP connections, and package find
-// applies it to the client side of a multiplexed lookup connection.
+// system calls, which bypass the Go scheduler. A Listener applies RawConn to all of its TCP connections, and package
+// find applies it to the client side of a multiplexed lookup connection.
 //
 // Raw system calls are used only on Linux. They are also disabled under the race detector, which relies on ordinary
 // calls to see that a read happens after a write.

@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// Handler marks the handler of a lookup listener. When api.Serve or api.ServeDraining receives a Handler, it enables the
-// fast path. The wrapped handler must tolerate the differences that the package comment lists.
+// Handler marks the handler of a lookup listener. When api.Serve or api.ServeDraining receives a Handler, it enables
+// the fast path. The wrapped handler must tolerate the differences that the package comment lists.
 type Handler struct{ http.Handler }
 
-// Listener serves simple lookups itself, and returns all other connections from Accept.
+// Listener serves connections with simple lookups itself. Its Accept method returns all other connections, for net/http
+// to serve.
 type Listener struct {
 	inner  net.Listener
 	server *http.Server
@@ -33,8 +34,8 @@ type Listener struct {
 // NewListener starts to accept connections from inner. The caller must pass the result to server.Serve, and call
 // [Listener.Shutdown] when it stops the server. The contexts of simple lookups are derived from ctx.
 //
-// The fast path uses the server's Handler, ReadHeaderTimeout, IdleTimeout and WriteTimeout, which must all be set. If it
-// closes a connection that net/http has never seen, it reports [http.StateClosed] to the server's ConnState hook. It
+// The fast path uses the server's Handler, ReadHeaderTimeout, IdleTimeout and WriteTimeout, which must all be set. If
+// it closes a connection that net/http has never seen, it reports [http.StateClosed] to the server's ConnState hook. It
 // reports no other states.
 func NewListener(ctx context.Context, inner net.Listener, server *http.Server) *Listener {
 	l := &Listener{
@@ -169,7 +170,7 @@ func (l *Listener) Shutdown(ctx context.Context) error {
 	}
 }
 
-// replayConn is a connection that replays bytes that were already read before it reads new ones.
+// replayConn is a connection whose Read first returns the bytes that the fast path has already read, and then new data.
 type replayConn struct {
 	net.Conn
 	first []byte

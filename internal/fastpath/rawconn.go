@@ -32,8 +32,9 @@ func RawConn(c net.Conn) net.Conn {
 	return rc
 }
 
-// One in every ordinaryEvery reads is an ordinary system call, which keeps sysmon awake. If a client sends requests
-// continuously, the connection's goroutine never blocks, and only sysmon can preempt it.
+// ordinaryEvery is the interval, in reads, at which a read uses an ordinary system call instead of a raw one. These
+// calls keep the runtime's sysmon thread awake. That is needed because a connection's goroutine never blocks if the
+// client sends requests continuously, and only sysmon can then preempt it.
 const ordinaryEvery = 64
 
 // rawConn tries a raw system call first. It falls back to the wrapped connection for the rare cases: EOF, expired
@@ -60,7 +61,8 @@ func (d *direction) call(trap, fd uintptr) syscall.Errno {
 	return errno
 }
 
-// move transfers b and returns the number of bytes transferred. with is the Read or Write method of the RawConn.
+// move reads into or writes from b, and returns the number of bytes transferred. Its first argument is the Read or
+// Write method of the syscall.RawConn.
 func (d *direction) move(with func(func(uintptr) bool) error, b []byte) int {
 	d.b, d.n, d.errno = b, 0, 0
 	_ = with(d.try) // the fallback call reports the same error
@@ -76,7 +78,8 @@ func (c *rawConn) Read(b []byte) (int, error) {
 		if n := c.in.move(c.raw.Read, b); n > 0 {
 			return n, nil
 		}
-		// Report the error now, because a socket reports a reset only once and the fallback would miss it.
+		// Return the error now. A socket reports a connection reset only once, so the fallback read below would miss
+		// it.
 		if errno := c.in.errno; errno != 0 && errno != unix.EAGAIN && errno != unix.EINTR {
 			return 0, &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(),
 				Err: os.NewSyscallError("read", errno)}

@@ -33,8 +33,9 @@ func newParser(ctx context.Context, remote string) parser {
 }
 
 // parse parses a simple lookup at the start of b: an HTTP/1.1 GET of a path in lookupPaths, with no body, upgrade or
-// other unusual feature. size is the length of the request in bytes. It is 0 if b starts with anything else, including
-// an incomplete request, which must then be left to net/http. r is valid until the next call.
+// other unusual feature. It returns the request, which is valid until the next call, and the request's size in bytes.
+// The size is 0 if b starts with anything else, including an incomplete request. The caller must then pass the
+// connection to net/http.
 func (p *parser) parse(b []byte) (r *http.Request, size int) {
 	rest, ok := bytes.CutPrefix(b, []byte("GET "))
 	if !ok {
@@ -103,7 +104,8 @@ func alphanumeric(c byte) bool {
 	return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 }
 
-// parseHeader parses header lines into p.template. It returns false if they are invalid or unsupported on the fast path.
+// parseHeader parses header lines into p.template. It returns false if they are invalid or unsupported on the fast
+// path.
 func (p *parser) parseHeader(lines []byte) bool {
 	header := make(http.Header)
 	host := ""

@@ -24,9 +24,9 @@ type ResponseWriter struct {
 	out             []byte // buffered output
 	hasType         bool   // the handler set a Content-Type
 	length          int    // Content-Length set by the handler, or -1
-	body            int    // offset of the body in out; valid until began is set
+	body            int    // offset of the body in w.out; valid until w.began is set
 	written         int
-	began           bool // the header is complete, and is either in out or already sent
+	began           bool // the header is complete, and is either buffered or sent
 	chunked         bool
 	closeAfter      bool // close the connection after this response
 	deadlineChanged bool // the handler changed the write deadline
@@ -135,7 +135,8 @@ func (w *ResponseWriter) appendBody(b []byte) {
 	}
 }
 
-// begin completes the header and frames the body that is buffered so far. all is true if that is the entire body.
+// begin completes the response header and frames the part of the body that is buffered so far. The argument is true if
+// the buffer holds the entire body.
 func (w *ResponseWriter) begin(all bool) {
 	w.began = true
 	body := w.out[w.body:]

@@ -25,7 +25,8 @@ type Server struct {
 	Token string // bearer token; not sent if empty
 	// Refused converts an unsuccessful response to an error. If it is nil, api.ReadStatusError is used.
 	Refused func(*http.Response) error
-	// Silent, if not nil, is wrapped into the error of every request that did not receive a complete response.
+	// Silent is an optional sentinel error. If a request receives no complete response, the returned error wraps
+	// Silent.
 	Silent error
 }
 
@@ -128,8 +129,8 @@ func (s *Server) silent(err error) error {
 	return fmt.Errorf("%w: %w", s.Silent, err)
 }
 
-// All calls ask for each element of list, with at most atOnce calls running concurrently. It returns the results and
-// errors in the order of list.
+// All calls the given function for each element of list, with at most atOnce calls running concurrently. It returns the
+// results and errors in the order of list.
 func All[T, A any](list []T, atOnce int, ask func(T) (A, error)) ([]A, []error) {
 	answers, errs := make([]A, len(list)), make([]error, len(list))
 	var g errgroup.Group

@@ -13,7 +13,8 @@ type Stamp struct {
 	inode      uint64
 }
 
-// And returns s with the current metadata of files added. Missing files are ignored.
+// And returns a Stamp that covers the given files in addition to those that s covers. It reads the files' current
+// metadata, and ignores missing files.
 func (s Stamp) And(files ...string) Stamp {
 	for _, file := range files {
 		if info, err := os.Stat(file); err == nil {
@@ -27,8 +28,8 @@ func (s Stamp) And(files ...string) Stamp {
 	return s
 }
 
-// Looks decides from a series of polls when to reload a set of files. The zero value means that no files have been
-// loaded.
+// Looks tracks successive polls of a set of files, and decides when to reload the files. The zero value means that no
+// files have been loaded.
 type Looks struct {
 	used, last Stamp
 	failed     bool
@@ -41,9 +42,10 @@ func (l *Looks) Use(s Stamp) { *l = Looks{used: s, last: s} }
 // unchanged, because some fixes, such as chmod, do not affect it.
 func (l *Looks) Failed() { l.failed = true }
 
-// Changed records a poll and reports whether the files should be reloaded. That is the case if they differ from the
-// loaded version or failed to load, and their stamp is the same as in the previous poll. The second condition avoids
-// reading a partially written file.
+// Changed records the Stamp from a new poll, and reports whether the files should be reloaded. Two conditions must
+// hold:
+//   - The files differ from the loaded version, or failed to load.
+//   - The Stamp is the same as in the previous poll. This avoids reading a partially written file.
 func (l *Looks) Changed(now Stamp) bool {
 	settled := now == l.last
 	l.last = now

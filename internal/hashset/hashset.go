@@ -15,8 +15,9 @@ type Set struct {
 	tag   uint
 }
 
-// New returns a Set with capacity for at least the given count of numbers. The low tag bits of a number are its tag,
-// and do not affect its slot. AppendTags can therefore find all numbers that differ only in their tags.
+// New returns a Set that can hold at least the given count of numbers. The argument tag is the number of low bits in
+// each member that form the member's tag. The tag does not affect the member's slot, so AppendTags can find all members
+// that differ only in their tags.
 func New(numbers int, tag uint) *Set {
 	return &Set{slots: make([]atomic.Uint64, 1<<bits.Len(uint(2*numbers-1))), tag: tag}
 }
@@ -39,7 +40,7 @@ func (s *Set) Has(number uint64) bool {
 	}
 }
 
-// AppendTags appends to dst the tags of all members that equal number except for their tag bits.
+// AppendTags finds the members that differ from the given number only in their tag bits, and appends their tags to dst.
 func (s *Set) AppendTags(dst []uint16, number uint64) []uint16 {
 	for i := s.slot(number); ; i = (i + 1) & uint64(len(s.slots)-1) {
 		n := s.slots[i].Load()

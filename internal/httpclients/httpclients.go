@@ -1,5 +1,5 @@
-// Package httpclients exposes HTTP clients from package api to the rest of this module, without adding them to the public
-// API. Package api sets the variables.
+// Package httpclients exposes HTTP clients from package api to the rest of this module, without adding them to the
+// public API. Package api sets the variables.
 package httpclients
 
 import (

@@ -1,6 +1,6 @@
 // Package judge derives the status of a publisher in a pool: whether clients find all of its content and, if not, what
-// is missing and why. Its functions are pure. Pages, commands, alerts and the checks before an indexer leaves the pool
-// all use this package, so that they always agree.
+// is missing and why. The package's functions are pure. Web pages, commands, alerts, and the checks before an indexer
+// leaves the pool all use this package, so that they always agree.
 package judge
 
 import (
@@ -24,12 +24,14 @@ type Reading struct {
 	Frozen bool `json:",omitzero"`
 	// Plain is true if the indexer does not report ranges and heights.
 	Plain bool `json:",omitzero"`
-	// Known holds the ends of other indexers that this one is confirmed to have.
+	// Known records which other indexers' last advertisements this indexer is confirmed to have, which shows that they
+	// are on the same branch of the chain.
 	Known branch.Known `json:"-"`
 	admin.PublisherRole
 }
 
-// End returns the end of the indexer's part of the chain. It is zero for a plain indexer.
+// End returns the last advertisement of the indexer's part of the chain. It returns the zero End if the indexer does
+// not report ranges (r.Plain).
 func (r *Reading) End() branch.End {
 	if r.Plain {
 		return branch.End{}
@@ -45,7 +47,7 @@ func ReadingOf(info *find.ProviderInfo) Reading {
 	if info.LastAdvertisement.Defined() {
 		r.Mark = info.LastAdvertisement.String()
 	}
-	if r.Frozen && info.FrozenAt != info.LastAdvertisement { // it has skipped ads since it froze
+	if r.Frozen && info.FrozenAt != info.LastAdvertisement { // the indexer has skipped ads since it froze
 		r.LeftOut, r.Passed, r.PassedHeight, r.Mark = 1, r.Mark, 1, ""
 		if info.FrozenAt.Defined() {
 			r.Mark = info.FrozenAt.String()
@@ -79,7 +81,7 @@ const (
 	Unknown State = "unknown"
 )
 
-// Found reports whether clients find all content that an indexer knows.
+// Found reports whether, in this state, clients find the content of every advertisement that any indexer knows of.
 func (s State) Found() bool { return s == Indexed || s == Unreached || s == Stopped }
 
 // Judgement is the status of a publisher.
@@ -91,14 +93,16 @@ type Judgement struct {
 	Whole int
 	// Cause is the last error of an indexer that is fetching from the publisher, if any.
 	Cause string `json:",omitempty"`
-	// Subjects provides the field At. It is nil only in the zero Judgement.
+	// Subjects provides the field At, which lists the indexers involved. Subjects is nil only in the zero Judgement.
 	*Subjects
 }
 
-// maxRanges limits the total size of the readings, because counting replicas takes quadratic time.
+// maxRanges limits the total number of indexer reports and of the ranges and other list items in them. A limit is
+// needed because counting replicas takes quadratic time.
 const maxRanges = 1024
 
-// Readable reports whether readings from another process are small enough to be passed to Publisher.
+// Readable reports whether a list of indexer reports from another process is small enough to be passed to the function
+// Publisher.
 func Readable(readings []Reading) bool {
 	n := len(readings)
 	for i := range readings {
@@ -107,9 +111,9 @@ func Readable(readings []Reading) bool {
 	return n <= maxRanges
 }
 
-// Publisher returns the status of a publisher, given the reports of the pool's indexers. Indexers that have nothing of
-// the publisher, or are permanently lost, have no reading. unread is the number of indexers that have not reported and
-// may have content.
+// Publisher returns the status of a publisher, given the reports of the pool's indexers. The reports omit indexers that
+// store nothing of the publisher, and indexers that are permanently lost. The argument unread is the number of indexers
+// that have not reported and may have content.
 func Publisher(readings []Reading, unread int) Judgement {
 	newest := newestOf(readings)
 	var answering, all []holdings.Part
@@ -147,7 +151,9 @@ func Publisher(readings []Reading, unread int) Judgement {
 		if j.Cause != "" {
 			j.State, j.At = Unreached, takers
 			if len(among(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
-				j.Missing = 1 // a lower bound; the state is unchanged, because announces are unsigned
+				// This is a lower bound. The announce does not change the state, because announces are unsigned and
+				// prove nothing.
+				j.Missing = 1
 			}
 		}
 		return j
@@ -173,8 +179,9 @@ func Publisher(readings []Reading, unread int) Judgement {
 	return j
 }
 
-// onlySilentOffChain returns the unresponsive indexers with off-chain content that no responsive indexer is known to
-// have.
+// onlySilentOffChain returns the unresponsive indexers that may have the only copy of some off-chain content (content
+// that the publisher no longer serves). It omits an indexer if responsive indexers are known to have all of that
+// content too.
 func onlySilentOffChain(readings []Reading) []peer.ID {
 	var found []string
 	for i := range readings {
@@ -187,8 +194,9 @@ func onlySilentOffChain(readings []Reading) []peer.ID {
 	})
 }
 
-// along returns the parts of the responsive indexers. An indexer that is not on the branch of end is marked as empty,
-// so that its open range is not counted.
+// along returns the chain parts of the responsive indexers, for counting the replicas of one branch. The argument end
+// identifies that branch. The part of an indexer on another branch is marked as empty, so that its open-ended range is
+// not counted.
 func along(readings []Reading, all []holdings.Part, end branch.End) (parts []holdings.Part) {
 	for i, part := range all {
 		if r := &readings[i]; !r.Silent {
@@ -199,7 +207,9 @@ func along(readings []Reading, all []holdings.Part, end branch.End) (parts []hol
 	return parts
 }
 
-// nothing returns the state of a publisher for which no indexer has an advertisement, and the indexers concerned.
+// nothing determines the state of a publisher when no indexer has any of its advertisements. It returns that state and
+// the value of Judgement.At: the indexers that are trying to fetch, are unresponsive, or cannot ingest, depending on
+// the state.
 func nothing(readings []Reading, takers []peer.ID, unread int) (State, []peer.ID) {
 	switch {
 	case slices.ContainsFunc(readings, func(r Reading) bool { return r.untold() && !r.Silent }):
@@ -216,7 +226,7 @@ func nothing(readings []Reading, takers []peer.ID, unread int) (State, []peer.ID
 	return Waiting, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 }
 
-// blame returns the last error of the indexers in who, or "" if any of them has no error.
+// blame returns a fetch error if all of the given indexers report one, and "" otherwise.
 func blame(readings []Reading, who []peer.ID) (cause string) {
 	for i := range readings {
 		if r := &readings[i]; slices.Contains(who, r.Indexer) {
@@ -238,15 +248,15 @@ func among(readings []Reading, is func(*Reading) bool) (ids []peer.ID) {
 	return ids
 }
 
-// newest identifies the newest advertisement that any indexer knows, whether or not it has the content. ad is empty if
-// only the height is known.
+// newest identifies the newest advertisement that any indexer knows of, whether or not that indexer has the content.
+// The field ad is empty if only the height is known.
 type newest struct {
 	ad     string
 	height uint64
 }
 
-// newestOf returns the newest advertisement that the owners know. Holders contribute only their ranges, except during a
-// handoff, when there is no owner.
+// newestOf returns the newest advertisement that any owner of the publisher knows of. It ignores indexers in the holder
+// role, which only keep older content, unless there is no owner because a handoff is in progress.
 func newestOf(readings []Reading) (n newest) {
 	owned := slices.ContainsFunc(readings, func(r Reading) bool { return r.Role == admin.RoleOwner })
 	for i := range readings {
@@ -277,19 +287,20 @@ func (r *Reading) behind() bool { return r.Pending > 0 || r.Gaps > 0 || r.Unsure
 // untold reports whether the indexer has not reported its progress.
 func (r *Reading) untold() bool { return r.Plain && r.Unsure && r.Mark == "" }
 
-// part returns an indexer's part of the chain. The closed last range of an indexer that has stopped ingesting is
-// treated as open, as long as no newer advertisement exists.
+// part returns the part of the chain that an indexer stores. If an indexer has stopped ingesting, its last range has an
+// end. As long as no newer advertisement exists, part removes that end, so that the range reaches the head of the
+// chain.
 func (n newest) part(r *Reading) holdings.Part {
 	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}
 	if r.Mark != "" && r.Mark == n.ad {
 		p.Height = n.height
 	}
-	if r.LeftOut == 0 && !r.behind() { // it has applied all known ads, including those above its mark
+	if r.LeftOut == 0 && !r.behind() { // all known ads are applied, even those after the checkpoint
 		p.Height = max(p.Height, r.Top)
 	}
 	last := len(r.Ranges) - 1
 	if r.Role != admin.RoleOwner && (last < 0 || n.ad == "" || r.Ranges[last].To != n.ad) {
-		return p // a holder's mark advances over ads whose content it does not store
+		return p // a holder's checkpoint also passes ads whose content it does not store
 	}
 	switch {
 	case r.Plain && r.Mark != "" && r.Continued == "" && r.LeftOut == 0 && !r.behind():
@@ -301,8 +312,8 @@ func (n newest) part(r *Reading) holdings.Part {
 	return p
 }
 
-// missing returns the number of advertisements that the most advanced responsive indexer lacks, or 0 if that is
-// unknown.
+// missing returns the number of advertisements that the most advanced responsive indexer has not applied yet, or 0 if
+// that number is unknown.
 func (n newest) missing(readings []Reading) int {
 	most := uint64(0)
 	for i := range readings {

@@ -12,13 +12,14 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// maxCheckpoints bounds the checkpoints that are read from one record. Indexers send up to four.
+// maxCheckpoints limits the checkpoints that are read from one provider record. Indexers send up to four.
 const maxCheckpoints = 8
 
-// Provider merges the records that the indexers of a pool have of one provider. There must be at least one.
+// Provider merges the records of one provider from the indexers of a pool. There must be at least one record.
 //
-// The result is the newest record. In a replicated pool its LastAdvertisement is the highest checkpoint that
-// the pool may report (see [holdings.Confirmed]), which can be older than that of the fastest replica.
+// The result is the newest record. In a replicated pool, its LastAdvertisement is replaced by the highest checkpoint
+// that the pool may report as indexed (see [holdings.Confirmed]). That checkpoint can be older than the checkpoint of
+// the most advanced replica.
 func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	merged := *slices.MaxFunc(records, Newer)
 	merged.Replica = nil
@@ -33,12 +34,12 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	confirmed, top := highestConfirmed(replicas)
 	switch {
 	case top == 0:
-		// No replica has a checkpoint to withhold.
+		// No replica reports a checkpoint, so keep the newest record unchanged.
 	case confirmed.Height == top && !merged.FrozenAtTime.IsZero():
-		// A frozen indexer's record names the advertisement that it has passed, and FrozenAt the one that it has
-		// stored.
+		// Keep the frozen indexer's record unchanged. Its LastAdvertisement is the last ad that the indexer processed,
+		// and its FrozenAt is the last ad whose content the indexer stored.
 	case confirmed.Height == 0 && len(others) > 0:
-		// After a handoff, the previous owner's record stands until the new owner's progress is confirmed.
+		// After a handoff, report the previous owner's progress until the new owner's progress is confirmed.
 		previous := slices.MaxFunc(others, Newer)
 		merged.LastAdvertisement, merged.LastAdvertisementTime = previous.LastAdvertisement, previous.LastAdvertisementTime
 		merged.FrozenAt, merged.FrozenAtTime = previous.FrozenAt, previous.FrozenAtTime
@@ -49,13 +50,14 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	return merged
 }
 
-// samePublisher reports whether two records follow the same chain, so that their heights are comparable.
+// samePublisher reports whether two provider records have the same publisher, so that their chain heights are
+// comparable.
 func samePublisher(a, b *find.ProviderInfo) bool {
 	return a.Publisher != nil && b.Publisher != nil && a.Publisher.ID == b.Publisher.ID
 }
 
-// highestConfirmed returns the highest checkpoint that the pool may report, or the zero Checkpoint, and the height of
-// the highest checkpoint of all.
+// highestConfirmed returns the highest checkpoint that the pool may report as indexed, or the zero Checkpoint if there
+// is none. The result top is the greatest height of any checkpoint, confirmed or not.
 func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint, top uint64) {
 	for _, r := range replicas {
 		for _, c := range r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)] {
@@ -71,8 +73,9 @@ func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint,
 	return confirmed, top
 }
 
-// reached counts the indexers that name a checkpoint, and reports whether another one is still catching up. A greater
-// height proves nothing, because it may be on another branch. An indexer that answers at two addresses counts once.
+// reached counts the indexers whose records list the checkpoint c, and reports whether any other indexer is still
+// catching up to it. An indexer is not counted just because it reports a greater height, since it may be on another
+// branch. An indexer that answers at two addresses is counted once.
 func reached(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, lagging bool) {
 	var indexers []peer.ID
 	for _, r := range replicas {
@@ -88,9 +91,10 @@ func reached(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, laggin
 	return len(indexers), lagging
 }
 
-// Newer orders two records of one provider from different indexers, and is positive if a is the better one. An indexer
-// that accepts new content is preferred to a frozen one, which passes advertisements without storing their content. The
-// order is total, so the result does not depend on the order in which indexers answer.
+// Newer compares two records of one provider from different indexers. The result is positive if the first record is
+// preferable. A record from an indexer that accepts new content is preferred to a record from a frozen indexer, which
+// processes advertisements without storing their content. The order is total, so the choice does not depend on the
+// order in which indexers answer.
 func Newer(a, b *find.ProviderInfo) int {
 	follows := func(p *find.ProviderInfo) bool { return p.FrozenAtTime.IsZero() && p.LastAdvertisement.Defined() }
 	if follows(a) != follows(b) {

@@ -6,10 +6,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Subjects are the indexers that a Judgement is about.
+// Subjects lists the indexers that a Judgement is about.
 //
-// Exported types contain a Judgement, and two releases constrain it: one needs those types to be
-// comparable, and another needs Judgement.At to be a slice. Embedding a pointer satisfies both.
+// It is a separate type for API compatibility. Exported types contain a Judgement. One earlier release requires those
+// types to be comparable, and another requires Judgement.At to be a slice. Embedding a pointer to Subjects satisfies
+// both requirements.
 type Subjects struct {
 	// At lists the indexers that are ingesting the content, cannot ingest it, or are unresponsive, depending on the
 	// state.

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// wording holds the display texts of a state. In sentence, MISSING is a placeholder for the content that clients do not
-// find.
+// wording holds the display texts of a state. In the field sentence, MISSING is a placeholder for a description of the
+// content that clients do not find.
 type wording struct {
 	state                 State
 	word, shade, sentence string

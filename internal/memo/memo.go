@@ -39,8 +39,8 @@ func (m *Memo[K, V]) Of(key K) V {
 }
 
 // Last caches the most recent result of a computation. The result expires after Age, or after Rest times the duration
-// of the computation, whichever is longer. Rest is thus a plain factor, which limits the share of time spent
-// recomputing. Last is safe for concurrent use; callers wait while another caller computes the result.
+// of the computation, whichever is longer. Despite its type, Rest is a unitless factor; it limits the share of time
+// spent recomputing. Last is safe for concurrent use. Callers wait while another caller computes the result.
 type Last[K comparable, T any] struct {
 	Age, Rest time.Duration
 
@@ -51,8 +51,8 @@ type Last[K comparable, T any] struct {
 	took time.Duration
 }
 
-// Get returns the cached result if it has the same key and has not expired. Otherwise it calls answer and caches the
-// result.
+// Get returns the cached result if it has the same key and has not expired. Otherwise it calls the given function and
+// caches the new result.
 func (l *Last[K, T]) Get(key K, answer func(now time.Time) T) T {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -24,8 +24,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// muxWindowBytes is the maximum amount of data in flight on one stream. No Budget accounts for this memory, so libp2p's
-// default of 16 MiB would be too much.
+// muxWindowBytes is the maximum amount of data in flight on one stream. No memory budget accounts for these buffers, so
+// libp2p's default of 16 MiB would be too much.
 const muxWindowBytes = 1 << 20
 
 // Disable WebSocket proxies. A proxy would resolve host names itself, so the Gater could not check the addresses.
@@ -56,8 +56,9 @@ func Host(allowPrivate bool, more ...libp2p.Option) (host.Host, error) {
 	}, more...)...)
 }
 
-// Connect connects h to a peer. If the peer's addresses are private, the error matches [ipnihttp.ErrPrivateAddress]. If
-// they are unusable or lead to a different peer, it wraps an *[ipnihttp.DialError].
+// Connect connects the host h to a peer. If the peer's addresses are private, the error matches
+// [ipnihttp.ErrPrivateAddress]. If the addresses are unusable or lead to a different peer, the error wraps an
+// *[ipnihttp.DialError].
 func Connect(ctx context.Context, h host.Host, to peer.AddrInfo) error {
 	err := h.Connect(ctx, to)
 	if err == nil {

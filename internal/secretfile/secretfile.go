@@ -59,7 +59,8 @@ func Read(file string) ([]byte, error) {
 	return os.ReadFile(file)
 }
 
-// ReadOrCreate is like [Read], but if the file does not exist, it creates it atomically with the content fresh.
+// ReadOrCreate is like [Read], but if the file does not exist, it first creates the file atomically with the given
+// content.
 func ReadOrCreate(file string, fresh []byte) ([]byte, error) {
 	content, err := Read(file)
 	if !errors.Is(err, fs.ErrNotExist) {

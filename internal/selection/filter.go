@@ -75,9 +75,10 @@ func (f *Filter) MatchingAddrs(addrs []multiaddr.Multiaddr) []multiaddr.Multiadd
 	return slices.DeleteFunc(slices.Clone(addrs), func(a multiaddr.Multiaddr) bool { return !f.wantsAddr(a) })
 }
 
-// wantsAddr reports whether an address matches. It must have none of the negated protocols and, if the filter lists any
-// others, at least one of those. A /dnsaddr matches every name that is not negated, because its target is not known. A
-// filter of only "unknown" matches no address.
+// wantsAddr reports whether an address matches the filter. The address must have none of the negated protocols. If the
+// filter also lists protocols that are not negated, the address must have at least one of them. A /dnsaddr address
+// matches every protocol that is not negated, because its target is not known. A filter that lists only "unknown"
+// matches no address.
 func (f *Filter) wantsAddr(addr multiaddr.Multiaddr) bool {
 	var wanted, unwanted, ok bool
 	for _, name := range f.Addrs {

@@ -9,7 +9,8 @@ import (
 type CacheState struct {
 	// For is the maximum age of a reused answer.
 	For time.Duration
-	// Pool and Denylist are comparable values. When one of them changes, all earlier answers are invalid.
+	// Pool and Denylist are comparable values that identify the current state of the pool and the denylist. When either
+	// value changes, all earlier answers are invalid.
 	Pool, Denylist any
 }
 
@@ -26,7 +27,7 @@ func CacheStateOf[R any](f Finder[R]) CacheState {
 	return CacheState{}
 }
 
-// IsSource reports whether From would pass a Query to f.
+// IsSource reports whether f implements Source itself, so that the function From would pass it a Query.
 func IsSource[R any](f Finder[R]) bool {
 	s, ok := f.(Source[R])
 	return ok && s.Selects(f)
@@ -34,8 +35,8 @@ func IsSource[R any](f Finder[R]) bool {
 
 type batchKey struct{}
 
-// WithBatchQuery returns a context that carries the Query for each key of a batch, because the method of find.Batcher
-// has no parameter for it.
+// WithBatchQuery returns a context that carries the Query to apply to every key of a batch lookup. The context is
+// needed because the method of find.Batcher has no Query parameter.
 func WithBatchQuery(ctx context.Context, q Query) context.Context {
 	return context.WithValue(ctx, batchKey{}, q)
 }
@@ -46,7 +47,8 @@ func BatchQuery(ctx context.Context) Query {
 	return q
 }
 
-// Patient is implemented by a context whose deadline suits small answers only.
+// Patient is implemented by a context whose deadline is meant for small answers, and which can allow more time for a
+// large answer.
 type Patient interface {
 	// ExpectLarge reports that the server is responsive and is preparing a large answer, which takes longer.
 	ExpectLarge()

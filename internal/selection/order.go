@@ -23,13 +23,13 @@ type Item struct {
 	Unreachable bool
 }
 
-// Record is a pointer to a type that Choose can order. R is find.ProviderResult.
+// Record is the constraint for a pointer to a record that Choose can order. R is find.ProviderResult.
 type Record[R any] interface {
 	*R
 	Item() Item
 }
 
-// Protocols is a set of transfer protocols. Protocols without a name may share a bit.
+// Protocols is a bit set of transfer protocols. Protocols that have no constant here may share a bit.
 type Protocols uint64
 
 const (
@@ -41,7 +41,8 @@ const (
 	firstUnnamed
 )
 
-// ProtocolsOf returns the protocols in md. Metadata without any readable protocol counts as a protocol of its own.
+// ProtocolsOf returns the protocols in the metadata md. If md has no readable protocol, the result has only the special
+// bit for unreadable metadata.
 func ProtocolsOf(md []byte) Protocols {
 	var set Protocols
 	records, _ := metadata.Parse(md)
@@ -89,7 +90,7 @@ func isPublic(p *peer.AddrInfo) bool {
 // entry is a record that passed the filters.
 type entry struct {
 	Item
-	index     int // in the input
+	index     int // position in the input slice
 	protocols Protocols
 	rank      int
 }
@@ -100,8 +101,8 @@ type provider struct {
 	tie     uint64 // orders providers of equal rank
 }
 
-// Choose returns the records that q selects, in the order that the package comment describes, and reports which it
-// omitted. It does not modify records, but may return it.
+// Choose returns the records that q selects, in the order that the package comment describes. It also reports what kind
+// of records it omitted. It does not modify the input slice, but may return that slice.
 func Choose[R any, P Record[R]](records []R, q Query) ([]R, Omitted) {
 	if len(records) == 0 || len(records) == 1 && q.Wants(P(&records[0]).Item()) {
 		return records, Nothing
@@ -143,7 +144,7 @@ func group[R any, P Record[R]](records []R, q *Query) []provider {
 	var providers []provider
 	indexOf := make(map[peer.ID]int)
 	entries := make([]entry, len(records))
-	var previous *peer.AddrInfo // consecutive records usually share it
+	var previous *peer.AddrInfo // consecutive records usually have the same provider
 	public := false
 	for i := range records {
 		it := P(&records[i]).Item()
@@ -170,7 +171,7 @@ func group[R any, P Record[R]](records []R, q *Query) []provider {
 	return providers
 }
 
-// Tie returns the sort key of a provider among those of equal rank. It is the same on all nodes.
+// Tie returns the sort key that orders providers of equal rank. For a given seed, the key is the same on all nodes.
 func Tie(seed uint64, id peer.ID) uint64 {
 	h := seed
 	for i := range len(id) {
@@ -180,15 +181,17 @@ func Tie(seed uint64, id peer.ID) uint64 {
 	return h
 }
 
-// order sorts the entries: first the best one for each protocol, then the others, newest first.
+// order sorts a provider's entries. The best entry for each protocol comes first. The remaining entries follow, newest
+// first.
 func (p *provider) order(distinct bool) {
 	if len(p.entries) == 1 {
 		return
 	}
 	slices.SortFunc(p.entries, newestFirst)
 	if distinct {
-		// An extended provider can have the same metadata from several publishers. The record of one that is unreachable
-		// must not replace that of one that responds, because the provider would lose its rank.
+		// Include the rank in the key for duplicates. An extended provider can have the same metadata from several
+		// publishers. If the record from an unreachable publisher replaced the record from a responsive one, the
+		// provider's rank would get worse.
 		type key struct {
 			metadata string
 			rank     int

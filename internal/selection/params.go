@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// The query parameters of a lookup. The first two are public. Frontends send the others to indexers, and servers that
-// do not know them ignore them.
+// The query parameters of a lookup. The parameters limit and provider are public. Frontends send the "x-" parameters to
+// indexers, and servers that do not know these parameters ignore them.
 const (
 	paramLimit     = "limit"
 	paramProvider  = "provider"

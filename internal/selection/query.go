@@ -39,7 +39,8 @@ type Query struct {
 	Contexts [][]byte
 	// Filter selects records by their protocols and addresses.
 	Filter Filter
-	// Distinct selects only the newest of a provider's records that have the same metadata and rank.
+	// Distinct removes duplicates. If several records of a provider have the same metadata and rank, only the newest is
+	// selected.
 	Distinct bool
 	// Seed determines the order of providers of equal rank. Zero keeps the order of the input.
 	Seed uint64
@@ -82,15 +83,16 @@ func (q *Query) Wants(it Item) bool {
 		q.Filter.WantsAddrs(it.Provider.Addrs) && q.Filter.WantsMetadata(it.Metadata)
 }
 
-// Omitted describes which records were left out of an answer. Values are ordered, so max combines them.
+// Omitted describes which records were left out of an answer. The values increase in severity, so the max function
+// combines two of them.
 type Omitted uint8
 
 const (
 	// Nothing means that the answer has all records of the multihash.
 	Nothing Omitted = iota
-	// Unwanted means that the answer may lack records, but only those that a filter or Query.Distinct excludes.
+	// Unwanted means that records may have been omitted, but only records that a filter or Query.Distinct excludes.
 	Unwanted
-	// Truncated means that the answer lacks records because of a limit.
+	// Truncated means that records were omitted because of a limit.
 	Truncated
 )
 
@@ -101,12 +103,12 @@ type Finder[R any] interface {
 
 // Source is implemented by Finders that can use a Query to do less work.
 type Source[R any] interface {
-	// Select calls yield, in any order, for at least the records that Choose would pick from all records of mh. It may
-	// yield more, including duplicates and records that q does not want, because the caller applies Choose. It stops if
-	// yield returns false. Its errors are those of Find.
+	// Select calls yield for the records of mh, in any order. It must yield at least the records that Choose would
+	// pick. It may yield more, including duplicates and records that do not match q, because the caller applies Choose
+	// afterwards. Select stops if yield returns false. It returns the same errors as Find.
 	Select(ctx context.Context, mh multihash.Multihash, q Query, yield func(R) bool) (Omitted, error)
-	// Selects reports whether f is the receiver itself. A type that embeds a Source and overrides Find inherits Select,
-	// which would bypass that Find.
+	// Selects reports whether f is the receiver itself. This detects wrappers: a type that embeds a Source and
+	// overrides Find still inherits Select, and calling that Select would bypass the wrapper's Find.
 	Selects(f any) bool
 }
 

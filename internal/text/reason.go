@@ -12,7 +12,7 @@ var stepReasons = map[string]string{
 	"other indexers hold as many copies as wished": "other indexers have enough replicas",
 }
 
-// StepReason returns the reason for a step of the assigner as the pool page and the commands display it.
+// StepReason converts the assigner's reason for a planned step to the text that the pool page and the commands display.
 func StepReason(reason string) string {
 	if description, ok := stepReasons[reason]; ok {
 		return description

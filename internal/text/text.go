@@ -21,7 +21,7 @@ func Short(s string) string {
 	return ReplaceIDs(s, func(id string) string { return id[:4] + "…" + id[len(id)-6:] })
 }
 
-// ReplaceIDs replaces each peer ID and CID in s with the result of calling with on it.
+// ReplaceIDs replaces each peer ID and CID in s with the result of the given function.
 func ReplaceIDs(s string, with func(id string) string) string {
 	return ids.ReplaceAllStringFunc(s, with)
 }
@@ -64,7 +64,8 @@ func All[T fmt.Stringer](list []T) []string {
 	return texts
 }
 
-// Some joins up to most elements of list with separator, and appends "and N more" if any are left out.
+// Some joins the first elements of list with separator, and appends "and N more" if any are left out. The argument most
+// is the maximum number of elements to show.
 func Some[T any](list []T, most int, separator string) string {
 	var names []string
 	for _, one := range list[:min(len(list), most)] {
@@ -81,10 +82,10 @@ var (
 	// place matches a URL, path or ID that shows where an operation failed. This and the following patterns apply to
 	// one layer of a wrapped error, which is the text between two colons.
 	place = regexp.MustCompile(`[a-z]+://[^\s"]+|/[a-zA-Z0-9]|` + ids.String())
-	// request matches a layer that consists of an optional operation and a URL or file path. It captures the URL's
-	// scheme and host, or the file path.
+	// request matches a layer of a wrapped error that consists of an optional operation and a URL or file path. It
+	// captures the URL's scheme and host, or the file path.
 	request = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)
-	// step matches a layer that only names a step of a request, without describing the problem.
+	// step matches a layer of a wrapped error that only names a step of a request, without describing the problem.
 	step = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|` +
 		`((dial|read|write) (tcp|udp)|lookup )\S*.*)$`)
 )
@@ -102,8 +103,9 @@ func Cause(err string) string {
 	return strings.Join(causes, "; ")
 }
 
-// Once removes redundant layers from each line of an error message: those that only name a step of a request, and those
-// that repeat a server or file mentioned earlier in the line. It always keeps the last layer.
+// Once removes redundant layers, which are the parts between colons, from each line of an error message. A layer is
+// redundant if it only names a step of a request, or repeats a server or file from earlier in the line. The last layer
+// is always kept.
 func Once(err string) string {
 	lines := strings.Split(err, "\n")
 	for i, line := range lines {
@@ -146,7 +148,7 @@ func cause(err string) string {
 	return text
 }
 
-// says reports whether text contains every word of part, ignoring case.
+// says reports whether the first string contains every word of the second, ignoring case.
 func says(text, part string) bool {
 	words := strings.Fields(strings.ToLower(text))
 	for _, w := range strings.Fields(strings.ToLower(part)) {
@@ -178,8 +180,8 @@ func Took(d time.Duration) string {
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
 
-// Tally groups the elements of list by word, and formats the counts in order of first appearance, such as "1 down, 12
-// active".
+// Tally counts the elements of list by the label that the function word returns for each. It formats the counts in
+// order of first appearance, such as "1 down, 12 active".
 func Tally[T any](list []T, word func(T) string) string {
 	var order []string
 	count := make(map[string]int64)

@@ -11,7 +11,8 @@ type Streak struct {
 	failures atomic.Int64
 }
 
-// Fail records a failure and returns the level at which to log it: first if it starts the streak, and debug otherwise.
+// Fail records a failure and returns the level at which to log it. That is the given level for the first failure of a
+// streak, and debug for later failures.
 func (s *Streak) Fail(first slog.Level) slog.Level {
 	if s.failures.Add(1) > 1 {
 		return slog.LevelDebug

@@ -11,7 +11,7 @@ import (
 // For sleeps for d or until ctx is done. It returns false if ctx is done.
 func For(ctx context.Context, d time.Duration) bool { return Or(ctx, d, nil) }
 
-// Or is like [For], but also returns as soon as it receives from early.
+// Or is like [For], but also returns as soon as it receives a value from the given channel.
 func Or(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 	if d > 0 {
 		select {

@@ -12,9 +12,13 @@ const (
 	barWidth, barHeight = 160, 8
 )
 
-// Spark renders values as an SVG sparkline that covers the duration over and ends now. The y axis runs from 0 to the
-// greatest value or to whole, whichever is larger. A NaN marks a missing sample and leaves a gap. The argument what
-// describes the chart for screen readers, said formats a value, and unit is the unit of the values.
+// Spark renders values as an SVG sparkline that ends at the current time. A NaN marks a missing sample and leaves a
+// gap. The other arguments are:
+//   - what: a description of the chart for screen readers.
+//   - unit: the unit of the values.
+//   - over: the period that the chart covers.
+//   - whole: the minimum top of the y axis, which starts at 0 and extends to the greatest value if that is larger.
+//   - said: a function that formats a value.
 //
 // Spark returns "" if there are fewer than two samples. It emits at most about six bytes per value, because a page may
 // have hundreds of charts.
@@ -74,8 +78,8 @@ func timeAxis(over time.Duration) string {
 		n, name, n/2)
 }
 
-// Bar renders the fraction part, from 0 to 1, as an SVG bar in the colour of status: ok, warn, bad or calm. A limit
-// between 0 and 1 is drawn as a line across the bar.
+// Bar renders a fraction from 0 to 1 (the argument part) as an SVG bar. The status selects the colour: ok, warn, bad or
+// calm. A limit between 0 and 1 is drawn as a line across the bar.
 func Bar(what, status string, part, limit float64) template.HTML {
 	part = min(max(part, 0), 1)
 	shapes := fmt.Sprintf(`<rect class="rail" width="%d" height="%d" rx="2"/><rect class="%s" width="%.1f" height="%d" rx="2"/>`,

@@ -75,8 +75,8 @@ func Head(title string) template.HTML {
 <style>%s</style>`, template.HTMLEscapeString(title), IconURL, css))
 }
 
-// Top returns the header of a page, with the product name and navigation links. here is the path of the page itself.
-// The links are relative, because a proxy may add a path prefix.
+// Top returns the header of a page, with the product name and navigation links. The first argument is the path of the
+// current page. The links are relative, because a proxy may add a path prefix.
 func Top(here string, links ...Link) template.HTML {
 	root, nav := strings.Repeat("../", max(0, strings.Count(here, "/")-1))+"./", ""
 	for _, l := range links {
@@ -94,7 +94,7 @@ func Top(here string, links ...Link) template.HTML {
 		` Signpost</a>` + template.HTML(nav) + `</div></header>`
 }
 
-// Copy returns a button that copies text. The argument what describes the text for screen readers.
+// Copy returns a button that copies a text to the clipboard. The first argument describes the text for screen readers.
 func Copy(what, text string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<button type="button" class="copy" data-copy="%s" aria-label="Copy %s" hidden>Copy</button>`,
 		template.HTMLEscapeString(text), template.HTMLEscapeString(what)))

@@ -27,17 +27,18 @@ import (
 )
 
 const (
-	// Path lists the assigners at the find and admin ports of an indexer.
+	// Path is the URL path at which an indexer lists the assigners, on both its find port and its admin port.
 	Path = "/signpost/v1/assigners"
-	// Header turns a request for Path at the admin port into a heartbeat. Its value is an Assigner in JSON.
-	// A heartbeat is a GET so that it does not fill the audit log.
+	// Header is the HTTP header that turns a request for Path at the admin port into a heartbeat. Its value is an
+	// Assigner in JSON. A heartbeat is a GET request so that it does not fill the audit log.
 	Header = "X-Signpost-Assigner"
 
 	// HeartbeatInterval is the time between two heartbeats of an assigner.
 	HeartbeatInterval = 2 * time.Second
 	// downAfter is how long an assigner may send no heartbeat before it is considered down.
 	downAfter = 4 * HeartbeatInterval
-	// forgetDown and forgetStopped are how long an assigner stays listed after its last heartbeat.
+	// forgetDown and forgetStopped are how long an assigner stays listed after its last heartbeat. forgetStopped
+	// applies after a clean shutdown, and forgetDown otherwise.
 	forgetDown    = 24 * time.Hour
 	forgetStopped = 10 * time.Minute
 
@@ -67,12 +68,12 @@ type Assigner struct {
 	URL   string  // base URL of its announce port
 	Role  string  // "primary" or "standby"
 	State string  // "active", "passive", "stopped" or "down"
-	// SilentSeconds is the time since an indexer last received its heartbeat.
+	// SilentSeconds is the time since an indexer last received a heartbeat from this assigner.
 	SilentSeconds float64 `json:",omitzero"`
 }
 
-// Identity distinguishes assigners, including a primary and a standby that were given the same key.
-// It is empty if the ID is not known.
+// Identity returns a string that identifies the assigner. It includes the role, because a primary and a standby may
+// have the same key. It is empty if the ID is not known.
 func (a Assigner) Identity() string {
 	if a.ID == "" {
 		return ""
@@ -94,7 +95,7 @@ func (a Assigner) Valid() bool {
 	return knownRole && knownState && a.SilentSeconds >= 0
 }
 
-// hasLoopbackURL reports whether the URL is useless on other machines.
+// hasLoopbackURL reports whether the URL's host is a loopback IP address, which other machines cannot use.
 func (a Assigner) hasLoopbackURL() bool {
 	u, err := url.Parse(a.URL)
 	if err != nil {
@@ -104,8 +105,9 @@ func (a Assigner) hasLoopbackURL() bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// Merge combines the lists of several indexers, and returns the primaries first. The newest heartbeat of an
-// assigner decides its state. An assigner that is not running is omitted if a running one has its role: it was replaced.
+// Merge combines the assigner lists of several indexers, and returns the primaries first. The newest heartbeat of an
+// assigner decides its state. An assigner that is not running is omitted if a running assigner with the same role has
+// replaced it.
 func Merge(lists ...[]Assigner) []Assigner {
 	all := slices.DeleteFunc(slices.Concat(lists...), func(a Assigner) bool { return !a.Valid() })
 	slices.SortStableFunc(all, func(a, b Assigner) int { return cmp.Compare(a.SilentSeconds, b.SilentSeconds) })
@@ -136,8 +138,9 @@ func Merge(lists ...[]Assigner) []Assigner {
 	return merged
 }
 
-// preferURL reports whether a's URL is better than b's. Indexers on different networks see an assigner at different
-// addresses, and the choice must not depend on which of them received the last heartbeat.
+// preferURL reports whether the first assigner's URL is preferable to the second's. Indexers on different networks see
+// one assigner at different addresses. A fixed preference keeps the chosen URL from depending on which indexer received
+// the last heartbeat.
 func preferURL(a, b Assigner) bool {
 	if a.hasLoopbackURL() != b.hasLoopbackURL() {
 		return b.hasLoopbackURL()
@@ -150,8 +153,9 @@ func List(ctx context.Context, indexer *fetch.Server) ([]Assigner, error) {
 	return get(ctx, indexer, nil)
 }
 
-// Heartbeat registers self at the admin port of an indexer, and returns the assigners that the indexer knows.
-// If the host of self.URL is an unspecified address, the indexer substitutes the address of the connection.
+// Heartbeat registers the assigner self at the admin port of an indexer, and returns the assigners that the indexer
+// knows. If the host in self.URL is an unspecified address, the indexer replaces it with the connection's source
+// address.
 func Heartbeat(ctx context.Context, indexer *fetch.Server, self Assigner) ([]Assigner, error) {
 	value, err := json.Marshal(self)
 	if err != nil {

@@ -85,7 +85,7 @@ func (reg *Registry) add(a Assigner, now time.Time) {
 	overtaken := slices.ContainsFunc(reg.entries, func(e entry) bool {
 		return e.Identity() == a.Identity() && e.State == Stopped && now.Sub(e.heard) < HeartbeatInterval/4
 	})
-	if overtaken { // a heartbeat that was in flight during the shutdown
+	if overtaken { // this heartbeat was sent before the shutdown but arrived after it
 		return
 	}
 	reg.entries = slices.DeleteFunc(reg.entries, func(e entry) bool { return e.Identity() == a.Identity() || e.URL == a.URL })

@@ -8,9 +8,9 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// This file puts measurements into words, so that a frontend and its assigners describe a failure alike.
+// This file formats measurements as text, so that a frontend and its assigners describe a failure in the same way.
 
-// indexersNamed is the number of indexers that one description names.
+// indexersNamed is the maximum number of indexers that are listed in one description.
 const indexersNamed = 5
 
 // Percent formats a share between 0 and 1. A positive share never appears as 0.
@@ -25,7 +25,8 @@ func Percent(share float64) string {
 	}
 }
 
-// Describe names the indexers in the given states, the worst first. name converts a find URL to the name to show.
+// Describe returns a text that lists the indexers in the given states and their problems, the worst first. The function
+// name converts an indexer's find URL to its display name.
 func Describe(indexers []Indexer, name func(find string) string, states ...string) string {
 	var all []string
 	for _, ix := range slices.SortedStableFunc(slices.Values(indexers), CompareIndexers) {
@@ -42,12 +43,14 @@ func Describe(indexers []Indexer, name func(find string) string, states ...strin
 	return text.Some(all, indexersNamed, "; ")
 }
 
-// Cause names the indexers that can explain failed lookups. It returns "" if there are none.
+// Cause describes the unreachable, failing or slow indexers that can explain failed lookups. It returns "" if there are
+// none.
 func Cause(indexers []Indexer, name func(find string) string) string {
 	return Describe(indexers, name, indexerStates...)
 }
 
-// DescribeFailures states the shares of failed and partial lookups, and their cause if it is known.
+// DescribeFailures returns a text with the fractions of lookups that failed or were partial, and the cause if it is
+// known.
 func DescribeFailures(failed, partial float64, cause string) string {
 	var said strings.Builder
 	fmt.Fprintf(&said, "%s of lookups fail and %s are partial", Percent(failed), Percent(partial))

@@ -19,10 +19,12 @@ import (
 const (
 	// downAfter is how long a frontend may send no report before it is considered down. It reports every second.
 	downAfter = 8 * time.Second
-	// forgetDown and forgetStopped are how long a frontend stays listed after its last report.
+	// forgetDown and forgetStopped are how long a frontend stays listed after its last report. forgetStopped applies
+	// after a clean shutdown, and forgetDown otherwise.
 	forgetDown    = time.Hour
 	forgetStopped = time.Minute
-	// validFor is how long the report of an older frontend counts (see Report.ID). Such a frontend is never called down.
+	// validFor is how long a report stays valid if it comes from a frontend of an older release (see Report.ID). Such a
+	// frontend is never reported as down; its entry just expires.
 	validFor = 35 * time.Second
 	// maxKnown is the maximum number of listed frontends.
 	maxKnown = 100
@@ -35,22 +37,24 @@ const (
 	Down    = "down"    // it is dead, hung or cut off from this assigner
 )
 
-// Frontend is one frontend as an assigner knows it. Only a frontend that is up has measurements and conditions.
+// Frontend is an assigner's view of one frontend. Only a frontend that is up has measurements and health conditions.
 type Frontend struct {
 	Address       string  // host and port at which it serves lookups
 	State         string  // "up", "stopped" or "down"
-	SilentSeconds float64 // since its last report
+	SilentSeconds float64 // time since its last report
 	// PerSecond and Seconds99 are the rate and the p99 latency of its lookups in the last minute.
 	PerSecond, Seconds99 float64
-	// FailedShare and PartialShare are the shares of its lookups in the last 15 seconds that failed or were partial, from 0 to 1.
+	// FailedShare and PartialShare are the fractions, from 0 to 1, of the frontend's lookups in the last 15 seconds
+	// that failed or were partial.
 	FailedShare, PartialShare float64
 	Conditions                []health.Condition `json:",omitempty"`
-	// Indexers are the members of the pool that its lookups needed, or that it cannot reach.
+	// Indexers holds the frontend's measurements of the pool members that its lookups needed, or that it cannot reach.
 	Indexers []Indexer `json:",omitempty"`
 }
 
-// Reports holds the last report of each frontend. Any client can send a report, so conditions are warnings at most,
-// and the assigner shows them to operators only. The zero value is empty. It is safe for concurrent use.
+// Reports holds the last report of each frontend. Reports are unauthenticated, so their health conditions are
+// downgraded to warnings at most, and the assigner shows them only to operators. The zero value is empty. It is safe
+// for concurrent use.
 type Reports struct {
 	mu    sync.Mutex
 	known map[string]entry // by host:port
@@ -58,8 +62,8 @@ type Reports struct {
 
 type entry struct {
 	Report
-	first, last time.Time                 // of the reports from this address
-	since       map[health.Code]time.Time // of each code in the report
+	first, last time.Time                 // times of the first and the last report
+	since       map[health.Code]time.Time // when each health code in the report appeared
 }
 
 func (e entry) state(now time.Time) string {
@@ -72,7 +76,7 @@ func (e entry) state(now time.Time) string {
 	return Up
 }
 
-// Add stores the report of a request, if it has one.
+// Add stores the frontend report in the request's header, if there is one.
 func (rs *Reports) Add(r *http.Request, now time.Time) {
 	report, ok := parseReport(r.Header.Get(Header))
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
@@ -86,7 +90,7 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 	old, was := rs.known[address]
 	for other, e := range rs.known {
 		if e.ID != "" && e.ID == report.ID { // the same process, possibly at another of its addresses
-			if e.Stopped { // this report was in flight during the shutdown
+			if e.Stopped { // this report was sent before the shutdown but arrived after it
 				return
 			}
 			old, was = e, true
@@ -106,7 +110,8 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 	rs.known[address] = e
 }
 
-// makeRoom reports whether a new frontend fits. If the table is full, it evicts one that is not up.
+// makeRoom reports whether a new frontend fits in the table. If the table is full, it tries to evict a frontend that is
+// stopped or down.
 func (rs *Reports) makeRoom(now time.Time) bool {
 	if len(rs.known) < maxKnown {
 		return true
@@ -120,8 +125,12 @@ func (rs *Reports) makeRoom(now time.Time) bool {
 	return false
 }
 
-// forget drops expired entries, and each dead frontend that another one has replaced, as when Kubernetes starts a pod
-// at a new address. A frontend replaces at most one other, which fell silent before its first report and which it has outlived.
+// forget drops expired entries. It also drops a dead frontend that has been replaced, as when Kubernetes starts a pod
+// at a new address.
+//
+// A running frontend is taken as the replacement if two conditions hold. Its first report came after the dead
+// frontend's last report, and it was still reporting more than downAfter later. Each frontend replaces at most one
+// other.
 func (rs *Reports) forget(now time.Time) {
 	for address, e := range rs.known {
 		silent := now.Sub(e.last)
@@ -144,8 +153,8 @@ func (rs *Reports) forget(now time.Time) {
 	}
 }
 
-// List returns the frontends, sorted by address. finds are the find URLs of the pool's members; measurements of other
-// indexers are omitted.
+// List returns the frontends, sorted by address. The argument finds lists the find URLs of the pool's members.
+// Measurements of other indexers are omitted.
 func (rs *Reports) List(now time.Time, finds []string) []Frontend {
 	byHash := make(map[string]string, len(finds))
 	for _, find := range finds {
@@ -199,7 +208,8 @@ func (rs *Reports) Check() health.Check {
 	}}
 }
 
-// Worst returns the worst measurement of an indexer, and the frontend that made it. The address is empty if there is none.
+// Worst returns the worst measurement that any frontend has made of the indexer with the given find URL, and that
+// frontend's address. The address is empty if there is no measurement.
 func Worst(all []Frontend, find string) (worst Indexer, address string) {
 	for _, f := range all {
 		for _, ix := range f.Indexers {

@@ -26,7 +26,7 @@ import (
 const Header = "X-Signpost-Frontend"
 
 const (
-	// maxIndexers keeps a report below the 8 KiB that proxies commonly allow for a header.
+	// maxIndexers limits the indexers in a report, to keep it below the 8 KiB that proxies commonly allow for a header.
 	maxIndexers = 150
 	maxWords    = maxIndexers + 32
 	maxID       = 64
@@ -60,10 +60,12 @@ func CompareIndexers(a, b Indexer) int {
 	)
 }
 
-// Report is what a frontend says about itself.
+// Report is the status that a frontend sends to an assigner.
 type Report struct {
-	Port                      string
-	ID                        string // empty for older frontends, which report every 10 seconds and stop without notice
+	Port string
+	// ID identifies the process. It is empty for frontends of older releases, which report every 10 seconds and do not
+	// announce their shutdown.
+	ID                        string
 	Stopped                   bool
 	Codes                     []health.Code
 	PerSecond, Seconds99      float64
@@ -71,7 +73,7 @@ type Report struct {
 	Indexers                  []Indexer // in a parsed report, Find is the hash of the URL
 }
 
-// hashOf abbreviates a find URL. The assigner maps the result back to a member of its pool.
+// hashOf returns a short hash of an indexer's find URL. The assigner maps the hash back to a member of its pool.
 func hashOf(find string) string {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(strings.TrimRight(find, "/"))) // it never fails
@@ -84,7 +86,7 @@ func (r Report) String() string {
 	if r.PerSecond > 0 {
 		words = append(words, fmt.Sprintf("lookups=%.4g/%.4g", r.PerSecond, r.Seconds99))
 	}
-	for _, code := range r.Codes { // early, because older assigners read only 20 words
+	for _, code := range r.Codes { // codes come early, because older assigners read only 20 words
 		words = append(words, string(code))
 	}
 	if r.ID != "" {
@@ -103,8 +105,8 @@ func (r Report) String() string {
 	return strings.Join(words, " ")
 }
 
-// parseReport parses the value of Header. It skips invalid words, and reports false if there is no valid port.
-// The result does not refer to the memory of value.
+// parseReport parses the value of Header. It skips invalid words, and reports false if there is no valid port. The
+// result shares no memory with the input string.
 func parseReport(value string) (Report, bool) {
 	words := strings.Fields(value)
 	if len(words) == 0 {
@@ -122,7 +124,7 @@ func parseReport(value string) (Report, bool) {
 }
 
 func (r *Report) parseWord(word string) {
-	const limit = 1e9 // for rates and latencies
+	const limit = 1e9 // upper bound of rates and latencies
 	key, value, _ := strings.Cut(word, "=")
 	parts := strings.Split(value, "/")
 	switch key {
@@ -154,7 +156,8 @@ func (r *Report) parseWord(word string) {
 	}
 }
 
-// numbers parses one number for each limit. It returns nil unless all of them are between 0 and their limit.
+// numbers parses each text as a number. It returns nil unless there is one text per limit, and each number is between 0
+// and its limit.
 func numbers(texts []string, limits ...float64) []float64 {
 	if len(texts) != len(limits) {
 		return nil

@@ -18,22 +18,24 @@ const maxAddresses = 1000
 // endpoint is an IP address and a port. The port is 0 unless it comes from an SRV record.
 type endpoint = netip.AddrPort
 
-// answers holds the results of resolving the names in pool lines.
+// answers holds the results of resolving the DNS names in the lines of a pool file.
 type answers struct {
-	// names maps the DNS or SRV name of each line to the endpoints of its members.
+	// names maps each DNS or SRV name in the pool file to the endpoints of the members that it resolves to.
 	names map[string][]endpoint
-	// hosts maps the hosts of lines with explicit URLs to their addresses. It is used to detect a member that has its
-	// own line and is also discovered through a name.
+	// hosts maps each host in the pool file's explicit URLs to its addresses. It is used to detect a member that is
+	// listed explicitly and is also discovered through a DNS name.
 	hosts map[string][]endpoint
 }
 
-// identifyingURL returns the URL used to detect duplicates of a member: its admin URL, or its find URL if a frontend's
-// pool file lists only that.
+// identifyingURL returns the URL by which duplicates of a member are detected. This is the member's admin URL, or its
+// find URL if a frontend's pool file lists no admin URL.
 func identifyingURL(m admin.PoolMember) string { return cmp.Or(m.Admin, m.Find) }
 
-// resolve returns the members of the pool in the order of lines: one for each line with URLs, and one for each endpoint
-// of a line's name. Members whose identifying URLs lead to the same address and port are duplicates. Among duplicates,
-// resolve prefers the first line with URLs, and otherwise the first name.
+// resolve returns the members of the pool, in the order of the pool file's lines. A line with URLs yields one member,
+// and a line with a DNS name yields one member per endpoint.
+//
+// Members are duplicates if their identifying URLs lead to the same address and port. Among duplicates, resolve keeps
+// the member from the first line with URLs. If there is no such line, it keeps the member from the first DNS name.
 func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 	taken := make(map[string]bool) // identifying URLs, and host:port of addresses
 	own := make([]bool, len(lines))
@@ -66,7 +68,8 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 	return members
 }
 
-// memberAt returns the member at endpoint e of a line with a DNS or SRV name. An API without a port gets no URL.
+// memberAt returns the pool member at the endpoint e, which the DNS or SRV name in the pool file line l resolved to.
+// The member gets no URL for an API whose port is unknown.
 func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
 	m := l.PoolMember
 	at := func(port uint16) string {

@@ -18,7 +18,7 @@ type File struct {
 	Use func([]admin.PoolLine) error
 	// MayBeEmpty reports whether a file without members is currently acceptable. If it is nil, such a file is an error.
 	MayBeEmpty func() bool
-	// Note is called after each successful reload, and once for each new error.
+	// Note is the callback for events. It is called after each successful reload, and once for each new error.
 	Note func(text string, err error)
 
 	mu     sync.Mutex // guards the fields below
@@ -64,7 +64,7 @@ func (f *File) Read() error {
 
 // Look polls the pool file and its token files. It reloads them if they have changed and then stayed the same for two
 // consecutive polls, so that a partially written file cannot empty the pool. A file that failed to load is retried on
-// every poll. If now is true, Look reloads unconditionally.
+// every poll. If the argument now is true, Look reloads unconditionally.
 func (f *File) Look(now bool) {
 	f.mu.Lock()
 	changed := f.looks.Changed(filestamp.Stamp{}.And(f.Path).And(f.tokens...))

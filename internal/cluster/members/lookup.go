@@ -47,8 +47,8 @@ func NewResolver(addr string) (Resolver, error) {
 	return &serverResolver{addr: addr, r: &net.Resolver{PreferGo: true, Dial: dial}}, nil
 }
 
-// serverResolver queries one DNS server. It puts that server's address in its errors, where package net would report
-// the system's server.
+// serverResolver queries one DNS server. It corrects the server address in its errors, because package net would report
+// the system's default server there.
 type serverResolver struct {
 	addr string
 	r    *net.Resolver
@@ -74,8 +74,9 @@ func (s *serverResolver) named(err error) error {
 	return &own
 }
 
-// lookUp resolves the names in lines, taking at most LookUpTimeout. If there are any names, it also resolves the hosts
-// of lines with URLs, to detect duplicates. A name that fails to resolve appears in errs instead of a.
+// lookUp resolves the DNS names in the lines of a pool file, within LookUpTimeout. If there are any such names, it also
+// resolves the hosts in explicit URLs, to detect duplicates. A name that fails to resolve has an entry in errs and none
+// in the answers.
 func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers, errs map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, LookUpTimeout)
 	defer cancel()

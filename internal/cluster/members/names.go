@@ -13,14 +13,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Names resolves pool lines to members. It remembers addresses that disappear from DNS, because their indexers may only
-// be down temporarily. It is safe for concurrent use.
+// Names resolves the lines of a pool file to members. It remembers addresses that disappear from DNS, because the
+// indexers at those addresses may be down only temporarily. It is safe for concurrent use.
 type Names struct {
 	Ask Resolver
-	// Keep reports whether to retain a member whose address has been missing from DNS for the duration gone. It must
+	// Keep reports whether to retain a member whose address has been missing from DNS for the given duration. It must
 	// not call methods of Names.
 	Keep func(m admin.PoolMember, gone time.Duration) bool
-	// Note reports events such as an address disappearing, or a name's resolution starting to fail or recovering.
+	// Note is the callback for events: an address disappears, a name stops resolving, or a name resolves again.
 	Note     func(text string, err error)
 	Failures prometheus.Counter // counts failed DNS lookups; may be nil
 
@@ -28,13 +28,13 @@ type Names struct {
 	// known maps each name to its endpoints, and each endpoint to the time when it disappeared from DNS. The time is
 	// zero for endpoints that are still listed.
 	known   map[string]map[endpoint]time.Time
-	hosts   map[string][]endpoint // latest addresses of the hosts in lines with URLs
+	hosts   map[string][]endpoint // latest addresses of the hosts in explicit URLs
 	failing map[string]bool       // names whose last lookup failed
 	crowded bool                  // the warning about exceeding maxAddresses has been issued
 }
 
-// LookUp resolves the names in lines, taking at most LookUpTimeout, and forgets all other names. It returns the errors
-// by name. A name that fails to resolve keeps its previous endpoints.
+// LookUp resolves the DNS names in the given pool file lines, within LookUpTimeout, and forgets all other names. It
+// returns the errors by name. A name that fails to resolve keeps its previous endpoints.
 func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[string]error) {
 	fresh, errs := lookUp(ctx, n.Ask, lines)
 	if ctx.Err() != nil {
@@ -73,8 +73,8 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 	return errs
 }
 
-// endpoints returns the new entry of n.known for a line's name: the endpoints just found, and the missing ones that
-// Keep retains.
+// endpoints returns the new entry of n.known for the DNS name in a pool file line. The entry contains the endpoints
+// that were just found, and any missing endpoints that the Keep callback retains.
 func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map[endpoint]time.Time {
 	all := make(map[endpoint]time.Time)
 	for e, since := range n.known[l.Name()] {
@@ -95,9 +95,9 @@ func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map
 	return all
 }
 
-// Members returns the members of the pool according to the last LookUp: one for each line with URLs, and one for each
-// address of a name. The names are limited to 1,000 addresses in total. Addresses that have disappeared from DNS are
-// dropped first.
+// Members returns the members of the pool according to the last LookUp. A pool file line with URLs yields one member,
+// and a line with a DNS name yields one member per address. All names together are limited to 1,000 addresses. Above
+// that limit, addresses that have disappeared from DNS are dropped first.
 func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -124,7 +124,7 @@ func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 	return resolve(lines, all)
 }
 
-// Unanswered returns the number of names in lines that have never been resolved successfully.
+// Unanswered returns how many DNS names in the given pool file lines have never been resolved successfully.
 func (n *Names) Unanswered(lines []admin.PoolLine) (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

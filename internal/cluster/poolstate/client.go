@@ -9,36 +9,39 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// Poll is an assigner's request for an indexer's copy.
+// Poll is an assigner's request for the copy of the pool state that an indexer stores.
 type Poll struct {
-	Assigner string   // identifies the process
-	Have     []string // digests of the Sets that the assigner has already
+	Assigner string   // identifies the assigner's process
+	Have     []string // digests of the versions that the assigner already has
 }
 
-// Copy is the response to a Poll.
+// Copy is the response to a Poll. It describes the indexer's copy of the pool state.
 type Copy struct {
 	Digest string
-	// Entries is omitted if the assigner has them already.
+	// Entries is the content of the pool state. It is omitted if the assigner already has this version.
 	Entries Set `json:",omitempty"`
-	// UnusedSeconds is the time since another assigner that had this copy last polled it. It is omitted if none has.
+	// UnusedSeconds is the time since the last poll by a different assigner that was up to date with this indexer's
+	// pool state. It is omitted if there was no such poll.
 	UnusedSeconds *float64 `json:",omitempty"`
 }
 
-// Update changes an indexer's copy.
+// Update is a request to change an indexer's copy of the pool state.
 type Update struct {
 	Entries Set
-	// Replace is the digest of a copy that belongs to another pool. If the indexer still has that copy, it discards it.
+	// Replace is the digest of a pool state that belongs to another pool. If the indexer's stored state still has this
+	// digest, the indexer discards that state before it adds Entries.
 	Replace string `json:",omitempty"`
 }
 
-// Keeper stores a copy of the document. It is implemented by Store and Client.
+// Keeper stores a copy of the pool state. It is implemented by Store and Client.
 type Keeper interface {
 	PollState(ctx context.Context, p Poll) (Copy, error)
-	// UpdateState merges entries into the copy. They are on disk when it returns nil.
+	// UpdateState merges entries into the stored pool state. The entries are on disk when it returns nil.
 	UpdateState(ctx context.Context, u Update) error
 }
 
-// Client accesses the copy at an indexer's admin API. Indexers that do not store one respond with admin.ErrNotFound.
+// Client accesses an indexer's copy of the pool state through the admin API. Indexers that do not store the pool state
+// respond with admin.ErrNotFound.
 type Client struct{ Server *fetch.Server }
 
 // PollState implements Keeper.

@@ -1,5 +1,6 @@
-// Package poolstate replicates a small key-value document between the assigners of a pool. The document holds what
-// operators asked for. Every indexer stores a copy, and assigners exchange it only through the indexers:
+// Package poolstate replicates a small key-value document between the assigners of a pool. This document, the pool
+// state, holds the operator settings (intents). Every indexer stores a copy, and assigners exchange changes only
+// through the indexers:
 //
 //	primary ◀──▶ indexers ◀──▶ standby
 //
@@ -29,12 +30,12 @@ const (
 	MaxBytes = 32 << 20
 	// MaxTombstones is the number of deletions that a Set remembers.
 	MaxTombstones = 10_000
-	// maxStamp leaves room to increment any valid stamp.
+	// maxStamp is the upper bound of Entry.Stamp. It is low enough that incrementing a valid stamp cannot overflow.
 	maxStamp = 1 << 62
 )
 
-// PoolPrefix is the prefix of the keys that identify the pool to which a Set belongs. A Set has several of them if two
-// assigners have chosen an identity independently.
+// PoolPrefix is the prefix of the keys that identify the pool to which a Set belongs. A Set has several such keys if
+// two assigners have independently chosen an identity for the pool.
 const PoolPrefix = "pool "
 
 // Entry is a version of the value of one key.
@@ -51,10 +52,10 @@ func (e Entry) compare(other Entry) int {
 	return cmp.Or(cmp.Compare(e.Stamp, other.Stamp), cmp.Compare(e.Value, other.Value), cmp.Compare(e.Proof, other.Proof))
 }
 
-// Set is a copy of the document, or a part of it. A Set that has been shared is never modified.
+// Set holds all or some of the entries of the pool state, by key. A Set must not be modified after it has been shared.
 type Set map[string]Entry
 
-// Newer returns the entries of s that other lacks, or has in an older version.
+// Newer returns the entries of s that are missing from the other Set, or are newer than the versions in that Set.
 func (s Set) Newer(other Set) Set {
 	newer := make(Set)
 	for key, e := range s {
@@ -65,7 +66,8 @@ func (s Set) Newer(other Set) Set {
 	return newer
 }
 
-// Merge returns the newest version of each key in s and other, without the oldest tombstones beyond MaxTombstones.
+// Merge returns a Set with the newest version of each key in either Set. If the result has more than MaxTombstones
+// deleted keys, the oldest deletions are dropped.
 func (s Set) Merge(other Set) Set {
 	merged := make(Set, len(s))
 	maps.Copy(merged, s)
@@ -87,7 +89,7 @@ func (s Set) Merge(other Set) Set {
 	return merged
 }
 
-// Values returns the values of the keys that begin with prefix and are not deleted.
+// Values returns the values of all keys with the given prefix, except deleted keys.
 func (s Set) Values(prefix string) map[string]string {
 	values := make(map[string]string)
 	for key, e := range s {
@@ -98,7 +100,7 @@ func (s Set) Values(prefix string) map[string]string {
 	return values
 }
 
-// Foreign reports whether s and other belong to different pools. A Set without an identity fits any pool.
+// Foreign reports whether the two Sets belong to different pools. A Set without a pool identity matches any pool.
 func (s Set) Foreign(other Set) bool {
 	ids := s.Values(PoolPrefix)
 	for key := range ids {
@@ -119,7 +121,7 @@ func (s Set) Digest() string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// Validate returns an error if an entry could not be replaced by a later version.
+// Validate returns an error if an entry's stamp is 0, or is so large that no later version could replace the entry.
 func (s Set) Validate() error {
 	for key, e := range s {
 		if e.Stamp == 0 || e.Stamp >= maxStamp {

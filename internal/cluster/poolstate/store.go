@@ -16,15 +16,17 @@ import (
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
-// Store is the copy that an indexer keeps. It is safe for concurrent use.
+// Store is the copy of the pool state that an indexer keeps. It is safe for concurrent use.
 type Store struct {
-	file    string     // empty: in memory only
+	file    string     // empty if the state is kept only in memory
 	writing sync.Mutex // serializes updates; held while the file is written
 
 	mu      sync.Mutex // guards the fields below
 	entries Set
 	digest  string
-	users   [2]user // the last two assigners that polled while they had this copy, newest first
+	// users records the last two distinct assigners that polled this Store and already had its current entries. The
+	// most recent assigner is first.
+	users [2]user
 }
 
 type user struct {
@@ -32,8 +34,8 @@ type user struct {
 	at   time.Time
 }
 
-// Open reads the copy in file, which may be missing. If the file is damaged, Open returns an error together with
-// an empty Store, which assigners fill again.
+// Open reads the pool state from a file, which may be missing. If the file is damaged, Open returns an error together
+// with an empty Store, which the assigners then fill again.
 func Open(file string) (*Store, error) {
 	s := &Store{file: file}
 	var err error

@@ -5,7 +5,7 @@
 //
 //	height  1  2  3  4  5
 //	        ✓──✓──✓──✓        A, which is down
-//	           └──✓──✓──✓     B is higher, and lacks two ads of A
+//	           └──✓──✓──✓     B is higher, but is missing two of A's ads
 //
 // The heights of A and B are therefore comparable only if B is known to have the ad at which A ends.
 package branch
@@ -24,13 +24,14 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// End is where an indexer's part of a chain ends.
+// End describes the last advertisement of the part of a chain that one indexer stores.
 type End struct {
 	Indexer peer.ID
 	// Ad is the newest ad of the part. It is empty if the part has no ad, or the indexer does not report it.
 	Ad string
-	// Passed is the newest ad that the indexer has followed. The indexer reports content outside this ad's ancestors
-	// separately; see admin.PublisherRole.OffChain.
+	// Passed is the newest ad that the indexer has processed, even if it did not store the content. If the indexer has
+	// content from ads that are not ancestors of this one, it reports that content separately; see
+	// admin.PublisherRole.OffChain.
 	Passed string
 }
 
@@ -46,31 +47,36 @@ func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
 	return e
 }
 
-// key returns e without Passed, so that it remains stable while the indexer follows more ads.
+// key returns e without its Passed field, for use as a map key that stays the same while the indexer processes more
+// ads.
 func (e End) key() End { return End{Indexer: e.Indexer, Ad: e.Ad} }
 
-// Known is the set of other indexers' ends that one indexer is confirmed to have. It is immutable. A nil Known
-// represents an indexer that cannot be queried, for which heights alone are trusted.
+// Known records which other indexers are on the same branch of a chain as one given indexer. It contains another
+// indexer's End if the given indexer is confirmed to have that last ad. A Known is immutable. A nil Known represents an
+// indexer that cannot be queried; that indexer is assumed to be on every branch, so only heights are compared.
 type Known map[End]bool
 
-// Has reports whether the indexer, whose own end is own, is on the same branch as other.
+// Has reports whether the indexer that k describes is on the same branch as another indexer. The arguments are the last
+// ads of the two indexers, in that order.
 func (k Known) Has(own, other End) bool {
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || k[other.key()]
 }
 
-// Question asks whether an indexer that ends at Own is on the branch of Other. If Unasked is set, the indexer is not
-// queried and only existing knowledge is used. This applies to an unresponsive indexer, and to a holder, which follows
-// ads without storing their content.
+// Question asks whether the indexer whose last ad is Own is on the same branch as the indexer whose last ad is Other.
+// If Unasked is set, the first indexer is not queried, and only existing knowledge is used. Unasked is for an
+// unresponsive indexer, and for one in the holder role, which processes new ads without storing their content.
 type Question struct {
 	Own, Other End
 	Unasked    bool
-	// Parts are the names of the off-chain parts that the indexer has.
+	// Parts identifies the indexer's off-chain content, which the publisher no longer serves, such as an import or an
+	// abandoned branch.
 	Parts []string
 }
 
 // Witness is an indexer that can be queried about ads.
 type Witness interface {
-	// Done reports for each ad whether the indexer has processed it without skipping it. It accepts at most batch ads.
+	// Done reports, for each ad, whether the indexer has processed the ad and did not skip it. The constant batch
+	// limits the number of ads.
 	Done(ctx context.Context, ads []string) ([]bool, error)
 }
 
@@ -80,13 +86,13 @@ const (
 	maxRequests = 32
 	askWithin   = 500 * time.Millisecond
 	maxAnswer   = 1 << 20
-	// maxAdText is far longer than any CID. Longer strings from a faulty indexer are skipped, because they would cause
-	// the whole request to be rejected.
+	// maxAdText is the maximum length of an ad's CID as text, and is far more than any real CID needs. Longer strings
+	// from a faulty indexer are skipped, because they would cause the whole request to be rejected.
 	maxAdText = 256
 )
 
-// Ask returns a new Known for the questions, and queries w for the answers that k lacks. It drops ends that no question
-// mentions. The result is never nil, even with an error.
+// Ask returns a new Known that answers the questions. It reuses the answers in k, and queries the indexer w for the
+// rest. Entries of k that no question mentions are dropped. The result is never nil, even with an error.
 func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known, error) {
 	known := make(Known)
 	var open []End
@@ -99,7 +105,9 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 			open = append(open, q.Other)
 		}
 	}
-	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] }) // so that missing ends cannot starve the others
+	// Shuffle the questions, because one call may not get to all of them. Otherwise, questions that always get a
+	// negative answer could keep the others from ever being asked.
+	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	for ends := range slices.Chunk(open[:min(len(open), maxRequests*batch/2)], batch/2) {
@@ -132,7 +140,8 @@ func (c Client) Done(ctx context.Context, ads []string) (done []bool, err error)
 		fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
 			Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
 	for _, s := range answer.Statuses {
-		// An indexer lists imported advertisements even if another indexer has their content.
+		// Do not count an imported advertisement unless it is complete. An indexer lists such advertisements even if
+		// their content is on another indexer.
 		done = append(done, s.Indexed && !s.Imported || s.Complete)
 	}
 	return done, err

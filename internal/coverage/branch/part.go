@@ -10,16 +10,18 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// An indexer that imported a chain knows only the advertisement at which the import ended. If the
-// publisher is gone, no other indexer can ever reach that advertisement by following the chain. It can
-// only copy the content, as an off-chain part. The first half of that part's name is therefore derived
-// from the advertisement, which shows that an indexer with the part has everything up to there.
+// An indexer that imported a chain knows only the advertisement at which the import ended. If the publisher is gone, no
+// other indexer can reach that advertisement by syncing the chain. Another indexer can only copy the imported content,
+// as a named unit (an off-chain part). The first half of the name is derived from the advertisement. The name thus
+// shows that an indexer with this part has all content up to that advertisement.
 
-// endBytes is the length of the prefix of a name that identifies the advertisement.
+// endBytes is the number of leading bytes in the name of imported content that identify the import's last
+// advertisement.
 const endBytes = 8
 
-// NamePart returns a new name for everything that one indexer has of a chain up to the advertisement
-// end. Names are unique, because two imports that end at the same advertisement can differ.
+// NamePart returns a new name for one indexer's imported content of a chain, up to and including the given
+// advertisement. Each call returns a different name, because two imports that end at the same advertisement can have
+// different content.
 func NamePart(end cid.Cid) (name [16]byte) {
 	copy(name[:], endPrefix(end.String()))
 	rand.Read(name[endBytes:])
@@ -31,7 +33,8 @@ func endPrefix(ad string) []byte {
 	return sum[:endBytes]
 }
 
-// copiedIn reports whether one of the parts, which are names in hexadecimal, ends at e.
+// copiedIn reports whether any of the named imports ends at the advertisement e.Ad. The names in parts are results of
+// NamePart, in hexadecimal.
 func (e End) copiedIn(parts []string) bool {
 	if len(parts) == 0 {
 		return false

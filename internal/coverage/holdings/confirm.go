@@ -6,21 +6,26 @@ import "time"
 // coverage report, which is a few seconds old. The pool must therefore not report an advertisement as indexed until one
 // of these conditions holds:
 //
-//  1. As many indexers have it as the pool has replicas. Frontends tolerate fewer failed indexers than that, so at
-//     least one that has the advertisement still responds.
-//  2. It is old enough to be in the report on which frontends rely. They then notice that the other indexers lack it.
+//  1. At least as many indexers have the advertisement as the pool has replicas. Frontends tolerate fewer failed
+//     indexers than that, so at least one indexer that has the advertisement still responds.
+//  2. The advertisement is old enough to be in the coverage report that frontends use. Frontends then know that the
+//     other indexers do not have it.
 const (
-	// ReportedAfter is the age at which an advertisement is in the coverage report on which every frontend relies. It
-	// allows for two polling rounds, the timeout of a round, the age of a cached report and a sync of the log.
+	// ReportedAfter is a delay from the time when an advertisement is indexed. After this delay, every frontend has a
+	// coverage report that includes the advertisement. The delay allows for two polling rounds, the timeout of a round,
+	// the age of a cached report, and a sync of the log to disk.
 	ReportedAfter = 15 * time.Second
-	// RelayedAfter is the age at which the assigner has also relayed that report to frontends that cannot reach the
-	// indexer. It bounds the wait for a replica that responds but does not catch up.
+	// RelayedAfter is a longer delay from the time when an advertisement is indexed. By then, the assigner has also
+	// relayed the indexer's coverage report to frontends that cannot reach the indexer. This delay also limits how long
+	// the pool waits for a replica that responds but does not catch up.
 	RelayedAfter = time.Minute
 )
 
-// Confirmed reports whether a pool with this number of replicas may report an advertisement as indexed. have is the
-// number of indexers that have it, and age the time since the first one indexed it. lagging is true if a responding
-// indexer is still working on it.
+// Confirmed reports whether a pool may report an advertisement as indexed. The arguments are:
+//   - replicas: the number of replicas that the pool keeps.
+//   - have: the number of indexers that have the advertisement.
+//   - age: the time since the first indexer indexed the advertisement.
+//   - lagging: whether a responsive indexer is still working on the advertisement.
 func Confirmed(replicas, have int, age time.Duration, lagging bool) bool {
 	switch {
 	case have >= replicas:

@@ -1,5 +1,6 @@
-// Package holdings counts the complete replicas of a publisher's chain that a set of indexers has. The assigner uses
-// the count for planning, and frontends use it to decide whether a response is complete without some indexers.
+// Package holdings counts how many complete replicas of a publisher's chain a set of indexers stores. The assigner uses
+// the count for planning. Frontends use it to decide whether a response is complete even though some indexers did not
+// answer.
 package holdings
 
 import (
@@ -9,24 +10,30 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// ReliedOn is how long frontends rely on the last coverage report of a frozen indexer, unless it has a longer hold.
+// ReliedOn is how long frontends rely on the last coverage report of a frozen indexer. They rely on the report for
+// longer if the indexer has promised to stay frozen for longer (a maintenance hold).
 const ReliedOn = 10 * time.Second
 
-// Part is what one indexer has of a publisher's chain.
+// Part describes the ranges of a publisher's chain that one indexer stores.
 type Part struct {
 	Ranges []admin.Range
-	Height uint64 // number of ads in the chain up to the indexer's mark
-	Empty  bool   // the indexer has a role for the publisher, but no ad yet
-	Leans  bool   // the ranges lack content that another indexer has; see admin.PublisherRole.LeansOn
+	Height uint64 // number of ads in the chain up to the indexer's checkpoint
+	Empty  bool   // the publisher is assigned to the indexer, which has no ad yet
+	// Leans is true if some content is missing from the ranges and is stored on another indexer; see
+	// admin.PublisherRole.LeansOn.
+	Leans bool
 }
 
-// Copies returns the number of replicas of stretch that the parts form, up to most. The zero stretch is the whole
-// chain. Parts with Leans set are ignored, as are the open ranges of indexers that are empty or below height.
+// Copies counts how many replicas of the range stretch can be assembled from the indexers' parts. The zero Range means
+// the whole chain. Counting stops at the argument most.
 //
-// A replica is a path along ranges, and each range belongs to at most one replica:
+// Parts with Leans set are ignored. A range without an end is ignored if its indexer has no ads, or has not reached the
+// given height.
 //
-//	genesis ──A──► M1 ──C──► growing        two copies; without A it is one,
-//	genesis ──────────B────► growing        for C alone is not a whole one
+// A replica is a sequence of adjoining ranges, and each range belongs to at most one replica:
+//
+//	genesis ──A──► M1 ──C──► growing        A and C form one replica, and B another.
+//	genesis ──────────B────► growing        Without A, only B is a complete replica.
 func Copies(parts []Part, stretch admin.Range, height uint64, most int) int {
 	var edges []edge
 	for _, p := range parts {
@@ -43,7 +50,8 @@ func Copies(parts []Part, stretch admin.Range, height uint64, most int) int {
 	return n
 }
 
-// point is a node of the range graph: an ad, or the growing end of the chain. The zero point is the genesis.
+// point is a node in the graph of chain ranges: either an ad, or the growing end of the chain. The zero point is the
+// start of the chain.
 type point struct {
 	ad      string
 	growing bool
@@ -72,9 +80,10 @@ func augment(edges []edge, want edge, seen map[point]bool) bool {
 	return false
 }
 
-// OffChainCovered reports whether all off-chain content with these names (see
-// admin.PublisherRole.OffChainParts) is among the names that other indexers report. Content without a
-// name cannot be compared, and is never covered.
+// OffChainCovered reports whether other indexers store all of one indexer's off-chain content, which is content that
+// the publisher no longer serves. The first list names that indexer's content (see admin.PublisherRole.OffChainParts),
+// and the second list names the content of the other indexers. Content without a name cannot be compared, and is never
+// covered.
 func OffChainCovered(names, elsewhere []string) bool {
 	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
 	return len(names) > 0 && !slices.ContainsFunc(names, missing)

@@ -6,10 +6,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// LostSuffix ends the URL of a lost indexer's placeholder. The top-level domain is reserved for names that do not exist,
-// and the final dot keeps resolvers from applying their search lists.
+// LostSuffix is the suffix of the placeholder URLs that LostURL returns. The top-level domain is reserved for names
+// that do not exist, and the final dot keeps resolvers from applying their search lists.
 const LostSuffix = ".invalid."
 
-// LostURL returns the URL under which the assigner lists an indexer that has left the pool before others had its content.
-// No server responds there, so frontends do not answer "not found" for that content.
+// LostURL returns a placeholder URL for an indexer that left the pool before other indexers had its content. The
+// assigner keeps listing the indexer under this URL. No server responds there, so frontends do not answer "not found"
+// for the missing content.
 func LostURL(id peer.ID) string { return "http://" + strings.ToLower(id.String()) + LostSuffix }

@@ -16,23 +16,25 @@ import (
 	"github.com/signpost-index/signpost/internal/httpath"
 )
 
-// The first check of a publisher has a short timeout, so that unresponsive hosts release their slots quickly. Retries
-// allow for slow publishers.
+// A check fetches a publisher's head. The first check of a publisher has a short timeout, so that unresponsive hosts do
+// not use up the limit on concurrent checks. Retries have a longer timeout, to allow for slow publishers.
 const (
 	firstCheckTimeout = 5 * time.Second
 	retryCheckTimeout = 30 * time.Second
 )
 
-// check is one attempt to fetch a publisher's signed head and announce it to the site.
+// check is one attempt to fetch a publisher's signed head and announce it to the local indexer or pool (the Site).
 type check struct {
 	publisher peer.ID
 	hint      *hint
-	siteAddr  string // where the site last reached the publisher; tried last, because the listed addresses may be stale
-	server    string
-	doubtful  bool
-	timeout   time.Duration // for each address
+	// siteAddr is where the local site last reached the publisher. It is a fallback in case the addresses in the hint
+	// are stale, and is tried last.
+	siteAddr string
+	server   string
+	doubtful bool
+	timeout  time.Duration // applies to each address separately
 
-	// The results.
+	// The run method stores its results in these fields.
 	head    cid.Cid
 	err     error // the publisher did not serve a valid head
 	refused error // the site did not accept the announce

@@ -12,26 +12,30 @@ import (
 type entry struct {
 	publisher peer.ID
 	hint      *hint
-	initial   bool // it was in the first list, and the site has not caught up with it yet
-	unlisted  bool // the index has dropped it; the entry is deleted after one more check
+	// initial is true if the publisher was in the first provider list, and the local site has not caught up with it
+	// yet.
+	initial bool
+	// unlisted is true if the followed index no longer lists the publisher. The entry is deleted after one more check.
+	unlisted bool
 
-	caughtUp bool      // the site has everything that the hint names
-	since    time.Time // since when the site has been behind
-	mark     cid.Cid   // the site's mark at the last survey
-	done     uint64    // the site's Progress.Done at the last survey
-	addr     string    // the site's Progress.Addr at the last survey
-	moving   time.Time // when done last grew, or else when the publisher was first announced
-	surveyed bool      // mark, done and addr are set
+	caughtUp bool      // the local site has all the advertisements in the hint
+	since    time.Time // when the local site fell behind the followed index
+	mark     cid.Cid   // Progress.Mark at the last pass over all publishers
+	done     uint64    // Progress.Done at the last pass over all publishers
+	addr     string    // Progress.Addr at the last pass over all publishers
+	moving   time.Time // when Progress.Done last increased; initially, the time of the first announce
+	surveyed bool      // the fields mark, done and addr are valid
 
-	checking  bool      // a check is running
-	checked   bool      // a check has finished since the hint last changed
+	checking  bool      // the publisher's head is being fetched
+	checked   bool      // the head has been checked since the hint last changed
 	announced cid.Cid   // the head that was announced for the current hint, if any
-	failures  int       // consecutive failed checks
-	err       string    // why the last check failed
-	retryAt   time.Time // the earliest time of the next check
+	failures  int       // consecutive failures to fetch the head
+	err       string    // why the last fetch of the head failed
+	retryAt   time.Time // the earliest time to fetch the head again
 }
 
-// setHint replaces the hint. The publisher is then checked without delay, unless the site already has its news.
+// setHint replaces the followed index's information about the publisher. The publisher's head is then fetched without
+// delay, unless the local site already has the listed advertisements.
 func (e *entry) setHint(h *hint, now time.Time) {
 	if e.caughtUp || e.since.IsZero() {
 		e.since = now
@@ -43,8 +47,8 @@ func (e *entry) setHint(h *hint, now time.Time) {
 	e.retryAt = time.Time{}
 }
 
-// observe updates the entry from the site's progress, and returns the number of advertisements that the site has
-// finished since the last call.
+// observe updates the entry from the local site's progress with the publisher. It returns the number of advertisements
+// that the site has finished since the last call.
 func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	advanced := e.surveyed && p.Mark != e.mark
 	if e.surveyed && p.Done > e.done {
@@ -57,12 +61,15 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	e.surveyed = true
 
 	hasListed := !slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return !p.has(l.ad) })
-	// The listed advertisement may be stale or invented, so the signed head is sufficient too. A site that cannot tell
-	// whether it has passed that head has done so if it has advanced and has no work left.
+	// The listed advertisement may be stale or invented, so the site has also caught up if it has applied the signed
+	// head that was announced. Some sites cannot report whether they have applied a given advertisement (p.Passed is
+	// nil). For those, assume that the head is applied once the checkpoint has advanced and no work is left.
 	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy()
 	e.caughtUp = e.caughtUp || hasListed || hasSigned
 	if oldest := now.Add(-p.Lag); advanced && oldest.After(e.since) {
-		e.since = oldest // a busy publisher is always slightly ahead, which is not a growing lag
+		// The site is making progress, so limit the lag to the value that the site reports. A site may never fully
+		// catch up with a busy publisher, and the lag would otherwise keep growing.
+		e.since = oldest
 	}
 	return finished
 }
@@ -73,18 +80,20 @@ func (e *entry) needsCheck(p Progress, now time.Time) bool {
 	case e.checking || now.Before(e.retryAt):
 		return false
 	case e.unlisted:
-		return true // the index may have dropped it because it removed all of its content
+		return true // the publisher may be unlisted because it removed all of its content
 	case e.caughtUp:
 		moved := len(e.hint.addrs) > 0 && !slices.Contains(e.hint.addrs, e.addr)
 		return moved && !e.checked
 	}
-	return !e.announced.Defined() || !p.busy() // an announce that had no effect is repeated
+	return !e.announced.Defined() || !p.busy() // repeat an announce that had no effect
 }
 
 // doubtful reports whether the publisher is probably dead.
 func (e *entry) doubtful() bool { return e.failures > 0 || e.hint.failing }
 
-// urgency orders checks. Changes come before the backlog of the first list, and doubtful publishers come last.
+// urgency returns the priority of checking this publisher's head; higher values go first. New changes in the followed
+// index have the highest priority. Publishers from the initial sync come next, and publishers that are probably dead
+// come last.
 func (e *entry) urgency() int {
 	switch {
 	case e.doubtful():
@@ -95,7 +104,8 @@ func (e *entry) urgency() int {
 	return 2
 }
 
-// server identifies the server that a check contacts first, by the host and port at the start of its address.
+// server returns the host and port part of the publisher's first address. It identifies the server that is contacted
+// first.
 func (e *entry) server() string {
 	if len(e.hint.addrs) == 0 {
 		return e.addr

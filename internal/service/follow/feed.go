@@ -25,53 +25,58 @@ const FeedPath = "/signpost/v1/heads"
 const (
 	providersPath = "/providers"
 
-	feedHeader     = "X-Signpost-Heads"    // on /providers: this server has a feed
+	feedHeader     = "X-Signpost-Heads"    // in /providers responses: this server has a feed
 	cursorHeader   = "X-Signpost-Cursor"   // the value of "after" for the next request
 	completeHeader = "X-Signpost-Complete" // "true" if the response has all publishers
 
-	// feedWait is how long a request waits for a change. With feedReadTimeout, it stays below the 30 s that clients and
-	// servers allow for a response.
+	// feedWait is how long a request waits for a change. The sum of feedWait and feedReadTimeout is below the 30 s that
+	// clients and servers allow for a response.
 	feedWait        = 15 * time.Second
 	feedReadTimeout = 10 * time.Second
-	// While requests are waiting, the feed reads the providers every feedRefresh. If a read is slow, the interval grows
-	// to feedRest times its duration, which bounds the load that anonymous clients can cause.
+	// While requests are waiting, the feed reads the provider list at the interval feedRefresh. If a read is slow, the
+	// interval grows to the read's duration multiplied by feedRest. This bounds the load that anonymous clients can
+	// cause.
 	feedRefresh = 250 * time.Millisecond
 	feedRest    = 5
-	// maxFeedRequests limits the concurrent requests, and maxCursors the cursors from which a client can resume.
+	// maxFeedRequests limits the concurrent requests. maxCursors is the number of recent list versions from which a
+	// client can resume.
 	maxFeedRequests = 256
 	maxCursors      = 1024
 )
 
-// Feed serves a long poll for changed heads. It does no work while no request is waiting. It is safe for concurrent use.
+// Feed serves a long-polling endpoint that reports the publishers whose heads have changed. It does no work while no
+// request is waiting. It is safe for concurrent use.
 //
-// A cursor is a digest of the whole list, and not a sequence number. It therefore stays valid across a restart and at
-// the other frontends of a pool, as long as they have seen the same list.
+// Clients resume with a cursor, which is a digest of the whole provider list instead of a sequence number. A cursor
+// therefore stays valid after a restart and at other frontends of the pool, provided that the server has seen the same
+// list.
 type Feed struct {
 	providers func(context.Context) ([]find.ProviderInfo, error)
 	requests  chan struct{} // semaphore
 
-	// lock guards the fields below. It is a channel so that a request can stop waiting for a slow read.
+	// lock is a mutex that guards the fields below. It is a channel so that a request can stop waiting while another
+	// request's read is slow.
 	lock    chan struct{}
 	current *feedState // nil before the first successful read
-	err     error      // of the last read
+	err     error      // error of the last read
 	expires time.Time
 }
 
-// feedState is one version of the list. It is immutable.
+// feedState is one version of the provider list that a Feed serves. It is immutable.
 type feedState struct {
 	hints   list
 	version int             // number of changes so far
-	changed map[peer.ID]int // the version in which each hint last changed
-	cursors []string        // of the most recent versions; the last is that of this version
+	changed map[peer.ID]int // by publisher, the version in which its hint last changed
+	cursors []string        // cursors of the most recent versions, ending with this one
 }
 
-// NewFeed returns a Feed of the list that providers returns.
+// NewFeed returns a Feed that calls the given function to read the provider list.
 func NewFeed(providers func(context.Context) ([]find.ProviderInfo, error)) *Feed {
 	return &Feed{providers: providers, requests: make(chan struct{}, maxFeedRequests), lock: make(chan struct{}, 1)}
 }
 
-// Handler serves the feed at FeedPath and passes other requests to next. It advertises the feed in the responses to
-// /providers, so that followers need not probe other implementations for it.
+// Handler serves the feed at FeedPath and passes other requests to next. It adds a header to /providers responses that
+// advertises the feed, so that clients need not probe servers that have no feed.
 func (f *Feed) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -108,7 +113,8 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", api.MediaJSON)
 	w.Header().Set(cursorHeader, state.cursor())
 	w.Header().Set(completeHeader, strconv.FormatBool(complete))
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout)) // else the earlier deadline applies
+	// Renew the write deadline after the wait. If that fails, the earlier deadline applies.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	var body io.Writer = w
 	if complete && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		w.Header().Set("Content-Encoding", "gzip")
@@ -119,7 +125,8 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(body).Encode(records) // fails only if the client has left
 }
 
-// await returns the current state as soon as its cursor differs from after, or when the wait has ended.
+// await waits until the feed's cursor differs from the given cursor, and returns the current state. It returns the
+// unchanged state after feedWait, or when the server is stopping.
 func (f *Feed) await(ctx context.Context, after string) (*feedState, error) {
 	timeout := time.After(feedWait)
 	for {
@@ -176,8 +183,8 @@ func listOf(infos []find.ProviderInfo) list {
 	return l
 }
 
-// next returns the state that follows s, which may be nil. If hints is partial, the publishers that it lacks keep their
-// previous hints.
+// next returns the state that results from a new provider list. The receiver may be nil. If the list is partial,
+// publishers that are missing from it keep their previous hints.
 func (s *feedState) next(hints list, partial bool) *feedState {
 	if s == nil {
 		s = &feedState{}
@@ -189,7 +196,7 @@ func (s *feedState) next(hints list, partial bool) *feedState {
 		case partial:
 			hints[id] = h
 		default:
-			cursors = nil // only a complete list can tell clients that a publisher is gone
+			cursors = nil // force a full response: only that can show that a publisher is gone
 		}
 	}
 	var digest uint64
@@ -213,8 +220,8 @@ func (s *feedState) next(hints list, partial bool) *feedState {
 
 func (s *feedState) cursor() string { return s.cursors[len(s.cursors)-1] }
 
-// since returns the records of the publishers that have changed after a cursor. If the cursor is unknown, it returns all
-// records, and complete is true.
+// since returns the records of the publishers that have changed after the version with the given cursor. If the cursor
+// is unknown, it returns all records, and the result complete is true.
 func (s *feedState) since(cursor string) (records []record, complete bool) {
 	seen := 0
 	for n, c := range s.cursors {

@@ -25,9 +25,11 @@ import (
 // DefaultInterval is the default time between two reads of a provider list.
 const DefaultInterval = time.Minute
 
-// Site is the indexer or pool that follows. Its methods must be safe for concurrent use.
+// Site is the local indexer or pool that is kept up to date with other indexes. Its methods must be safe for concurrent
+// use.
 type Site interface {
-	// Active reports whether the site should follow now. It returns false for a passive standby.
+	// Active reports whether the site should currently track other indexes. It returns false for a passive standby
+	// assigner.
 	Active() bool
 	// Allows reports whether the site's policy accepts a provider's advertisements from a publisher.
 	Allows(publisher, provider peer.ID) bool
@@ -38,9 +40,10 @@ type Site interface {
 	Announce(ctx context.Context, a message.Announce) error
 }
 
-// Progress is a site's progress with one publisher. The zero value describes an unknown publisher.
+// Progress is the progress of the local indexer or pool with one publisher's chain. The zero value describes an unknown
+// publisher.
 type Progress struct {
-	Mark cid.Cid // the newest advertisement such that it and all older ones are done
+	Mark cid.Cid // the checkpoint: this ad and all older ones are done
 	// Passed reports whether an advertisement is older than Mark. It is nil if the site cannot tell.
 	Passed  func(ad cid.Cid) bool
 	Addr    string        // where the site last reached the publisher
@@ -62,7 +65,7 @@ func (p Progress) busy() bool { return p.Pending > 0 || p.Walking }
 // HeadFunc fetches and verifies a publisher's signed head.
 type HeadFunc func(ctx context.Context, publisher peer.AddrInfo) (cid.Cid, error)
 
-// HeadsFrom returns a HeadFunc that uses client, and thus applies its address checks.
+// HeadsFrom returns a HeadFunc that fetches heads through the given client, so the client's address checks apply.
 func HeadsFrom(client *ipnisync.Client) HeadFunc {
 	return func(ctx context.Context, info peer.AddrInfo) (cid.Cid, error) {
 		publisher, err := client.Publisher(info)
@@ -112,11 +115,12 @@ func parseURLs(urls []string) (bases []*url.URL, err error) {
 	return bases, nil
 }
 
-// Follower follows any number of indexes, each independently of the others. It is safe for concurrent use.
+// Follower keeps a Site up to date with any number of other indexes, and tracks each index independently. It is safe
+// for concurrent use.
 type Follower struct {
 	site     Site
 	sources  []*source
-	trackers []*tracker // parallel to sources
+	trackers []*tracker // trackers[i] belongs to sources[i]
 }
 
 // New returns a Follower. It makes no requests until Run is called.
@@ -135,7 +139,7 @@ func New(cfg Config) (*Follower, error) {
 	return f, nil
 }
 
-// Run follows the indexes until ctx is canceled. It returns nil after all of its goroutines have exited.
+// Run tracks the configured indexes until ctx is canceled. It returns nil after all of its goroutines have exited.
 func (f *Follower) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for n, t := range f.trackers {

@@ -24,7 +24,7 @@ const (
 	maxIDBytes     = 128 // of a peer ID or a CID
 )
 
-// record is the part of an element of /providers that a follower uses.
+// record holds the fields of a /providers entry that this package uses.
 type record struct {
 	AddrInfo              struct{ ID string }
 	LastAdvertisement     cid.Cid
@@ -37,14 +37,15 @@ type record struct {
 	LastError string `json:",omitempty"`
 }
 
-// hint is what an index says about one publisher. It is immutable once its list is complete.
+// hint is what a followed index's provider list says about one publisher. It is immutable once the whole list has been
+// read.
 type hint struct {
 	providers []listedProvider
 	addrs     []string
 	updated   time.Time // when the index last applied one of the publisher's advertisements
 	failing   bool      // the index reports an error for the publisher
-	// digest covers everything except updated. It does not depend on the order of the providers, or on the process
-	// that computed it.
+	// digest is a hash of all fields except the time h.updated. It does not depend on the order of the providers, or on
+	// the process that computed it.
 	digest uint64
 }
 
@@ -55,7 +56,7 @@ type listedProvider struct {
 	ad cid.Cid
 }
 
-// list holds the hints of an index, by publisher.
+// list is a followed index's provider list, grouped by publisher.
 type list map[peer.ID]*hint
 
 // add merges the record of one provider into the hint for its publisher. The newest record supplies the addresses.
@@ -83,7 +84,7 @@ func (l list) add(publisher peer.ID, provider listedProvider, addrs []string, up
 	h.digest += binary.BigEndian.Uint64(sum[:])
 }
 
-// addRecord adds a record in JSON, and reports whether it is valid.
+// addRecord decodes one provider record from JSON and adds it to the list. It reports whether the record is valid.
 func (l list) addRecord(raw []byte) bool {
 	var r record
 	if json.Unmarshal(raw, &r) != nil || max(len(r.AddrInfo.ID), len(r.Publisher.ID), r.LastAdvertisement.ByteLen()) > maxIDBytes {
@@ -100,12 +101,12 @@ func (l list) addRecord(raw []byte) bool {
 	if err != nil {
 		return false
 	}
-	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime) // it only determines the order of work
+	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime) // ignore errors: the time only orders the work
 	l.add(publisher, listedProvider{provider, r.LastAdvertisement}, r.Publisher.Addrs, updated, r.Inactive || r.LastError != "")
 	return true
 }
 
-// records converts a hint back to the records of its providers.
+// records converts the information about one publisher back to a /providers record for each of its providers.
 func (h *hint) records(publisher peer.ID) []record {
 	var r record
 	r.Publisher.ID = publisher.String()

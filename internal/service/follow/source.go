@@ -19,16 +19,19 @@ const (
 	userAgent = "Signpost (IPNI index follower)"
 	// listTimeout limits one request, including the download of a large list.
 	listTimeout = 5 * time.Minute
-	// A failing index is retried with a backoff that starts at the interval and ends at maxBackoffIntervals times the
-	// interval. For a Signpost, the backoff starts at feedRetry and ends at the interval.
+	// A failing index is retried with exponential backoff. The delay starts at the polling interval and grows to
+	// maxBackoffIntervals times that interval. For requests to a Signpost index's feed, the delay starts at feedRetry
+	// and grows to the polling interval.
 	maxBackoffIntervals = 15
 	feedRetry           = time.Second
-	// maxRetryAfter limits the delay that an index can request.
+	// maxRetryAfter limits the delay that a followed index can request with a Retry-After header.
 	maxRetryAfter = time.Hour
-	// feedPause is the time between two long polls, and fullFeedPause replaces it after a complete list.
+	// feedPause is the time between two long polls. The longer fullFeedPause applies after a response with the complete
+	// provider list.
 	feedPause     = 100 * time.Millisecond
 	fullFeedPause = time.Second
-	// feedRefusedIntervals is the number of intervals for which a feed that responds with an error is left alone.
+	// feedRefusedIntervals is the number of polling intervals for which a feed is not used after it has refused a
+	// request.
 	feedRefusedIntervals = 10
 	maxRedirects         = 5
 )
@@ -36,11 +39,13 @@ const (
 // update is the result of one request to the followed index.
 type update struct {
 	hints    list // nil if nothing has changed
-	complete bool // hints has every publisher of the index
+	complete bool // the hints cover every publisher of the index
 	invalid  int  // number of records that were skipped
 	live     bool // the update came from a feed
-	refused  bool // the feed was refused, so the state of the index is unknown until its provider list has been read
-	err      error
+	// refused is true if the request for the feed was refused. The state of the index is then unknown until its
+	// provider list has been read.
+	refused bool
+	err     error
 }
 
 // source reads the provider list of one index, with one request at a time.
@@ -68,7 +73,8 @@ func newSource(base *url.URL, interval time.Duration) *source {
 	return &source{base: base, http: hc, interval: interval}
 }
 
-// run sends an update for each request until ctx is canceled. It makes no requests while active returns false.
+// run polls the index until ctx is canceled, and sends the result of each request to the channel updates. It makes no
+// requests while the function active returns false.
 func (s *source) run(ctx context.Context, active func() bool, updates chan<- update) {
 	defer s.http.CloseIdleConnections()
 	for pause := time.Duration(0); wait.For(ctx, pause); {
@@ -88,7 +94,7 @@ func (s *source) run(ctx context.Context, active func() bool, updates chan<- upd
 	}
 }
 
-// poll makes one request, and returns its result and the time until the next one.
+// poll makes one request to the followed index. It returns the result and the delay before the next request.
 func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 	u.live = s.useFeed()
 	var retryAfter time.Duration
@@ -98,7 +104,7 @@ func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 		retryAfter = parseRetryAfter(resp.Header.Get("Retry-After"), time.Now())
 		err = s.read(resp, &u)
 		if err != nil && u.live && resp.StatusCode < http.StatusInternalServerError {
-			// A proxy may not forward the feed's path. The provider list still works.
+			// Fall back to the provider list for a while. A proxy may forward that list but not the feed's path.
 			s.feedAfter = time.Now().Add(feedRefusedIntervals * s.interval)
 			return update{refused: true}, max(retryAfter, feedRetry)
 		}
@@ -145,7 +151,8 @@ func (s *source) request(ctx context.Context, feed bool) (*http.Response, error)
 	return s.http.Do(req)
 }
 
-// read decodes a response into u. It keeps the validators or the cursor only if the response is valid.
+// read decodes a response into u. Only if the response is valid does it save the cache validators or the feed cursor
+// for the next request.
 func (s *source) read(resp *http.Response, u *update) (err error) {
 	if resp.StatusCode == http.StatusNotModified && !u.live {
 		return nil
@@ -174,8 +181,8 @@ func (s *source) read(resp *http.Response, u *update) (err error) {
 	return nil
 }
 
-// parseRetryAfter returns the delay in a Retry-After header, which is a number of seconds or a date. It returns 0 if the
-// header is absent or invalid.
+// parseRetryAfter returns the delay in a Retry-After header, which is a number of seconds or a date. It returns 0 if
+// the header is absent or invalid.
 func parseRetryAfter(header string, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
 		return min(time.Duration(seconds)*time.Second, maxRetryAfter)

@@ -18,26 +18,28 @@ import (
 const (
 	// maxLag is the lag at which a follower reports health.FollowBehind.
 	maxLag = 10 * time.Minute
-	// rateWindow is the time constant of the average rate of advertisements.
+	// rateWindow is the time constant of the moving average of advertisements applied per second.
 	rateWindow = time.Minute
 
 	progressBarWidth = 20
 )
 
-// summary accumulates the status during a survey.
+// summary accumulates the status of a followed index during one pass over all its publishers.
 type summary struct {
 	admin.Followed
-	finished  uint64  // advertisements finished since the last survey
-	done      uint64  // advertisements of reachable publishers that are done
-	unstarted int     // publishers that are behind, and of whose chains the site knows nothing yet
-	initial   bool    // a publisher of the first list is still behind
+	finished  uint64  // advertisements finished since the previous pass
+	done      uint64  // total finished advertisements of reachable publishers
+	unstarted int     // publishers for which the site has not found any advertisement yet
+	initial   bool    // the site is still behind with a publisher of the initial sync
 	example   peer.ID // the publisher that UnreachableError describes
 }
 
-// add counts a publisher that the policy allows, and ends its initial sync unless it is behind.
+// add counts one allowed publisher in the summary. It also removes the publisher from the initial sync if the site has
+// caught up with it, or if its head cannot be fetched.
 func (s *summary) add(e *entry, p Progress, now time.Time) {
 	problem := e.err
-	if e.announced.Defined() && now.Sub(e.moving) > rateWindow { // an error stays set until the whole chain is done
+	// The site's error stays set until the whole chain is done, so use it only if there was no recent progress.
+	if e.announced.Defined() && now.Sub(e.moving) > rateWindow {
 		problem = cmp.Or(problem, p.Error)
 	}
 	switch {
@@ -47,7 +49,7 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 		e.initial = false
 	case problem != "":
 		s.Unreachable++
-		e.since = now // the lag is that of the site, and does not include the publisher's outage
+		e.since = now // restart the lag, so that it excludes the publisher's outage
 		if s.example == "" || e.publisher < s.example {
 			s.example = e.publisher
 			s.UnreachableError = problem
@@ -67,7 +69,7 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 	}
 }
 
-// status returns the result of the survey.
+// status converts the summary to the status that the admin API reports.
 func (s *summary) status(adsPerSecond float64) admin.Followed {
 	status := s.Followed
 	status.AdsPerSecond = adsPerSecond

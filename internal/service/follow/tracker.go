@@ -18,23 +18,26 @@ import (
 )
 
 const (
-	// surveyEvery is the interval between two passes over all publishers. If a pass is slow, the interval grows to
-	// surveyRest times its duration.
+	// surveyEvery is the interval between two passes over all publishers. If a pass is slow, the interval grows to the
+	// duration of the pass multiplied by surveyRest.
 	surveyEvery = time.Second
 	surveyRest  = 10
 
-	// maxChecks limits the concurrent checks. Doubtful publishers and the backlog of the first list may each use only a
-	// part, so that there is always room for new content.
+	// maxChecks limits the concurrent fetches of publishers' heads. Lower limits apply to publishers in the initial
+	// sync (maxBacklogChecks) and to publishers that are probably dead (maxDoubtfulChecks), so that there is always
+	// capacity for new content.
 	maxChecks         = 512
 	maxBacklogChecks  = 448
 	maxDoubtfulChecks = 64
-	// maxServerChecks limits the concurrent checks at one server.
+	// maxServerChecks limits the concurrent head fetches from one server.
 	maxServerChecks = 16
-	// maxQueued and maxServerQueued limit the checks that one survey schedules, in total and for one server.
+	// maxQueued and maxServerQueued limit the head fetches that one pass over the publishers schedules, in total and
+	// per server.
 	maxQueued       = 4096
 	maxServerQueued = 256
 
-	// A failed check is retried with a backoff between these limits, or as soon as the publisher's hint changes.
+	// A failed fetch of a publisher's head is retried with a backoff between these limits. It is retried immediately if
+	// the followed index's information about the publisher changes.
 	checkRetryMin = 5 * time.Second
 	checkRetryMax = time.Hour
 	// announceAgain is the time after which an announce is repeated if the site has not acted on it.
@@ -44,8 +47,9 @@ const (
 	logProgressEvery = time.Minute
 )
 
-// tracker compares the hints of one index with the site's progress, and runs the checks that are needed. Only the
-// goroutine that calls run uses its fields, except for status.
+// tracker compares the provider list of one followed index with the local site's progress, and fetches and announces
+// the heads that the site needs. Its fields are used only by the goroutine that calls the run method, except for the
+// field status.
 type tracker struct {
 	site    Site
 	head    HeadFunc
@@ -59,11 +63,11 @@ type tracker struct {
 	rate    adRate
 	logged  time.Time // when the progress of the initial sync was last logged
 
-	queue    []*entry // checks that are due, the most urgent first
+	queue    []*entry // publishers whose heads are due to be fetched, the most urgent first
 	results  chan *check
 	wg       sync.WaitGroup
 	running  int
-	doubtful int            // running checks of doubtful publishers
+	doubtful int            // running checks of publishers that are probably dead
 	servers  map[string]int // running checks by server
 }
 
@@ -83,7 +87,7 @@ func (t *tracker) run(ctx context.Context, updates <-chan update) {
 	defer t.wg.Wait()
 	timer := time.NewTimer(surveyEvery)
 	defer timer.Stop()
-	var rested time.Time // no survey starts before this time
+	var rested time.Time // earliest start of the next pass over all publishers
 	for {
 		select {
 		case <-ctx.Done():
@@ -129,7 +133,7 @@ func (t *tracker) apply(u update, now time.Time) {
 		e := t.entries[id]
 		if e == nil {
 			if len(t.entries) >= 2*maxProviders {
-				continue // only an endless series of incomplete lists gets here
+				continue // bound the memory: incomplete lists add entries but never remove any
 			}
 			e = &entry{publisher: id, initial: first}
 			t.entries[id] = e
@@ -152,7 +156,8 @@ func (t *tracker) apply(u update, now time.Time) {
 
 const noPublishers = "the index lists no publishers"
 
-// setError records why the index cannot be followed, or that it can if problem is empty. It logs changes of that state.
+// setError records why the followed index cannot be used. An empty string means that the index works. setError logs
+// each change between these two states.
 func (t *tracker) setError(problem string) {
 	problem = api.PlainText(problem, maxErrorLength)
 	switch {
@@ -199,7 +204,8 @@ func (t *tracker) survey(now time.Time) {
 	t.publish(sum.status(t.rate.update(sum.finished, now)), now)
 }
 
-// schedule fills the queue. Among equally urgent publishers, those with the most recent advertisements come first.
+// schedule fills the queue with the publishers whose heads are due to be fetched. Among equally urgent publishers,
+// those with the most recent advertisements come first.
 func (t *tracker) schedule(due []*entry) {
 	slices.SortFunc(due, func(a, b *entry) int {
 		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.failures, b.failures), b.hint.updated.Compare(a.hint.updated))
@@ -216,7 +222,7 @@ func (t *tracker) schedule(due []*entry) {
 	}
 }
 
-// dispatch starts the queued checks that the limits allow.
+// dispatch starts as many of the queued head fetches as the concurrency limits allow.
 func (t *tracker) dispatch(ctx context.Context) {
 	t.queue = slices.DeleteFunc(t.queue, func(e *entry) bool {
 		switch {
@@ -248,7 +254,7 @@ func (t *tracker) start(ctx context.Context, e *entry) {
 	}
 	t.wg.Go(func() {
 		c.run(ctx, t.head, t.site)
-		t.results <- c // has room for all running checks
+		t.results <- c // never blocks: the buffer has room for all running checks
 	})
 }
 
@@ -278,7 +284,7 @@ func (t *tracker) finish(c *check, now time.Time) {
 		e.err = ""
 	}
 	if c.hint != e.hint {
-		return // the head may have been fetched before the change that the new hint reports
+		return // the hint changed during the check, so the fetched head may be outdated
 	}
 	if c.refused != nil {
 		e.retryAt = now.Add(wait.Backoff(1, checkRetryMin, checkRetryMax))
@@ -286,7 +292,9 @@ func (t *tracker) finish(c *check, now time.Time) {
 		return
 	}
 	if e.moving.IsZero() && c.head.Defined() {
-		e.moving = now // a pool reports an error for a new publisher until its owner has received the announce
+		// Start a grace period in which the site's error is ignored. A pool reports an error for a new publisher until
+		// the publisher's owner has received the announce.
+		e.moving = now
 	}
 	e.checked = true
 	e.announced = c.head

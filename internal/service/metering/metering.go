@@ -17,21 +17,22 @@ import (
 )
 
 const (
-	// Path is the same as in storetheindex. The counts of one provider are at Path/{peer ID}.
+	// Path is the URL path of the counts, as in storetheindex. The counts of one provider are at Path/{peer ID}.
 	Path = "/metering/providers"
 	// MemberPath is where an indexer serves its Member report, on its find port.
 	MemberPath = "/signpost/v1/metering"
 )
 
-// Report is the response to GET Path. Deleted is always zero, because a removal takes effect for all multihashes of a
-// context at once.
+// Report is the response to GET Path. Totals.Deleted is always zero, because a removal takes effect for all multihashes
+// of a context simultaneously.
 type Report struct {
 	MeasuredAt time.Time
 	Totals     struct{ Active, Deleted, Invalid Total }
 	Providers  []Provider // the largest first
 }
 
-// Total describes the whole index. Entries counts distinct multihashes, and Slots counts each once per context.
+// Total holds counts for the whole index. Entries is the number of distinct multihashes, and Slots is the number of
+// (multihash, context) pairs.
 type Total struct{ Entries, KeyBytes, ValueBytes, Slots uint64 }
 
 // Provider holds the counts of one provider.
@@ -46,7 +47,7 @@ type Member struct {
 	Chains map[string]Chain // by provider
 }
 
-// Chain is the part of a publisher's chain from which an indexer has a provider's content.
+// Chain identifies the publisher and the chain ranges from which an indexer has a provider's content.
 type Chain struct {
 	Publisher string
 	Ranges    []admin.Range
@@ -59,8 +60,8 @@ func (r *Report) SortProviders() {
 	})
 }
 
-// Handler serves Path and the paths below it, and passes other requests to next. report returns nil if there are no
-// counts yet. It may add headers to the response.
+// Handler serves Path and the paths below it, and passes other requests to next. The function report supplies the
+// counts, or nil if there are none yet. That function may also add headers to the response.
 func Handler(report func(context.Context, http.Header) (*Report, error), next http.Handler) http.Handler {
 	serve := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
@@ -77,7 +78,8 @@ func Handler(report func(context.Context, http.Header) (*Report, error), next ht
 			provider = id.String()
 		}
 		counts, err := report(r.Context(), w.Header())
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout)) // counting may have used it up
+		// Renew the write deadline, which may have expired while the counts were computed.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 		switch {
 		case err != nil:
 			api.Error(w, http.StatusServiceUnavailable, err.Error())
@@ -97,16 +99,17 @@ func Handler(report func(context.Context, http.Header) (*Report, error), next ht
 	return api.Below(Path, serve, api.Below(Path+"/", serve, next))
 }
 
-// share is one indexer's counts for a provider, and the ranges from which they come.
+// share holds one indexer's counts for a provider, and the chain ranges that the counts cover.
 type share struct {
 	Provider
 	part holdings.Part
 }
 
-// Merge returns the counts for one replica of a pool's content.
+// Merge combines the reports of a pool's indexers into one report. Content that is replicated on several indexers is
+// counted once.
 //
-// Indexers cannot tell which multihashes they have in common. The totals therefore assume that providers overlap in the
-// pool as much as they do within each indexer.
+// Indexers cannot tell which multihashes they have in common. The totals therefore assume that providers share
+// multihashes at the same rate in the whole pool as within each indexer.
 func Merge(members []*Member) *Report {
 	type source struct{ provider, publisher string }
 	shares := make(map[source][]share)
@@ -149,8 +152,9 @@ func Merge(members []*Member) *Report {
 	return merged
 }
 
-// oneReplica returns the counts of one replica of a chain. If some indexers have the whole chain, it uses the largest of
-// their counts. Otherwise it divides the sum of all parts by the number of replicas that they form.
+// oneReplica estimates the counts of a single replica of a chain, from the counts of all indexers. If some indexers
+// have the whole chain, it uses the largest of their counts. Otherwise it sums the counts of all indexers, and divides
+// by the number of complete replicas that their ranges form.
 func oneReplica(shares []share) Provider {
 	var whole, sum Provider
 	var parts []holdings.Part

@@ -26,7 +26,9 @@ type Pool struct {
 	members func() []string
 	http    *http.Client
 	cached  memo.Last[struct{}, poolCounts]
-	last    map[string]*Member // the last report of each member; used only by collect, which cached serializes
+	// last holds the last report of each member. Only the collect method uses it, and the cache above serializes calls
+	// of that method.
+	last map[string]*Member
 }
 
 type poolCounts struct {
@@ -34,13 +36,14 @@ type poolCounts struct {
 	missing []string // members that have never reported
 }
 
-// NewPool returns a Pool. members returns the find URLs of the indexers.
+// NewPool returns a Pool. The function members must return the find URLs of the pool's indexers.
 func NewPool(members func() []string, hc *http.Client) *Pool {
 	return &Pool{members: members, http: hc, cached: memo.Last[struct{}, poolCounts]{Age: poolCacheFor}}
 }
 
-// Report returns the counts of the pool, and can be passed to Handler. An unresponsive indexer contributes its previous
-// counts. If it has none, Report names it in the header that marks a partial response.
+// Report returns the counts of the pool, and can be passed to Handler. For an unresponsive indexer, Report uses the
+// previous counts. If there are no previous counts, Report lists that indexer in the header that marks a partial
+// response.
 func (p *Pool) Report(ctx context.Context, header http.Header) (*Report, error) {
 	// Other requests share the result, so collecting continues if this client leaves.
 	counts := p.cached.Get(struct{}{}, func(time.Time) poolCounts { return p.collect(context.WithoutCancel(ctx)) })

@@ -7,9 +7,9 @@ import (
 	"unsafe"
 )
 
-// Jump returns what time.Now would have returned instead of now if the wall clock had been set forward
-// by d: the wall reading differs by d, and the monotonic reading is the same. The time package cannot
-// construct such a value, so Jump depends on the layout of time.Time, and fails the test if that changes.
+// Jump simulates setting the wall clock forward by d. It returns the given time with its wall clock reading advanced by
+// d and its monotonic reading unchanged. The time package cannot construct such a value, so Jump depends on the memory
+// layout of time.Time. It fails the test if that layout changes.
 func Jump(t testing.TB, now time.Time, d time.Duration) time.Time {
 	t.Helper()
 	type layout struct {

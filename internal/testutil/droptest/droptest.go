@@ -1,4 +1,4 @@
-// Package droptest silences TCP connections in tests, without root privileges.
+// Package droptest makes TCP connections unresponsive in tests, without root privileges.
 package droptest
 
 import (
@@ -10,15 +10,15 @@ import (
 
 // Proxy forwards loopback connections to a server, and can stop forwarding without closing them.
 //
-// Unlike a firewall that drops packets, it still acknowledges TCP segments. The kernel therefore notices nothing, and only
-// timeouts of the application detect a dropped connection.
+// Unlike a firewall that drops packets, the proxy still acknowledges TCP segments. The kernel therefore notices
+// nothing, and only timeouts of the application detect a dropped connection.
 type Proxy struct {
 	listener net.Listener
 	target   string
 	running  sync.WaitGroup
 
 	mu     sync.Mutex
-	conns  []*conn // all that were accepted
+	conns  []*conn // every connection accepted so far
 	closed bool
 }
 
@@ -47,7 +47,8 @@ func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 // URL returns the base URL of an HTTP server behind the proxy.
 func (p *Proxy) URL() string { return "http://" + p.Addr() }
 
-// Drop discards all further traffic of the current connections, including their end. New connections work.
+// Drop makes the current connections unresponsive. The proxy discards their further traffic, and does not tell one side
+// when the other closes. New connections are not affected.
 func (p *Proxy) Drop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
