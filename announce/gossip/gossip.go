@@ -51,8 +51,8 @@ const (
 	// peerCheck is the polling interval of WaitForPeer.
 	peerCheck = 20 * time.Millisecond
 	// keepAliveInterval is how long a TCP or WebSocket connection may be idle before the node pings the peer. Yamux
-	// closes the connection if the ping is not answered within 10 seconds. Announces sent on a dropped connection are
-	// lost until then.
+	// closes the connection if the ping is not answered within 10 seconds. Until a dead connection is closed, announces
+	// sent on it are lost.
 	keepAliveInterval = 3 * time.Second
 )
 
@@ -102,7 +102,7 @@ type Node struct {
 	topic   *pubsub.Topic
 	log     *slog.Logger
 	metrics *gossipMetrics
-	// registerer is where metrics is registered, or nil if it is not registered.
+	// registerer is the registerer to which the node added its metrics, or nil if the metrics are not registered.
 	registerer prometheus.Registerer
 
 	ctx     context.Context // canceled by Close; pubsub can only be stopped through its context

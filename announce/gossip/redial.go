@@ -15,9 +15,9 @@ import (
 const (
 	// dialTimeout limits one connection attempt, across all addresses of the peer.
 	dialTimeout = 30 * time.Second
-	// redialEvery is the interval at which the node checks that a configured peer is connected. If it is not, the node
-	// redials with a backoff that doubles up to mostPause*redialEvery. The backoff is reset once a connection survives
-	// until the next check.
+	// redialEvery is the interval at which the node checks that a configured peer is connected. If the peer is
+	// disconnected, the node redials with a backoff that doubles up to mostPause*redialEvery. The backoff is reset once
+	// a connection survives until the next check.
 	redialEvery = 5 * time.Second
 	mostPause   = 12
 )

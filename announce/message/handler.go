@@ -47,9 +47,9 @@ func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 	return NewProbingHandler(fn, nil)
 }
 
-// NewProbingHandler is like [NewHandler], but also supports the query parameter probe=true. For such a request, it
-// calls probe after fn has accepted the announce, and responds with 200 and the result as JSON. If probe fails, it
-// responds with 503.
+// NewProbingHandler is like [NewHandler], but also supports the query parameter probe=true. For such a request, the
+// handler calls the function probe after fn has accepted the announce. It responds with 200 and the probe's result as
+// JSON, or with 503 if the probe fails.
 func NewProbingHandler(
 	fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error),
 ) http.Handler {

@@ -109,9 +109,9 @@ func (m *Message) Direct() (Announce, error) {
 
 // Gossiped validates a message that arrived by gossip and converts it to an Announce. Errors match [ErrMalformed].
 //
-// The publisher is OrigPeer if that is set, and otherwise the parameter from, which is the signer of the pubsub
-// message. Addresses are optional. A /p2p component that names the publisher is stripped, and an address that names
-// another peer is skipped.
+// The argument is the peer that signed the pubsub message. That peer is the publisher, unless OrigPeer names another
+// one. Addresses are optional. A /p2p component that names the publisher is stripped, and an address that names another
+// peer is skipped.
 func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 	publisher := from
 	if m.OrigPeer != "" {

@@ -138,7 +138,7 @@ func (s *Sender) send(
 		}
 		return result, nil
 	}
-	// Reading the body lets the connection be reused. An error text may be truncated.
+	// Read the body so that the connection can be reused. A long error text is truncated.
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	switch resp.StatusCode {
 	case http.StatusOK:
