@@ -20,7 +20,8 @@ type daemon struct {
 	exited chan struct{}
 }
 
-// command returns a command that ignores the user's own settings for Signpost, and keeps the reference's files in home.
+// command returns a command that ignores the user's SIGNPOST_ environment variables. The argument home becomes the
+// command's home directory, and the directory for the files of storetheindex and indexstar.
 func command(home, binary string, args ...string) *exec.Cmd {
 	cmd := exec.Command(binary, args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SIGNPOST_") })
@@ -42,7 +43,7 @@ func startDaemon(name string, cmd *exec.Cmd, logFile string) (*daemon, error) {
 	}
 	d := &daemon{name: name, cmd: cmd, exited: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // any exit before kill is reported by alive
+		_ = cmd.Wait() // the alive method reports an unexpected exit
 		close(d.exited)
 	}()
 	return d, nil
@@ -110,7 +111,7 @@ func diskUse(dir string) (total, logs int64, err error) {
 		if err == nil {
 			info, err = entry.Info()
 		}
-		if os.IsNotExist(err) { // a compaction has just deleted it
+		if os.IsNotExist(err) { // a compaction has just deleted the file
 			return nil
 		}
 		if err != nil || !info.Mode().IsRegular() {

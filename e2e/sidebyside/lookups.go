@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// routingShare is the share of lookups that use Delegated Routing with NDJSON and a filter. The others use /cid with JSON.
+	// routingShare is the fraction of lookups that use Delegated Routing with NDJSON and a filter. The other lookups
+	// use /cid with JSON.
 	routingShare = 0.8
 	// maxClients limits the number of concurrent lookups.
 	maxClients = 32
@@ -56,11 +57,12 @@ func get(ctx context.Context, url, accept string) (*http.Response, []byte, error
 	return resp, body, err
 }
 
-// checker sends lookups and compares the answers with the model. It is safe for concurrent use.
+// checker sends lookups and compares the answers with those that the workload's model predicts. It is safe for
+// concurrent use.
 type checker struct {
 	workload   *mix.Workload
 	url        string
-	publishers map[string]int // indexes by peer ID
+	publishers map[string]int // position in workload.Publishers, by peer ID
 
 	mu                           sync.Mutex
 	checked, inconclusive, wrong int
@@ -131,8 +133,8 @@ func (c *checker) checkProviders(ctx context.Context, key mix.Key, filter mix.Fi
 	return latency
 }
 
-// compareProviders checks a body against the result of [mix.Workload.Providers]. It scans for peer IDs instead of decoding
-// the JSON, to leave the CPUs to the daemons.
+// compareProviders checks a response body against the result of [mix.Workload.Providers]. It scans for peer IDs instead
+// of decoding the JSON, so that it takes less CPU time away from the daemons under test.
 func (c *checker) compareProviders(body []byte, allowed map[int]bool) error {
 	for _, rest := range bytes.Split(body, []byte(`"ID":"`))[1:] {
 		id, _, _ := bytes.Cut(rest, []byte(`"`))
@@ -142,7 +144,7 @@ func (c *checker) compareProviders(body []byte, allowed map[int]bool) error {
 		}
 		allowed[publisher] = false
 	}
-	if bytes.Count(body, []byte("\n")) >= maxRoutingRecords { // NDJSON that may be truncated
+	if bytes.Count(body, []byte("\n")) >= maxRoutingRecords { // the NDJSON answer may have been truncated
 		return nil
 	}
 	for publisher, required := range allowed {
@@ -196,8 +198,9 @@ func (c *checker) compareRecords(body []byte, want []mix.Record) error {
 	return nil
 }
 
-// sendLookups sends count lookups of the mix, one per interval or as fast as the system responds, and returns their
-// latencies. A latency includes the time that the lookup waited for a free client.
+// sendLookups sends the given number of lookups from the workload, and returns their latencies. It starts one lookup
+// per interval, or as fast as the system responds if the interval is 0. A latency includes the time that the lookup
+// waited for a free client.
 func (c *checker) sendLookups(
 	ctx context.Context, rnd *rand.Rand, count int, interval time.Duration, during mix.Phase,
 ) []time.Duration {

@@ -1,6 +1,6 @@
-// Command sidebyside measures Signpost and the reference implementation with the same workloads, checks their answers against
-// a model, and prints the figures as Markdown tables. Run it with `make side-by-side`, which builds the daemons first.
-// doc/reference/benchmarks.md describes the workloads and the method.
+// Command sidebyside measures Signpost and the reference implementation with the same workloads, checks their answers
+// against a model, and prints the figures as Markdown tables. Run it with `make side-by-side`, which builds the daemons
+// first. doc/reference/benchmarks.md describes the workloads and the method.
 //
 // All publishers, clients and daemons listen on loopback addresses. The command requires Linux, because it reads /proc.
 package main
@@ -58,7 +58,7 @@ func main() {
 	}
 }
 
-// workload is one table of the report.
+// workload is a named workload generator. Each workload produces one table in the report.
 type workload struct {
 	name     string
 	generate func() (*mix.Workload, error)
@@ -72,10 +72,10 @@ func (o *options) allWorkloads() []workload {
 	}
 }
 
-// setup is one column of the report.
+// setup is one system to measure. Each setup produces one column in the report.
 type setup struct {
 	name   string
-	kind   string // as in -systems
+	kind   string // a value of the -systems flag
 	binary string
 }
 
@@ -122,7 +122,8 @@ func (o *options) run(ctx context.Context) error {
 		return err
 	}
 	var tables []*table
-	// A system rests while the next one is measured, so that the waiting times overlap.
+	// Each system idles before its final measurements. Measure the next system during that time, to shorten the whole
+	// run.
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		for _, wl := range o.allWorkloads() {

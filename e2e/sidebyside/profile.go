@@ -11,8 +11,9 @@ import (
 	"sync/atomic"
 )
 
-// startProfiles writes consecutive CPU profiles of each indexer to files whose names begin with prefix, until stop is called.
-// The admin API needs the duration of a profile in advance, so each covers two seconds. `go tool pprof` merges them.
+// startProfiles writes consecutive CPU profiles of each indexer to files with the given prefix, until the returned
+// function is called. The admin API needs the duration of a profile in advance, so each profile covers two seconds. `go
+// tool pprof` can merge the files.
 func startProfiles(ctx context.Context, admins []string, prefix string) (stop func()) {
 	var stopped atomic.Bool
 	var profilers sync.WaitGroup

@@ -40,13 +40,15 @@ type publisher struct {
 	server *http.Server
 	head   atomic.Int64 // the index of the newest published advertisement
 
-	// announcing keeps announces in order. storetheindex replaces a pending head with the one that arrives last, even if that is older.
+	// announcing keeps a publisher's announces in order. The order matters because storetheindex replaces a pending
+	// head with the head that arrives last, even if that head is older.
 	announcing sync.Mutex
 }
 
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// startPublishers gives each publisher a loopback IP address of its own, because indexers treat hosts separately.
+// startPublishers starts a server for each publisher. Each server has its own loopback IP address, because indexers
+// treat hosts separately.
 func startPublishers(w *mix.Workload) (*publishers, error) {
 	ps := &publishers{workload: w}
 	for n, described := range w.Publishers {

@@ -19,12 +19,13 @@ import (
 )
 
 const (
-	// The live phases run at the estimated rates of a public index, per second.
+	// The rates, per second, at which the live phases publish multihashes and send lookups. They are estimates for a
+	// public index.
 	liveMultihashRate = 60_000
 	liveLookupRate    = 1300
-	// distance is the round-trip time to publishers in the phase that measures time.
+	// distance is the simulated round-trip time to publishers in the phase that measures latencies.
 	distance = 50 * time.Millisecond
-	// frontendCacheTime is how long a Signpost frontend may repeat an answer.
+	// frontendCacheTime is how long a Signpost frontend may serve a cached answer.
 	frontendCacheTime = 5 * time.Second
 )
 
@@ -44,7 +45,8 @@ type run struct {
 
 func (r *run) hasLivePhases() bool { return r.workload.Backlog.To < len(r.workload.Ads) }
 
-// measure starts the system in a subdirectory of dir and runs all phases. If it succeeds, the caller must call finish.
+// measure starts the system in a subdirectory of dir and runs all phases. If it succeeds, the caller must call the
+// finish method.
 func (r *run) measure(ctx context.Context, dir string) (err error) {
 	r.system = &system{dir: filepath.Join(dir, r.name)}
 	defer func() {
@@ -105,7 +107,8 @@ func (r *run) stop() {
 	}
 }
 
-// phase runs work and returns the CPU time of all daemons, including the background work that follows.
+// phase calls the given function and then waits for the daemons to finish their background work. It returns the CPU
+// time that all daemons used during both steps.
 func (r *run) phase(ctx context.Context, name string, work func() error) (time.Duration, error) {
 	start := time.Now()
 	before, err := r.system.cpuSince(nil)
@@ -133,7 +136,8 @@ func (r *run) phase(ctx context.Context, name string, work func() error) (time.D
 	return used.total(), nil
 }
 
-// measureBacklog makes all publishers announce their backlog to the empty index.
+// measureBacklog makes all publishers announce their existing chains to the empty index, and measures the ingest. It
+// returns the CPU time used.
 func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
 	backlog := r.workload.Backlog
 	for n := range backlog.To {
@@ -164,8 +168,8 @@ func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
 	return cpu, nil
 }
 
-// awaitHeads waits until the system reports the head of every chain. It asks only while no blocks are being fetched, so that
-// asking adds little to the measured CPU time.
+// awaitHeads waits until the system reports the head of every chain. It queries the system only while no blocks are
+// being fetched, so that the queries add little to the measured CPU time.
 func (r *run) awaitHeads(ctx context.Context) error {
 	return poll(ctx, patience, "all chains to be ingested", func() (bool, error) {
 		if !r.publishers.quiet() {
@@ -192,8 +196,9 @@ func (r *run) awaitHeads(ctx context.Context) error {
 	})
 }
 
-// measureLive runs the two live phases, and then lookups alone. The first phase measures CPU time. The second measures
-// latencies, for which it adds a distance to the publishers and polls for new content.
+// measureLive runs the two phases that publish in real time, and then a phase with only lookups. The first phase
+// measures CPU time. The second measures latencies; it delays the publishers' responses to simulate a network, and
+// polls until new content is found.
 func (r *run) measureLive(ctx context.Context, backlogCPU time.Duration) error {
 	cpu, err := r.phase(ctx, "live", func() error {
 		_, _, err := r.runLive(ctx, r.workload.Live[0], false)
@@ -225,16 +230,17 @@ func (r *run) measureLive(ctx context.Context, backlogCPU time.Duration) error {
 		return err
 	}
 	r.column.set(lookupCPU, micros(cpu)/float64(count))
-	return sleep(ctx, frontendCacheTime) // verify must not get cached answers
+	return sleep(ctx, frontendCacheTime) // the verify method must not get cached answers
 }
 
 // runLive publishes and announces the advertisements of a phase one by one, while clients send lookups. It returns the
-// latencies of the lookups and, if probe is set, the times until new content of healthy publishers was found.
+// latencies of the lookups. If the argument probe is true, it also returns the times from announce until the content
+// was found, for healthy publishers.
 func (r *run) runLive(ctx context.Context, p mix.Phase, probe bool) (lookups, findable []time.Duration, err error) {
 	duration := time.Duration(r.workload.Entries(p)) * time.Second / liveMultihashRate
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error {
-		// A cached answer can be older than this phase, so only the backlog counts as applied.
+		// A cached answer can be older than this phase, so require only that answers include the initial backlog.
 		during := mix.Phase{From: r.workload.Backlog.To, To: p.To}
 		lookups = r.checker.sendLookups(groupCtx, r.rnd, int(duration.Seconds()*liveLookupRate), time.Second/liveLookupRate, during)
 		return nil
@@ -269,8 +275,8 @@ func (r *run) runLive(ctx context.Context, p mix.Phase, probe bool) (lookups, fi
 	return lookups, findable, r.awaitHeads(ctx)
 }
 
-// verify compares a sample of the final index with the model. Wrong answers in any phase are an error for Signpost, and are
-// only counted for the reference.
+// verify compares a sample of the final index with the model. For Signpost, a wrong answer in any phase is an error.
+// For the reference implementation, wrong answers are only counted.
 func (r *run) verify(ctx context.Context) error {
 	const samples = 1000
 	w := r.workload
@@ -306,7 +312,7 @@ func (r *run) verify(ctx context.Context) error {
 	return nil
 }
 
-// finish lets the system rest, measures its memory and disk use, and stops it.
+// finish lets the system idle, measures its memory and disk use, and stops it.
 func (r *run) finish(ctx context.Context) error {
 	defer r.stop()
 	before, err := r.system.cpuSince(nil)

@@ -17,9 +17,9 @@ const (
 	secretFile = "index-secret"
 )
 
-// system is a running index. The daemons have their default memory settings, and never freeze.
+// system is a running set of daemons under test. The daemons have their default memory settings, and never freeze.
 type system struct {
-	dir     string // holds the logs, and the daemons' files in its subdirectory data
+	dir     string // holds the logs; the daemons' files are in the subdirectory "data"
 	daemons []*daemon
 
 	// The base URLs for announces, for lookups and for /providers.
@@ -113,8 +113,8 @@ func (s *system) startPool(ctx context.Context, binary string, indexers int) err
 	return err
 }
 
-// startFrontend starts a Signpost frontend that has the index secret. As doc/manual/sizing.md advises, it keeps no filters
-// for up to four indexers.
+// startFrontend starts a Signpost frontend that has the index secret. With four indexers or fewer, the frontend's
+// lookup filters are disabled, as doc/manual/sizing.md advises.
 func (s *system) startFrontend(ctx context.Context, binary string, flags []string) error {
 	args := []string{"frontend", "--listen", anyPort, "--index-secret", s.data(secretFile)}
 	if len(s.admins) <= 4 {
@@ -155,7 +155,8 @@ func (s *system) startReference(ctx context.Context, binary string) error {
 	return s.startServer(ctx, s.announce, "storetheindex", binary, "daemon")
 }
 
-// startIndexstar starts the reference frontend. It does not change s.providers, because indexstar caches that list for 30 s.
+// startIndexstar starts the reference implementation's frontend. It leaves s.providers pointing at the indexer, because
+// indexstar caches the provider list for 30 s.
 func (s *system) startIndexstar(ctx context.Context, binary string) error {
 	ports, err := freePorts(1)
 	if err != nil {
@@ -201,7 +202,8 @@ func disableFreezing(configFile string) error {
 	return os.WriteFile(configFile, text, 0o600)
 }
 
-// freePorts returns n distinct ports that were free a moment ago. The reference does not report ports that it chose itself.
+// freePorts returns n distinct ports that were free a moment ago. The reference implementation cannot be given port 0,
+// because it does not report which port it chose.
 func freePorts(n int) ([]int, error) {
 	var ports []int
 	for range n {
@@ -225,7 +227,8 @@ func (c cpuTimes) total() (sum time.Duration) {
 	return sum
 }
 
-// cpuSince returns the CPU time that each daemon has used since an earlier reading, or since its start if that is nil.
+// cpuSince returns the CPU time that each daemon has used since an earlier reading. If that reading is nil, it returns
+// the CPU time since the daemon started.
 func (s *system) cpuSince(before cpuTimes) (cpuTimes, error) {
 	times := make(cpuTimes, len(s.daemons))
 	for n, d := range s.daemons {

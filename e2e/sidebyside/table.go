@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/mix"
 )
 
-// row is the label of a figure.
+// row is the label of one row in a table of results.
 type row string
 
 const (
@@ -33,7 +33,8 @@ const (
 	wrongAnswers        row = "wrong or failed answers"
 )
 
-// rows lists the rows in the order of the report. Those from checkedAnswers on are counts, which get no ratio.
+// rows lists the rows in the order of the report. checkedAnswers and the rows after it are counts, for which no ratio
+// to the reference implementation is shown.
 var rows = []row{
 	totalCPU, backlogCPU, backlogCPUPerEntry, backlogCPUPerAd, backlogTime, liveCPU, findableP50, findableP99,
 	lookupP50, lookupP99, lookupCPU, restCPU, peakMemory, diskPerEntry, indexPerEntry, checkedAnswers, inconclusiveAnswers, wrongAnswers,
@@ -79,7 +80,8 @@ func (c *column) setPercentiles(p50, p99 row, samples []time.Duration) {
 	c.set(p99, samples[len(samples)*99/100].Seconds()*1e3)
 }
 
-// String returns the table in Markdown. A ratio in parentheses is the reference's figure divided by the cell's.
+// String returns the table in Markdown. The ratio in parentheses in a cell is the reference implementation's figure
+// divided by the cell's figure.
 func (t *table) String() string {
 	var reference map[row]float64
 	var b strings.Builder

@@ -18,8 +18,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// poll calls check until it returns true or an error. The pauses grow with the time waited, so a duration that is measured
-// by polling is too long by at most 10 ms or 3 %.
+// poll calls the function check until it returns true or an error. The pause between calls is 10 ms or 3 % of the time
+// waited so far, whichever is longer. That is also the most by which polling can overstate a measured duration.
 func poll(ctx context.Context, limit time.Duration, what string, check func() (bool, error)) error {
 	for start := time.Now(); time.Since(start) < limit; {
 		done, err := check()

@@ -11,9 +11,10 @@ import (
 // Key identifies a multihash of a workload.
 type Key uint64
 
-// Each class of keys has its own range. Ordinary keys, which fill the slots, start at zero.
+// Each class of keys has its own numeric range. Ordinary keys, which make up most entries of advertisements, start at
+// zero.
 const (
-	ownKeys     Key = 1 << 56 // plus the index of an advertisement
+	ownKeys     Key = 1 << 56 // an ad's unique key is ownKeys plus the ad's index
 	popularKeys Key = 2 << 56
 	absentKeys  Key = 3 << 56
 )
@@ -23,15 +24,16 @@ const (
 
 	missShare      = 0.7
 	lookupExponent = 0.9
-	// popularRankStep spaces the popular multihashes in the ranking of lookups: they have ranks 100, 200 and so on. At the
-	// very top, a few multihashes would determine the cost of all lookups.
+	// popularRankStep determines how often the popular multihashes are looked up. In the ranking of keys by lookup
+	// frequency, they have ranks 100, 200 and so on. If they had the top ranks, these few multihashes would dominate
+	// the cost of all lookups.
 	popularRankStep = 100
 )
 
 // OwnKey returns the key of the last entry of content advertisement n. No other advertisement contains it.
 func OwnKey(n int) Key { return ownKeys + Key(n) }
 
-// PopularKeys returns the keys of the popular multihashes, the one with the most records first.
+// PopularKeys returns the keys of the popular multihashes, starting with the multihash that has the most records.
 func (w *Workload) PopularKeys() []Key {
 	keys := make([]Key, len(w.popular))
 	for k := range keys {
@@ -40,18 +42,19 @@ func (w *Workload) PopularKeys() []Key {
 	return keys
 }
 
-// RandomKey returns an ordinary key, all with the same probability.
+// RandomKey returns a uniformly random ordinary key.
 func (w *Workload) RandomKey(rnd *rand.Rand) Key { return Key(rnd.Uint64N(w.layout.keys())) }
 
-// NextLookup returns the key that a client asks for next. It is either in no advertisement, or chosen by Zipf's law among
-// the keys that have a record at the end of the backlog.
+// NextLookup returns the key for a client's next lookup. The key is either a miss, which no advertisement contains, or
+// a hit. Hits follow Zipf's law over the keys that have a record after the initial backlog has been ingested.
 func (w *Workload) NextLookup(rnd *rand.Rand) Key {
 	if rnd.Float64() < missShare {
 		return absentKeys + Key(rnd.Uint64N(1<<56))
 	}
 	keys := w.layout.keys()
 	for {
-		// This inverts the distribution function of a continuous power law. rand.Zipf requires an exponent above 1.
+		// Sample by inverting the distribution function of a continuous power law. rand.Zipf cannot be used, because it
+		// requires an exponent above 1.
 		const power = 1 - lookupExponent
 		rank := uint64(math.Pow(1+rnd.Float64()*(math.Pow(float64(keys), power)-1), 1/power))
 		key := Key(splitMix(w.seed+rank) % keys)

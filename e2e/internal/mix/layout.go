@@ -8,10 +8,10 @@ import (
 
 // layout maps between slots and keys in both directions, in constant memory. A slot is one entry of one advertisement.
 //
-// Imagine a list in which each key is repeated once for each of its records. The record counts follow a short pattern that
-// repeats, so a position in the list can be converted to its key and back. Position p belongs to slot p × stride mod slots.
-// The stride is near the golden section of the number of slots, which spreads the records of a key over distant
-// advertisements.
+// Imagine a list in which each key is repeated once for each of its records. The record counts follow a short pattern
+// that repeats, so a position in the list can be converted to its key and back. Position p belongs to slot p × stride
+// mod slots. The stride is near the golden section of the number of slots, which spreads the records of a key over
+// distant advertisements.
 type layout struct {
 	slots           uint64
 	stride, inverse uint64   // stride × inverse = 1 mod slots

@@ -1,10 +1,12 @@
-// Package mix generates the advertisement chains and lookups of the side-by-side benchmark, and models the correct answers.
+// Package mix generates the advertisement chains and lookups of the side-by-side benchmark, and models the correct
+// answers.
 //
-// A [Workload] is a sequence of advertisements in the order of publication. [Production] builds an estimate of what a public
-// index receives, and [Uniform] builds advertisements of one size. The same arguments always produce the same blocks.
+// A [Workload] is a sequence of advertisements in the order of publication. [Production] builds an estimate of what a
+// public index receives, and [Uniform] builds advertisements of one size. The same arguments always produce the same
+// blocks.
 //
-// Memory use is proportional to the number of advertisements, not of multihashes. A multihash is computed from its [Key],
-// and an entry chunk is encoded again whenever it is requested.
+// Memory use is proportional to the number of advertisements, not of multihashes. A multihash is computed from its
+// [Key], and an entry chunk is encoded again whenever it is requested.
 package mix
 
 import (
@@ -20,8 +22,9 @@ import (
 const (
 	// MinSize is the smallest number of advertisements that Production accepts.
 	MinSize = 100
-	// FullSize is the number of advertisements from which the popular multihashes have all their records. An advertisement
-	// adds at most one record to a multihash, so smaller workloads scale those records down in proportion.
+	// FullSize is the smallest workload, in advertisements, in which the popular multihashes have their full number of
+	// records. An advertisement adds at most one record to a multihash, so smaller workloads reduce the number of
+	// records in proportion.
 	FullSize = 500_000
 
 	maxPublishers     = 1000
@@ -30,8 +33,8 @@ const (
 	updateShare       = 0.03
 	// churner is the index of the publisher that removes half of what it adds.
 	churner = 9
-	// maxLiveAds is the length of each of the two live phases. It does not grow with the workload, because those phases
-	// run in real time.
+	// maxLiveAds is the maximum number of advertisements in each of the two live phases. It does not grow with the
+	// workload, because those phases run in real time.
 	maxLiveAds = 600
 )
 
@@ -70,7 +73,8 @@ type Ad struct {
 
 	target   int // for a removal or update, the index of the advertisement that it changes
 	protocol protocol
-	// The entries of a content advertisement are its popular keys, the keys of its slots, and its own key, in that order.
+	// A content advertisement has three kinds of entries, in this order: popular keys, ordinary keys (one for each of
+	// its slots; see layout), and one key that is unique to it (see OwnKey).
 	popular          []Key
 	firstSlot, slots uint64
 	block            []byte
@@ -85,14 +89,15 @@ func (a *Ad) Entries() int {
 	return len(a.popular) + int(a.slots) + 1
 }
 
-// Phase is the range of advertisements from index From up to, but not including, To.
+// Phase is a half-open range [From, To) of indexes into Workload.Ads.
 type Phase struct{ From, To int }
 
 // Workload is a set of publishers and their advertisements. It is immutable and safe for concurrent use.
 type Workload struct {
 	Publishers []Publisher // the largest first
 	Ads        []Ad        // in the order of publication
-	// Backlog is published before an index starts. The Live phases follow it, and are empty in a uniform workload.
+	// Backlog is the range of advertisements that are published before the system under test starts. The two Live
+	// phases follow the backlog, and are empty in a uniform workload.
 	Backlog Phase
 	Live    [2]Phase
 
@@ -102,8 +107,8 @@ type Workload struct {
 	blocks  map[cid.Cid]blockRef
 }
 
-// Production returns the production mix with size advertisements, which must be at least MinSize.
-// doc/reference/benchmarks.md lists its distributions.
+// Production returns a workload that resembles a public index's load, with the given number of advertisements. That
+// number must be at least MinSize. doc/reference/benchmarks.md lists the workload's distributions.
 func Production(seed uint64, size int) (*Workload, error) {
 	w := planProduction(seed, size)
 	return w, w.encode()
@@ -129,7 +134,8 @@ func planProduction(seed uint64, size int) *Workload {
 	return w
 }
 
-// Uniform returns a backlog in which each publisher has adsEach advertisements of the given number of unique multihashes.
+// Uniform returns a workload that consists only of a backlog. Each publisher has adsEach advertisements, and each
+// advertisement has the given number of unique multihashes.
 func Uniform(seed uint64, publishers, adsEach, entries int) (*Workload, error) {
 	w := &Workload{seed: seed, Publishers: make([]Publisher, publishers), Backlog: Phase{0, publishers * adsEach}}
 	for n := range w.Backlog.To {
@@ -148,8 +154,8 @@ func (w *Workload) Entries(p Phase) int {
 	return total
 }
 
-// productionPublishers returns n publishers, of which a sixth are slow and a sixth dead. The largest twentieth are healthy,
-// because a long chain from a slow publisher would determine the duration of the whole benchmark.
+// productionPublishers returns n publishers, of which one sixth are slow and one sixth are dead. The largest 5 % are
+// always healthy, because a long chain from a slow publisher would determine the duration of the whole benchmark.
 func productionPublishers(n int) []Publisher {
 	publishers := make([]Publisher, n)
 	first := max(churner+1, n/20)
@@ -160,8 +166,8 @@ func productionPublishers(n int) []Publisher {
 	return publishers
 }
 
-// assignPublishers creates the advertisements and distributes them by Zipf's law. Every publisher that is not dead has an
-// advertisement in the backlog.
+// assignPublishers creates the advertisements and distributes them among the publishers by Zipf's law. Every publisher
+// that is not dead has an advertisement in the backlog.
 func (w *Workload) assignPublishers(rnd *rand.Rand, size int) {
 	count := func(publisher int, largest float64) int {
 		if w.Publishers[publisher].Health == Dead {
@@ -191,7 +197,7 @@ func (w *Workload) assignPublishers(rnd *rand.Rand, size int) {
 			later = append(later, slices.Repeat([]Ad{{Publisher: p}}, n-1)...)
 		}
 	}
-	later = append(later, make([]Ad, size-total(low))...) // the largest publisher gets the rounding error
+	later = append(later, make([]Ad, size-total(low))...) // assign the rounding remainder to the largest publisher
 	rnd.Shuffle(len(later), func(i, j int) { later[i], later[j] = later[j], later[i] })
 	w.Ads = append(w.Ads, later...)
 }
@@ -251,7 +257,7 @@ func (w *Workload) assignSizes(rnd *rand.Rand, p Phase) {
 
 // adSize returns the number of multihashes of the advertisement at quantile q.
 func adSize(q float64) int {
-	const median, mean = 3000, 9000 // of large advertisements
+	const median, mean = 3000, 9000 // multihashes in a large advertisement
 	switch {
 	case q < 0.5:
 		return 1
@@ -269,7 +275,7 @@ func logUniform(low, high, q float64) int {
 	return int(low * math.Pow((high+1)/low, q))
 }
 
-// productionRecordCounts returns the numbers of records of 1,000 multihashes, in random order.
+// productionRecordCounts returns a record count for each of 1,000 multihashes, in random order.
 func productionRecordCounts(rnd *rand.Rand) []int {
 	counts := slices.Repeat([]int{1}, 600)
 	for k := range 350 {
@@ -324,7 +330,8 @@ func (w *Workload) assignPopular(rnd *rand.Rand) {
 	}
 }
 
-// assignSlots numbers the slots of all advertisements consecutively, and distributes multihashes over them.
+// assignSlots numbers the ordinary entries (slots) of all advertisements consecutively, and distributes multihashes
+// over them.
 func (w *Workload) assignSlots(recordCounts []int) {
 	var total uint64
 	for n := range w.Ads {

@@ -14,7 +14,7 @@ const (
 	bitswap
 	gateway
 
-	updated = bitswap | gateway // what every metadata update sets
+	updated = bitswap | gateway // the protocols after any metadata update
 )
 
 // Filter selects records by their protocols.
@@ -43,8 +43,9 @@ func (w *Workload) Records(key Key) []Record {
 	return records
 }
 
-// Providers returns the bounds of a correct answer while an index has applied all advertisements before the phase, and any
-// of those in it. The answer must contain the publishers that map to true, and may contain those that map to false.
+// Providers returns the publishers that a correct answer may contain during the given phase. It assumes that the index
+// has applied all advertisements before the phase, and any subset of those in the phase. The answer must contain the
+// publishers that map to true, and may contain those that map to false.
 func (w *Workload) Providers(key Key, filter Filter, during Phase) map[int]bool {
 	providers := make(map[int]bool)
 	for _, n := range w.adsOf(key) {
@@ -70,7 +71,8 @@ func (w *Workload) LiveEntries() int {
 	return total
 }
 
-// adsOf returns the indexes of the advertisements that contain a key, in ascending order. The caller must not modify them.
+// adsOf returns the indexes of the advertisements that contain a key, in ascending order. The caller must not modify
+// the result.
 func (w *Workload) adsOf(key Key) []int {
 	switch {
 	case key >= absentKeys:
@@ -88,7 +90,8 @@ func (w *Workload) adsOf(key Key) []int {
 	return slices.Compact(ads) // a very large advertisement can contain a key twice
 }
 
-// protocolAt returns the state of the record of advertisement n after the given number of advertisements have been applied.
+// protocolAt returns the protocols of advertisement n's record after the given number of advertisements have been
+// applied. It returns the constant absent if the record does not exist at that point.
 func (w *Workload) protocolAt(n, applied int) protocol {
 	ad := &w.Ads[n]
 	switch {
