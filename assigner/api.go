@@ -20,7 +20,7 @@ type (
 	View = plan.View
 	// Indexer is the planner's view of one indexer.
 	Indexer = plan.Indexer
-	// Held is an indexer's role for one publisher, and its part of the chain.
+	// Held describes an indexer's role for one publisher, and the part of the chain that the indexer stores.
 	Held = plan.Held
 	// Step is one action that an indexer should take for a publisher.
 	Step = plan.Step
@@ -36,13 +36,14 @@ const (
 	// Assign makes the indexer an owner of the publisher. It starts at the beginning of the chain, or where it stopped
 	// before.
 	Assign = plan.Assign
-	// Handoff makes the indexer an owner of the publisher. It continues the chain from where From stops.
+	// Handoff makes the indexer an owner of the publisher. It continues the chain where the previous owner (Step.From)
+	// stops.
 	Handoff = plan.Handoff
-	// Close turns a surplus owner into a holder.
+	// Close turns a surplus owner into a holder, which keeps its content but ingests no new content.
 	Close = plan.Close
-	// Backfill makes the indexer fetch the ads that are older than its ranges.
+	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores.
 	Backfill = plan.Backfill
-	// Release ends the indexer's role for the publisher, and removes the content.
+	// Release unassigns the publisher from the indexer, which then deletes the publisher's content.
 	Release = plan.Release
 )
 
@@ -68,11 +69,11 @@ func Plan(v View) []Step { return plan.Plan(v) }
 // the indexer before removing it from the pool.
 func Needing(v View, indexer peer.ID) []peer.ID { return plan.Needing(v, indexer) }
 
-// Surplus returns the steps that release content from holders when other indexers have enough complete replicas of it.
-// The assigner executes them only at an operator's request.
+// Surplus returns the Release steps that delete redundant content from former owners. Content is redundant if other
+// indexers have enough complete replicas of it. The assigner executes these steps only at an operator's request.
 func Surplus(v View) []Step { return plan.Surplus(v) }
 
-// Explain returns the part of the plan for v that concerns one publisher, with the reasons.
+// Explain computes a plan for the view v, and returns the steps and reasons that concern publisher p.
 func Explain(v View, p peer.ID) Explanation { return operators.Explain(v, p) }
 
 // API types that describe the pool.
@@ -104,16 +105,17 @@ type (
 )
 
 const (
-	StateActive     = pool.StateActive     // accepts publishers
-	StateFrozen     = pool.StateFrozen     // keeps its content, but ingests no new content
-	StateResting    = pool.StateResting    // frozen for a restart; keeps its publishers
-	StateStandby    = pool.StateStandby    // accepts publishers only when no other indexer can
-	StateDown       = pool.StateDown       // known from an earlier poll or a pool map, but the last poll failed
-	StateCrashing   = pool.StateCrashing   // in a crash loop; gets no steps
+	StateActive  = pool.StateActive  // accepts publishers
+	StateFrozen  = pool.StateFrozen  // keeps its content, but ingests no new content
+	StateResting = pool.StateResting // frozen for a restart; keeps its publishers
+	StateStandby = pool.StateStandby // accepts publishers only when no other indexer can
+	// StateDown means that the last poll failed. The indexer is known from an earlier poll or a pool map.
+	StateDown       = pool.StateDown
+	StateCrashing   = pool.StateCrashing   // in a crash loop; the assigner sends it no steps
 	StateUnknown    = pool.StateUnknown    // never polled successfully: joining or unreachable
 	StateLost       = pool.StateLost       // down or crashing beyond the grace period; publishers are reassigned
 	StateDraining   = pool.StateDraining   // its publishers and content are moving to other indexers
-	StateDrained    = pool.StateDrained    // has no roles and no content
+	StateDrained    = pool.StateDrained    // the drain is complete: it has no publishers and no content
 	StateStandalone = pool.StateStandalone // started without --assigned-only
 	StateRefusing   = pool.StateRefusing   // responds with 401 or 403
 	StatePending    = pool.StatePending    // an assignment that the indexer does not list yet
@@ -121,7 +123,7 @@ const (
 	StateRemoved    = pool.StateRemoved    // only in events: left the pool
 )
 
-// Operator commands and intents.
+// Operator commands, and the settings (intents) that they change.
 type (
 	// Done is the response to a command.
 	Done = operators.Done
@@ -139,20 +141,20 @@ type (
 	Pin = intents.Pin
 	// Name is a publisher's display name.
 	Name = intents.Name
-	// Policy determines which publishers the pool accepts: all except those in Except or, if Deny is true, only those
-	// in Except.
+	// Policy determines which publishers the pool accepts. If Deny is false, Except is a denylist, and all other
+	// publishers are accepted. If Deny is true, Except is an allowlist.
 	Policy = intents.Policy
 	// Exemption marks an indexer that the assigner should never suggest removing.
 	Exemption = intents.Exemption
 	// Proposal is a command that awaits a second operator's approval.
 	Proposal = intents.Proposal
-	// Wish records when, by whom and why an intent was requested.
+	// Wish records who requested a change to the pool, when and why.
 	Wish = intents.Wish
 )
 
 // The event log.
 type (
-	// Event is an operator request, a step, or a change of an indexer's state.
+	// Event records an operator's command, a step of a plan, or a change of an indexer's state.
 	Event = events.Event
 	// EventQuery selects events.
 	EventQuery = events.Query
@@ -160,7 +162,8 @@ type (
 	EventPage = operators.EventPage
 )
 
-// Kinds of events. The event for a plan step has the step's kind, and the event for a task step has the task's kind.
+// Kinds of events. In addition, an event about a step of a plan uses the name of the step's Kind, such as "assign". An
+// event about a step of a task uses the task's kind.
 const (
 	EventOperator = operators.EventOperator
 	EventOverride = operators.EventOverride
@@ -187,8 +190,8 @@ type (
 	TaskKind = operators.TaskKind
 	// TaskState is the state of a task.
 	TaskState = operators.TaskState
-	// StepState is the state of a task step. A successful upgrade step goes through pending, ready, away, thawing and
-	// done.
+	// StepState is the state of a task step. A successful upgrade step goes through the states "pending", "ready",
+	// "away" (restarting), "thawing" (catching up) and "done".
 	StepState = operators.StepState
 )
 

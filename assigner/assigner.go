@@ -49,18 +49,18 @@ type Config struct {
 	Key crypto.PrivKey
 	// Listener serves announces and the read-only pages. Run closes it.
 	Listener net.Listener
-	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, they use the listener's port at
-	// the address from which the assigner connects to the indexers. Frontends can discover only an assigner that has a
-	// Key.
+	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, the URL is derived: the host is
+	// the source address of the assigner's connections to the indexers, and the port is that of Listener. Frontends can
+	// discover the assigner only if Key is set.
 	AdvertiseURL string
 	// Gossip receives announces in addition to Listener. It may be nil. The caller
 	// closes it after Run has returned.
 	Gossip *gossip.Node
-	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
-	// context, clients are asked to close their connections.
+	// Draining signals an upcoming shutdown, and may be nil. The caller may close this channel some time before it
+	// cancels Run's context. The assigner then asks clients to close their connections.
 	Draining <-chan struct{}
-	// Members lists the indexers of the pool. It may be empty only if Operating names a pool file, whose members are
-	// added to these.
+	// Members lists the indexers of the pool. The members in Operating.PoolFile are added to this list. Members may be
+	// empty only if there is such a file.
 	Members []admin.PoolMember
 	// Operating configures the operator API and the assigner's files.
 	Operating Operating
@@ -71,23 +71,24 @@ type Config struct {
 	// CallTimeout is the timeout for each poll, step and forwarded announce. Zero means DefaultCallTimeout. Regardless
 	// of this value, response headers must arrive within 30 seconds (see [api.NewHTTPClient]).
 	CallTimeout time.Duration
-	// Grace is how long an unresponsive indexer keeps its publishers. It is also how long an indexer that has never
-	// responded delays new assignments. Zero means DefaultGrace.
+	// Grace is how long an unresponsive indexer keeps its publishers. It is also how long new assignments wait for an
+	// indexer that has never responded. Zero means DefaultGrace.
 	Grace time.Duration
 	// Moves is the maximum number of publishers per hour that are moved to balance load. Zero means DefaultMoves, and a
 	// negative value disables rebalancing.
 	Moves int
-	// ReadToken returns the admin token in a member's TokenFile. It is needed
-	// only if a member has one, and is called by Open and SetPool.
+	// ReadToken returns the admin token in a member's TokenFile. Open and SetPool call it. It is required only if some
+	// member has a token file.
 	ReadToken func(file string) (string, error)
 	// Announces configures how announces are stored and forwarded.
 	Announces AnnounceConfig
-	// Follow lists the base URLs of other indexes. The pool syncs their publishers whenever their provider lists show a
-	// new head. The assigner then fetches signed heads from publishers itself.
+	// Follow lists the base URLs of other IPNI indexes to keep up with. When the provider list of such an index shows a
+	// new head for a publisher, the pool syncs that publisher. With this option, the assigner itself fetches signed
+	// heads from publishers.
 	Follow []string
-	// FollowInterval is the time between two reads of a followed index's provider list. Zero means one minute.
+	// FollowInterval is the interval between reads of the provider list of each index in Follow. Zero means one minute.
 	FollowInterval time.Duration
-	// AllowPrivate allows the publishers of followed indexes to have private and loopback addresses.
+	// AllowPrivate allows connections to private and loopback addresses, for the publishers of the indexes in Follow.
 	AllowPrivate bool
 	// Logger may be nil.
 	Logger *slog.Logger
@@ -126,7 +127,7 @@ type Assigner struct {
 	id              peer.ID
 	pool            *pool.Pool
 	http            *http.Client
-	outside         *http.Client // for receivers outside the pool
+	outside         *http.Client // HTTP client for announce receivers outside the pool
 	links           links
 	standby         *announces.Standby // nil unless this assigner is a standby
 	announces       *announces.Table
@@ -141,17 +142,19 @@ type Assigner struct {
 	frontends       frontends.Reports
 	peers           peers
 	follower        *follow.Follower
-	closeFollower   func() // closes the connections to publishers; nil if no index is followed
+	closeFollower   func() // closes the connections to publishers; nil if Config.Follow is empty
 }
 
 // links holds the assigner's network and disk dependencies. Tests replace them.
 type links struct {
 	connect func(m admin.PoolMember, token string) (pool.Client, error)
 	send    func(ctx context.Context, ingestURL string, a message.Announce) error
-	forward func(ctx context.Context, baseURL string, a message.Announce) error // outside the pool
+	// forward sends an announce to a receiver outside the pool.
+	forward func(ctx context.Context, baseURL string, a message.Announce) error
 	probe   func(ctx context.Context, ingestURL string, a message.Announce) ([]byte, error)
 	healthy func(ctx context.Context, baseURL string) error
-	journal announces.JournalConfig // its Dir is ignored
+	// journal configures the announce journal. Its Dir field is ignored.
+	journal announces.JournalConfig
 	// closeIdle closes the idle connections to members. It may be nil.
 	closeIdle func()
 }
@@ -160,7 +163,8 @@ type links struct {
 func Open(cfg Config) (*Assigner, error) {
 	hc, outside := httpclients.Member(), httpclients.Outside()
 	untimed := *hc
-	untimed.Timeout = 0 // each announce has a context deadline; Timeout would add two goroutines per call
+	// Each announce already has a context deadline. A client timeout would add two goroutines per call.
+	untimed.Timeout = 0
 	sender := message.NewSender(&untimed)
 	a, err := open(cfg, links{
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
@@ -266,10 +270,12 @@ func (a *Assigner) URL() string { return "http://" + a.cfg.Listener.Addr().Strin
 // SetPool replaces the members from the pool file. Members are identified by their admin URL. After an error, the pool
 // is unchanged.
 //
-// An existing member gets its new settings, and its token is read again. As at startup, a new member delays new
-// assignments until it has been polled. The publishers of a member that is no longer listed are assigned to other
-// indexers, if the assigner has an announce from them or keeps the member as lost. Additions and removals that
-// operators have made remain in effect.
+//   - An existing member gets its new settings, and its token is read again.
+//   - A new member delays new assignments until it has been polled, as at startup.
+//   - A member that is no longer listed loses its publishers. A publisher is assigned to another indexer if the
+//     assigner has an announce from it, or still tracks the former member as a lost indexer.
+//
+// Additions and removals that operators have made remain in effect.
 func (a *Assigner) SetPool(members []admin.PoolMember) error {
 	if err := roster.Validate(members); err != nil {
 		return err
@@ -277,9 +283,10 @@ func (a *Assigner) SetPool(members []admin.PoolMember) error {
 	return a.operators.Roster.SetLines(linesOf(members))
 }
 
-// apply replaces the members of the pool, and closes idle connections, which may lead to former members.
+// apply replaces the members of the pool. It also closes idle connections, because some of them may be to former
+// members.
 func (a *Assigner) apply(members []admin.PoolMember) error {
-	if len(members) > 0 { // DNS names may not have resolved yet
+	if len(members) > 0 { // the list may be empty while DNS names are unresolved
 		if err := roster.Validate(members); err != nil {
 			return err
 		}
@@ -340,12 +347,11 @@ func (a *Assigner) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Close releases the files and listeners of an assigner that was never run. After Run
-// it does nothing.
+// Close releases the files and listeners of an assigner that was never run. After Run has returned, Close does nothing.
 func (a *Assigner) Close() {
-	_ = a.cfg.Listener.Close() // it may be closed already; no client depends on the result
+	_ = a.cfg.Listener.Close() // ignore the error, because the listener may already be closed
 	if ln := a.cfg.Operating.Admin; ln != nil {
-		_ = ln.Close() // likewise
+		_ = ln.Close() // ignore the error, because the listener may already be closed
 	}
 	if a.announces != nil { // nil if Open failed
 		a.announces.Close()

@@ -46,7 +46,7 @@ func (c *Client) Assignments(ctx context.Context) ([]Placement, error) {
 	return get[[]Placement](ctx, c, AssignmentsPath, nil)
 }
 
-// Intents returns the operators' intents.
+// Intents returns the settings that operators have requested for the pool, such as drains and pins.
 func (c *Client) Intents(ctx context.Context) (IntentsPage, error) {
 	return get[IntentsPage](ctx, c, IntentsPath, nil)
 }
@@ -75,7 +75,7 @@ func (c *Client) Advice(ctx context.Context) (Advice, error) {
 	return get[Advice](ctx, c, operators.AdvicePath, nil)
 }
 
-// SetExempt sets whether an indexer is excluded from Advice.
+// SetExempt sets whether an indexer is exempt from the suggestions for removal that Advice returns.
 func (c *Client) SetExempt(ctx context.Context, indexer string, exempt bool, w Wish) (Done, error) {
 	method := map[bool]string{true: http.MethodPut, false: http.MethodDelete}[exempt]
 	return c.do(ctx, method, operators.AdvicePath, w, neturl.Values{"indexer": {indexer}}, nil)
@@ -86,19 +86,20 @@ func (c *Client) Explain(ctx context.Context, publisher peer.ID) (Explanation, e
 	return get[Explanation](ctx, c, operators.ExplainPath, neturl.Values{"publisher": {publisher.String()}})
 }
 
-// Clean releases the content that holders store beyond the configured number of replicas. With dryRun, it only reports
-// what would be released.
+// Clean deletes the content that former owners store beyond the configured number of replicas. With dryRun, it only
+// reports what would be deleted.
 func (c *Client) Clean(ctx context.Context, dryRun bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.CleanPath, w, withFlag(neturl.Values{}, "dry-run", dryRun), nil)
 }
 
-// Add adds a line to the pool.
+// Add adds a member or a DNS name to the pool, given as a line in the pool file's format.
 func (c *Client) Add(ctx context.Context, l admin.PoolLine, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPost, operators.MembersPath, w, neturl.Values{}, fetch.Text(l.String()))
 }
 
-// Remove removes an indexer from the pool, or all members of a DNS name that was added. It returns admin.ErrRefused if
-// the removal is unsafe. With dryRun, it only checks whether the removal would succeed.
+// Remove removes an indexer from the pool. Given a DNS name that an operator has added, it removes all members at that
+// name. It returns admin.ErrRefused if the removal is unsafe. With dryRun, it only checks whether the removal would
+// succeed.
 func (c *Client) Remove(ctx context.Context, indexer string, dryRun bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodDelete, operators.MembersPath, w, withFlag(neturl.Values{"indexer": {indexer}}, "dry-run", dryRun), nil)
 }
@@ -117,8 +118,8 @@ func (c *Client) Upgrade(ctx context.Context, s UpgradeSettings, indexers []stri
 	}, nil)
 }
 
-// Reindex starts a re-index of the given indexers or, if the list is empty, of those that report lost postings. It
-// returns admin.ErrRefused if another upgrade or re-index is unfinished.
+// Reindex starts a re-index of the given indexers. If the list is empty, it covers the indexers that report lost index
+// entries. It returns admin.ErrRefused if another upgrade or re-index is unfinished.
 func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPost, operators.TasksPath, w, neturl.Values{
 		"kind": {string(TaskReindex)}, "back-within": {s.BackWithin.String()}, "mark-whole": {strconv.FormatBool(s.MarkWhole)},
@@ -126,14 +127,16 @@ func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []stri
 	}, nil)
 }
 
-// ChangeTask changes a task. do is "pause", "resume" or "end" for the whole task, or "retry" or "skip" for the step of
-// one indexer. An empty indexer selects the current step.
+// ChangeTask changes a task. The "do" parameter names the change. The values "pause", "resume" and "end" apply to the
+// whole task. The values "retry" and "skip" apply to the step of the given indexer, or to the current step if indexer
+// is empty.
 func (c *Client) ChangeTask(ctx context.Context, id, do, indexer string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.TasksPath, w, neturl.Values{"id": {id}, "do": {do}, "indexer": {indexer}}, nil)
 }
 
-// Command reports the status of the command that restarts an indexer. result is CommandBegun before it runs, or
-// CommandFailed with the reason in text. Command returns admin.ErrRefused if the indexer must not be restarted now.
+// Command reports the status of the command that restarts an indexer during an upgrade. Pass CommandBegun as the result
+// before the command runs. If the command fails, pass CommandFailed, with the reason as the text. Command returns
+// admin.ErrRefused if the indexer must not be restarted now.
 func (c *Client) Command(ctx context.Context, id, indexer, result, text string) error {
 	_, err := c.do(ctx, http.MethodPut, operators.TasksPath, Wish{}, neturl.Values{
 		"id":      {id},
@@ -212,8 +215,8 @@ func (c *Client) SetRebalance(ctx context.Context, on bool, w Wish) (Done, error
 	return c.do(ctx, http.MethodPut, operators.RebalancePath, w, neturl.Values{"on": {strconv.FormatBool(on)}}, nil)
 }
 
-// Confirm approves and executes a proposal. With override, the proposal may be the caller's own, and w must have a
-// reason.
+// Confirm approves and executes a proposal. If override is true, callers may confirm their own proposal, but must set
+// w.Reason.
 func (c *Client) Confirm(ctx context.Context, proposal string, override bool, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.ProposalsPath, w, withFlag(neturl.Values{"id": {proposal}}, "override", override), nil)
 }

@@ -11,9 +11,9 @@
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.
 //
-// The indexers store their own roles, and the assigner polls them. After a restart, it therefore only has to tell the
-// owners to check their publishers for missed announces. On disk it stores the operators' [Intents], the progress of
-// each [Task] and, if it has a journal, the announces that no owner has accepted yet.
+// The indexers store their own roles, and the assigner polls them. After a restart, the assigner therefore only has to
+// tell the owners to check their publishers for missed announces. On disk it stores the operator settings ([Intents])
+// and the progress of each [Task]. If it has a journal, it also stores the announces that no owner has accepted yet.
 //
 //	pool file ─┐
 //	DNS ───────┼─▶ roster ─▶ members of the pool

@@ -13,12 +13,12 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 )
 
-// handoverTime is how long both assigners may appear active while a standby steps back: three checks of the primary,
-// and a heartbeat in each direction.
+// handoverTime is how long both assigners may appear active while a standby returns to the passive state. It covers
+// three health checks of the primary, and one heartbeat from each assigner.
 const handoverTime = 10 * time.Second
 
 // shared reports whether the pool is known to have another assigner. It is called with the pool's lock held, so it must
-// not ask the standby for its state.
+// not call a.standby, which takes its own lock before the pool's lock.
 func (a *Assigner) shared() bool {
 	a.peers.mu.Lock()
 	defer a.peers.mu.Unlock()
@@ -26,14 +26,15 @@ func (a *Assigner) shared() bool {
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
-// pending reports whether added members are not in the pool yet. An unresolvable DNS name is considered only during the
-// grace period, so that a typo does not turn misses into 503 responses forever.
+// pending reports whether members that an operator has added are not in the pool yet. While that is true, frontends
+// respond to misses with 503. An unresolvable DNS name therefore counts only during the grace period, so that a typo
+// does not cause such responses forever.
 func (a *Assigner) pending() bool {
 	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }
 
-// bothActiveCheck returns the health check for another assigner that has been active together with this one for
-// longer than a handover.
+// bothActiveCheck returns a health check that fails if this assigner and another assigner have both been active for
+// longer than handoverTime.
 func (a *Assigner) bothActiveCheck() health.Check {
 	var since time.Time
 	return health.Check{Code: health.AssignersBothActive, Look: func(now time.Time) string {
@@ -51,8 +52,9 @@ func (a *Assigner) bothActiveCheck() health.Check {
 	}}
 }
 
-// checkPrimary returns an error if this standby should take over. A primary that responds but reaches no indexer cannot
-// manage the pool, and may not know its members. The standby replaces it, unless it is cut off too.
+// checkPrimary returns an error if this standby should take over from the primary assigner. That includes a primary
+// that responds but cannot reach any indexer, because it cannot manage the pool and may not know the members. The
+// standby does not take over from such a primary if the standby cannot reach any indexer either.
 func (a *Assigner) checkPrimary(ctx context.Context, baseURL string) error {
 	err := a.links.healthy(ctx, baseURL)
 	if errors.Is(err, announces.ErrCutOff) && a.pool.CutOff(time.Now()) {

@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
-// openFollower creates the follower of the indexes in Config.Follow. If there are none, the assigner gets no client for
-// publishers.
+// openFollower creates the component that watches the indexes in Config.Follow. If that list is empty, it creates no
+// client for connecting to publishers.
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
 		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Site: followingSite{a}, Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
@@ -60,7 +60,7 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 		if r == nil {
 			return follow.Progress{}
 		}
-		mark, _ := cid.Decode(r.Mark) // undefined if the owner has no mark yet
+		mark, _ := cid.Decode(r.Mark) // cid.Undef if the owner has no checkpoint yet
 		p := follow.Progress{
 			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Walking: r.Gaps > 0, Error: r.LastError,
 		}
@@ -71,8 +71,8 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 	}
 }
 
-// furthestOwner returns the role of the owner that has applied most of a publisher's chain, or nil if there is no owner.
-// Lost indexers are ignored.
+// furthestOwner returns the report of the owner that has progressed furthest in the publisher's chain, or nil if there
+// is no owner. Lost indexers are ignored.
 func furthestOwner(members []pool.Seen, publisher peer.ID) (best *admin.PublisherRole) {
 	for n := range members {
 		m := &members[n]

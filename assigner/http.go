@@ -31,8 +31,9 @@ const (
 	EventsPath      = operators.EventsPath
 )
 
-// FrontendHeader carries a frontend's report when it asks for the pool: the port at which it serves lookups, the codes
-// of its health conditions and its measurements, separated by spaces, as in "3000 backend-down".
+// FrontendHeader is the request header in which a frontend reports on itself when it fetches the pool's members. The
+// value lists the frontend's lookup port, the codes of its health conditions, and its measurements. These are separated
+// by spaces, as in "3000 backend-down".
 const FrontendHeader = frontends.Header
 
 // handler returns the public handler, which serves announces, /health and the read-only pages.
@@ -91,7 +92,8 @@ func (a *Assigner) servePool(w http.ResponseWriter, r *http.Request, operate boo
 	}
 }
 
-// noOptions rejects OPTIONS requests with 405, as storetheindex's assigner does (its indexer accepts them).
+// noOptions rejects OPTIONS requests with 405. This matches storetheindex's assigner, although storetheindex's indexer
+// accepts such requests.
 func noOptions(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodOptions {
@@ -139,29 +141,33 @@ func (a *Assigner) operatorHandler() http.Handler {
 	})
 }
 
-// PoolCoverage is the assigner's response to GET /signpost/v1/coverage. It lists the parts of each chain that each
-// indexer is known to have.
+// PoolCoverage is the assigner's response to GET /signpost/v1/coverage. For each indexer, it lists the parts of the
+// publishers' chains that the indexer is known to store.
 type PoolCoverage struct {
-	// Version changes whenever a role, a range or a member does.
+	// Version changes whenever the members, their roles or their stored ranges change.
 	Version uint64
 	Members []CoveredMember // in pool order
 }
 
-// CoveredMember is the coverage of one indexer. It has no roles if the assigner has never polled it and no pool map
-// lists it, or if the indexer has moved to another address. It has no ranges if it has no roles API.
+// CoveredMember describes which parts of the publishers' chains one indexer stores. Publishers is empty in two cases:
+//
+//   - The assigner has never polled the indexer, and no pool map lists it.
+//   - The indexer has moved to another address.
+//
+// For an indexer without the roles API, the publishers have no ranges.
 type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
 	State State
-	// Known is true if the assigner knows what the indexer holds. Plain is true if the
-	// indexer does not report ranges.
+	// Known is true if the assigner knows which content the indexer stores. Plain is true if the indexer does not
+	// report which ranges of each chain it stores.
 	Known bool
 	Plain bool `json:",omitzero"`
-	// AsOf is when the indexer last reported this state. It is zero if the state comes only from a pool map, unless the
-	// indexer is in a maintenance hold.
+	// AsOf is when the indexer last reported this state. It is normally zero if the state comes only from a pool map.
+	// The exception is a restarting indexer that has promised to ingest nothing; AsOf is then the current time.
 	AsOf time.Time `json:",omitzero"`
-	// Frozen is true if the indexer was frozen at AsOf. It stays frozen for at least HeldSeconds after that, whether or
-	// not it responds.
+	// Frozen is true if the indexer was frozen at the time AsOf. The indexer stays frozen for at least HeldSeconds
+	// after that time, even if it is unresponsive.
 	Frozen      bool    `json:",omitzero"`
 	HeldSeconds float64 `json:",omitzero"`
 	// Replicas has the same meaning as in admin.Coverage.
@@ -174,13 +180,16 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 	c := PoolCoverage{Version: a.pool.Version(), Members: []CoveredMember{}}
 	for _, s := range a.pool.Members(now) {
 		m := CoveredMember{Find: s.Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
-		if s.Moved != "" { // frontends can ignore this address once they query the new one
+		if s.Moved != "" { // the indexer has moved: frontends can ignore this address once they query the new one
 			m.ID, m.Known, m.AsOf = s.Moved, true, cmp.Or(s.ReadAt, s.Failing)
-		} else if !s.Expected.IsZero() { // treat it as the restarting indexer that it is assumed to be
+		} else if !s.Expected.IsZero() {
+			// This member has never responded, and is assumed to be a known indexer that is restarting. Report it as
+			// frozen until that assumption expires.
 			m.Known, m.Frozen, m.AsOf, m.HeldSeconds = true, true, now, s.Expected.Sub(now).Seconds()
 		}
 		if f := s.Facts; f != nil {
-			if s.Hinted && now.Before(f.HeldUntil) { // it has ingested nothing since the map was written
+			if s.Hinted && now.Before(f.HeldUntil) {
+				// The state comes from a pool map, but is still current: the indexer has promised to ingest nothing.
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
@@ -191,9 +200,11 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
 			}
 			if m.HeldSeconds == 0 && f.Node.FrozenBy == admin.FrozenByMaintenance {
-				m.Frozen = false // the hold has ended, so it may resume at any moment
+				m.Frozen = false // the promise to stay frozen has expired, so the indexer may resume at any moment
 			}
-			if s.LostDisk { // it will never ingest again, so complete replicas elsewhere can replace it
+			if s.LostDisk {
+				// A lost indexer will never ingest again. Report it as frozen, so that complete replicas on other
+				// indexers can stand in for it.
 				m.Frozen, m.HeldSeconds, m.AsOf = true, admin.MaxHold.Seconds(), now
 			}
 			for _, r := range f.Roles {
@@ -208,7 +219,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.Publishers = append(m.Publishers, p)
 			}
 		}
-		m.AsOf = wait.Rebase(m.AsOf, now) // frontends compare it with the Date header
+		m.AsOf = wait.Rebase(m.AsOf, now) // frontends compare AsOf with the response's Date header
 		c.Members = append(c.Members, m)
 	}
 	return c

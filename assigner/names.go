@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
-// Names resolves the host names in pool lines for programs that only need the members,
-// such as a frontend. It is not safe for concurrent use.
+// Names resolves the host names in a pool's configuration to members. It is for programs, such as a frontend, that need
+// only the member list. It is not safe for concurrent use.
 type Names struct{ known members.Names }
 
 // NewNames returns a Names that queries the DNS server at addr (host:port), or the system's resolver if addr is empty.
@@ -21,10 +21,11 @@ func NewNames(addr string) (*Names, error) {
 	return &Names{members.Names{Ask: ask, Note: func(string, error) {}}}, nil
 }
 
-// Members returns the members that the lines describe: one for each line with URLs, and one for each address of a host
-// name. DNS lookups take at most five seconds. If one fails, errs has its error under the host name, and that name
-// keeps its previous addresses. An address that disappears from DNS is dropped after the duration keep. There are at
-// most 1,000 addresses in total.
+// Members returns the members that the pool lines describe. A line with URLs yields one member, and a line with a host
+// name yields one member per address. There are at most 1,000 addresses in total.
+//
+// DNS lookups take at most five seconds. If a lookup fails, the host name keeps its previous addresses, and errs maps
+// that name to the error. The last parameter is how long an address is kept after it disappears from DNS.
 func (n *Names) Members(ctx context.Context, lines []admin.PoolLine, keep time.Duration) (found []admin.PoolMember, errs map[string]error) {
 	n.known.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < keep }
 	errs = n.known.LookUp(ctx, lines)

@@ -31,8 +31,8 @@ type Operating struct {
 	PoolFile string
 	// Resolver is the DNS server (host:port) for the names in the pool. If it is empty, the system's resolver is used.
 	Resolver string
-	// IntentsFile stores the operators' intents. Tasks and the charts of the pool page are stored in files next to it.
-	// If it is empty, the assigner keeps them in memory instead.
+	// IntentsFile is the file that stores the operator settings. Tasks and the charts of the pool page are stored in
+	// files in the same directory. If IntentsFile is empty, the assigner keeps all of this data in memory instead.
 	IntentsFile string
 	// EventsFile, if not empty, receives one line of JSON per event.
 	EventsFile string
@@ -100,14 +100,16 @@ func (a *Assigner) openOperating() error {
 		},
 		Left: func(adminURL string) bool {
 			m, _ := a.pool.Find(adminURL, "")
-			// A drained indexer may leave before the assigner has told it to release its publishers. A lost indexer can
-			// be dropped too, because the pool keeps a placeholder until others have its content.
+			// A drained indexer may leave even before the assigner has told it to release its publishers. A lost
+			// indexer can be dropped too, because the pool keeps a placeholder for it until other indexers have its
+			// content.
 			released := m.Publishers() == 0 || m.State == StateLost ||
 				a.intents.Current().Drained(m.ID()) && a.operators.Removable(m) == nil
 			if m.ID() == "" || !released {
 				return false
 			}
-			_ = a.intents.Change(func(in *intents.Requests) error { return in.Undrain(m.ID()) }) // fails if it was not draining
+			// End the member's drain. The error is ignored, because this also fails if the member was not draining.
+			_ = a.intents.Change(func(in *intents.Requests) error { return in.Undrain(m.ID()) })
 			return true
 		},
 		NoteFile: a.noteRoster(EventPoolFile), NoteName: a.noteRoster(EventMember),
@@ -157,14 +159,16 @@ func (a *Assigner) Reload() error {
 	if err := a.operators.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
 		return err
 	}
-	return a.intents.Change(func(*intents.Requests) error { return nil }) // renews the proofs of added members whose tokens changed
+	// Make an empty change. It renews the MACs that authenticate added members, if their tokens have changed.
+	return a.intents.Change(func(*intents.Requests) error { return nil })
 }
 
 // AnnounceConfig configures how announces are stored and forwarded. With the zero value, they are kept in memory and
 // forwarded only to indexers.
 type AnnounceConfig struct {
-	// Journal is the directory that stores announces until an owner has accepted them. It is created if it does not
-	// exist. If Journal is empty, announces are kept in memory, and succeed only once an owner has accepted them.
+	// Journal is the directory in which announces are stored until an owner has accepted them. The directory is created
+	// if it does not exist. If Journal is empty, announces are kept in memory, and an announce request succeeds only
+	// once an owner has accepted the announce.
 	Journal string
 	// ForwardGossip republishes HTTP announces on gossip.
 	ForwardGossip bool

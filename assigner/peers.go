@@ -30,7 +30,7 @@ type peers struct {
 	known []assigners.Assigner
 }
 
-// self describes this assigner as its heartbeats do.
+// self returns the description of this assigner that its heartbeats carry.
 func (a *Assigner) self() assigners.Assigner {
 	self := assigners.Assigner{ID: a.id, URL: a.advertisedURL(), Role: assigners.Primary, State: assigners.Active}
 	if a.cfg.Announces.StandbyFor != "" {
@@ -42,7 +42,8 @@ func (a *Assigner) self() assigners.Assigner {
 	return self
 }
 
-// advertisedURL returns the URL for heartbeats. Its host may be an unspecified address, which indexers replace.
+// advertisedURL returns the assigner's URL for use in heartbeats. The host may be an unspecified address such as
+// 0.0.0.0, which indexers replace with the heartbeat's source address.
 func (a *Assigner) advertisedURL() string {
 	listener := a.URL()
 	if api.IsTLS(a.cfg.Listener) {
@@ -82,10 +83,11 @@ func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	members := slices.DeleteFunc(a.pool.Members(time.Now()), func(m pool.Seen) bool { return !m.Up || m.Facts.Plain })
-	tokens := make(map[string]string) // by file
+	tokens := make(map[string]string) // tokens by the path of their file
 	for _, m := range members {
 		if _, read := tokens[m.TokenFile]; !read && m.TokenFile != "" {
-			tokens[m.TokenFile], _ = a.cfg.ReadToken(m.TokenFile) // without a token the indexer refuses the heartbeat
+			// Ignore a read error. The token is then empty, and the indexer refuses the heartbeat.
+			tokens[m.TokenFile], _ = a.cfg.ReadToken(m.TokenFile)
 		}
 	}
 	lists, _ := fetch.All(members, len(members), func(m pool.Seen) ([]assigners.Assigner, error) {
@@ -98,8 +100,9 @@ func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, 
 	return slices.DeleteFunc(lists, func(list []assigners.Assigner) bool { return len(list) == 0 })
 }
 
-// update merges the lists from one round. An assigner that is in no list is kept, and its SilentSeconds grows, because
-// indexers forget their lists on restart. A round without any lists proves nothing, so it is ignored.
+// update merges the lists of assigners that the indexers returned in one round of heartbeats. A known assigner that is
+// in no list is kept, because indexers forget their lists when they restart; its SilentSeconds grows. A round in which
+// no indexer returned a list is ignored.
 func (p *peers) update(lists [][]assigners.Assigner) {
 	if len(lists) == 0 {
 		return
@@ -124,7 +127,7 @@ func (a *Assigner) assigners() []assigners.Assigner {
 	all := []assigners.Assigner{a.self()}
 	for _, other := range known {
 		if other.Identity() == all[0].Identity() {
-			all[0].URL = other.URL // the indexers have filled in the host
+			all[0].URL = other.URL // use the URL from the indexers, which have filled in an unspecified host
 		} else {
 			all = append(all, other)
 		}
