@@ -19,8 +19,9 @@
 // publisher's current announce just before it sends. Failed deliveries are retried with backoff.
 //
 // The table has three partitions, each with its own size limit: undelivered announces of unassigned publishers,
-// undelivered announces of assigned publishers, and announces that an owner has accepted (delivered announces). The
-// last are kept for indexers that get the publisher later. The optional journal stores the first two on disk.
+// undelivered announces of assigned publishers, and announces that an owner has accepted (delivered announces).
+// Delivered announces are kept for indexers that get the publisher later. The optional journal stores the undelivered
+// announces on disk.
 //
 // A passive [Standby] forwards announces to the primary assigner instead of the indexers.
 //
@@ -73,10 +74,12 @@ type Config struct {
 	Metrics     *Metrics
 }
 
-// Links holds the functions that make network calls. Tests replace them.
+// Links holds the functions that make network calls. Tests replace these functions.
 type Links struct {
-	Send    func(ctx context.Context, url string, an message.Announce) error     // to an assigner or indexer
-	Forward func(ctx context.Context, baseURL string, an message.Announce) error // outside the pool
+	// Send sends an announce to an assigner or an indexer.
+	Send func(ctx context.Context, url string, an message.Announce) error
+	// Forward sends an announce to a receiver outside the pool.
+	Forward func(ctx context.Context, baseURL string, an message.Announce) error
 	Probe   func(ctx context.Context, url string, an message.Announce) ([]byte, error)
 }
 
@@ -86,8 +89,8 @@ type Pool interface {
 	Want()
 	// OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 	OwnerURL(publisher peer.ID) (url string, up bool)
-	// Unfetched returns the publishers for which some owner has not fetched anything yet, each with its last known
-	// address or nil.
+	// Unfetched returns the publishers that have an owner which has not fetched anything from them yet. The map's value
+	// is the publisher's last known address, or nil.
 	Unfetched() map[peer.ID]multiaddr.Multiaddr
 }
 
@@ -96,12 +99,13 @@ type Indexer interface {
 	// Announce sends an announce, and reports whether the indexer accepted it and owns the publisher. It returns
 	// [pool.ErrNotHere] if the indexer no longer has the publisher.
 	Announce(ctx context.Context, an message.Announce) (owner bool, err error)
-	// Owned returns the publishers that the indexer owns. read is false until the pool has polled the indexer.
+	// Owned returns the publishers that the indexer owns. The second result is false until the pool has polled the
+	// indexer.
 	Owned() (publishers []peer.ID, read bool)
-	// Stuck returns the publishers with a fetch error that the indexer will not retry.
+	// Stuck returns the publishers whose last fetch failed and that the indexer will not retry.
 	Stuck() []peer.ID
-	// Poll tells the indexer to fetch the publisher's head from addr, or from its last known address if addr is nil. It
-	// does nothing and returns false if the indexer no longer owns the publisher.
+	// Poll tells the indexer to fetch the publisher's head from addr. If addr is nil, the indexer uses the publisher's
+	// last known address. If the indexer no longer owns the publisher, Poll does nothing and returns false.
 	Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) (owned bool, err error)
 	Name() string // constant for each indexer
 }
@@ -153,8 +157,8 @@ func (t *Table) Run(ctx context.Context) error {
 }
 
 // Accept handles an announce received over HTTP. It returns nil once an owner or the journal has stored the announce on
-// disk. From then on, this announce or a newer one from the publisher will reach an owner. Otherwise it returns
-// [message.ErrNotAllowed] or an [Error].
+// disk. From then on, this announce or a newer one from the publisher will reach an owner. If the announce is not
+// stored, Accept returns [message.ErrNotAllowed] or an [Error].
 func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	defer func() {
 		if un := (*Error)(nil); errors.As(err, &un) {
@@ -167,7 +171,7 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 			if err == nil {
 				t.mu.Lock()
 				defer t.mu.Unlock()
-				t.setDelivered(an.Publisher.ID, seq) // otherwise it would be forwarded again after a restart
+				t.setDelivered(an.Publisher.ID, seq) // otherwise a restart would forward the announce again
 			}
 			return err
 		}
@@ -187,8 +191,8 @@ func (t *Table) Hear(_ context.Context, an message.Announce) error {
 	return err
 }
 
-// receive stores an announce and queues it for all receivers. It returns the announce's sequence number or, for an
-// ignored duplicate, that of the publisher's current announce.
+// receive stores an announce and queues it for all receivers. It returns the announce's sequence number. For a
+// duplicate, which is ignored, it returns the sequence number of the publisher's stored announce.
 func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	m := t.cfg.Metrics
 	m.received(an.Direct)
@@ -218,8 +222,8 @@ func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error)
 	if err != nil {
 		return 0, false, err
 	}
-	// Query the pool again. An indexer that got the publisher since the first query may have checked the table before
-	// the announce was in it.
+	// Query the pool again, because an indexer may have been given the publisher since the first query. That indexer
+	// may have checked the table before this announce was stored, and would then never get the announce.
 	indexers := t.cfg.Having(publisher)
 	for _, ix := range indexers {
 		t.send(ix, publisher, isNew)
@@ -230,9 +234,11 @@ func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error)
 	return seq, repeated, nil
 }
 
-// passToPrimary forwards an announce from a passive standby to the primary, because publishers may announce to either.
-// responds is false if the primary does not respond. Concurrent calls for the same announce share one request, so two
-// assigners that are each other's standby do not loop; they wait until the call times out.
+// passToPrimary forwards an announce from a passive standby to the primary assigner, because publishers may announce to
+// either assigner. The first result is false if the primary does not respond.
+//
+// Concurrent calls for the same announce share one request. This prevents a forwarding loop between two assigners that
+// are each other's standby: they only wait until the request times out.
 func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (responds bool, err error) {
 	key := an.Key()
 	_, err, _ = t.passing.Do(string(key[:]), func() (any, error) {

@@ -34,7 +34,7 @@ const (
 	formatVersion  = 1
 	headerBytes    = 24
 	recordHeader   = 13
-	maxRecordBytes = 16 << 10 // payload limit; trim keeps announces below it
+	maxRecordBytes = 16 << 10 // payload limit; the trim function keeps announces below this size
 
 	recordPut  = 1
 	recordDone = 2
@@ -132,7 +132,8 @@ func (s salt) scan(b []byte, found func(kind byte, payload []byte)) (damaged, to
 	return damaged, torn
 }
 
-// encode returns the payload of a put record. The caller must complete it with number.
+// encode returns the payload of a journal record that stores the announce. The caller must pass the payload to the
+// number function, which fills in the sequence number.
 func encode(an message.Announce, at time.Time) ([]byte, error) {
 	m := message.Message{Cid: an.Head, Addrs: an.Publisher.Addrs, OrigPeer: an.Publisher.ID.String()}
 	body, err := m.EncodeCBOR()
@@ -158,7 +159,8 @@ func number(put []byte, seq uint64, isUnassigned bool) {
 	}
 }
 
-// decode parses the payload of a put record. isUnassigned is true if the publisher was unassigned when it was written.
+// decode parses the payload of a journal record that stores an announce. isUnassigned is true if the publisher was
+// unassigned when the record was written.
 func decode(b []byte) (e *entry, isUnassigned bool, err error) {
 	if len(b) < 17 {
 		return nil, false, fmt.Errorf("record of %d bytes is too short", len(b))

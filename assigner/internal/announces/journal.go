@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// journalBytes limits the total size of the journal's files. The file may use half of it, because a rewrite creates
-	// a second file next to the old one. Undelivered announces may fill three quarters of the file. The free quarter
-	// keeps rewrites infrequent.
+	// journalBytes limits the total size of the journal's files. The journal file may use half of this size, because a
+	// rewrite creates a second file before it deletes the old one. Undelivered announces may fill three quarters of the
+	// file. The free quarter keeps rewrites infrequent.
 	journalBytes = 64 << 20
-	// idle is the maximum delay before writing a record that no sender is waiting for. It is also the retry interval
-	// after a failed write.
+	// The idle constant is the maximum delay before the journal writes a record that no sender is waiting for. It is
+	// also the retry interval after a failed write.
 	idle = time.Second
 
 	journalFile = "announces.journal"
@@ -165,7 +165,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 	}
 }
 
-// write queues an announce for the journal, if there is one. The caller holds mu.
+// write queues an announce to be written to the journal, if the table has a journal. The caller holds mu.
 func (t *Table) write(e *entry) {
 	if t.journal != nil {
 		number(e.record, e.seq, e.part == &t.unassigned)
@@ -197,7 +197,7 @@ func (t *Table) undelivered() [][]byte {
 			records = append(records, el.Value.(*entry).record)
 		}
 	}
-	slices.SortFunc(records, bytes.Compare) // each starts with its big-endian sequence number
+	slices.SortFunc(records, bytes.Compare) // sorts by age, because each record starts with its big-endian sequence number
 	return records
 }
 
@@ -210,7 +210,8 @@ func (t *Table) Close() {
 	<-t.journal.done
 }
 
-// gatherFor is the pause after each sync. Under heavy load, it batches records into fewer syncs, which saves CPU time.
+// gatherFor is the pause after each fsync of the journal. Under heavy load, the pause batches records into fewer syncs,
+// which saves CPU time.
 const gatherFor = 2 * time.Millisecond
 
 // runJournal writes records until Close is called. Announces that arrive during one sync are batched into the next.
@@ -287,7 +288,7 @@ func (j *journal) append(records []byte, durably bool) error {
 	return err
 }
 
-// rewrite atomically replaces the journal file with one that contains the given put payloads.
+// rewrite atomically replaces the journal file with a new file that contains only the given encoded announces.
 func (j *journal) rewrite(records [][]byte) error {
 	all := j.salt.appendHeader(nil)
 	for _, r := range records {

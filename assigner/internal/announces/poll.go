@@ -19,14 +19,14 @@ const (
 	pollSpread = 40 * time.Second
 	// pollCheckInterval is the interval at which pollOwned checks whether it can start.
 	pollCheckInterval = 250 * time.Millisecond
-	// stuckEvery is the interval between rounds of pollStuck. stuckPause is the interval between the requests of a
-	// round.
+	// stuckEvery is the interval between the rounds in which pollStuck retries failed fetches. stuckPause is the
+	// interval between the requests of a round.
 	stuckEvery = 20 * time.Second
 	stuckPause = time.Second
 )
 
-// pollOwned tells an indexer to poll the publishers that it owns, once the pool has the indexer's facts and this
-// assigner is active. This compensates for announces that were missed while no assigner was running.
+// pollOwned tells an indexer to poll the publishers that it owns. This makes up for announces that were missed while no
+// assigner was running. It first waits until the pool has polled the indexer and this assigner is active.
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	owned, read := ix.Owned()
 	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {
@@ -43,8 +43,8 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	}
 }
 
-// pollStuck periodically tells an indexer to poll the publishers for which it has a fetch error. Otherwise a
-// storetheindex indexer would wait for the publisher's next announce, and keep using the publisher's old address.
+// pollStuck periodically tells an indexer to poll the publishers whose last fetch failed. Otherwise a storetheindex
+// indexer would wait for the publisher's next announce, and keep using the publisher's old address.
 func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
 	for wait.For(ctx, stuckEvery) {
 		for _, publisher := range ix.Stuck() {
@@ -59,8 +59,8 @@ func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
 	}
 }
 
-// poll queues a request for the indexer to poll a publisher at addr, or at its last known address if addr is nil. It
-// queues nothing if the table has an announce from the publisher.
+// poll queues a request that tells the indexer to poll a publisher at addr. If addr is nil, the indexer uses the
+// publisher's last known address. Nothing is queued if the table has an announce from the publisher.
 func (t *Table) poll(ix Indexer, publisher peer.ID, addr multiaddr.Multiaddr) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,7 +86,7 @@ func (t *Table) sendPoll(ctx context.Context, ix Indexer, publisher peer.AddrInf
 		result = "failed"
 		t.log.Debug("request to poll a publisher failed", "publisher", publisher.ID, "indexer", ix.Name(), "err", pool.WithCause(err))
 		if refused := (*api.StatusError)(nil); errors.As(err, &refused) && !errors.Is(err, admin.ErrUnavailable) {
-			err = nil // a permanent refusal, for example because it has no address for the publisher
+			err = nil // do not retry a permanent refusal, such as for an unknown publisher address
 		}
 	}
 	t.cfg.Metrics.Polls.WithLabelValues(result).Inc()

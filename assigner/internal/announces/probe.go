@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// ownerWait is how long a probe waits for the publisher to get an owner. ownerCheckInterval is the interval between checks.
+	// ownerWait is how long a probe waits for the publisher to get an owner. During that time, it checks for an owner
+	// once per ownerCheckInterval.
 	ownerWait          = 10 * time.Second
 	ownerCheckInterval = 100 * time.Millisecond
 	// maxProbes limits the number of concurrent probes.
 	maxProbes = 8
 )
 
-// Probe asks the publisher's owner to test the announced publisher, and returns the owner's result as raw JSON.
+// Probe asks the publisher's owner to run a test fetch from the publisher, and returns the owner's result as raw JSON.
 func (t *Table) Probe(ctx context.Context, an message.Announce) (any, error) {
 	select {
 	case t.probes <- struct{}{}:

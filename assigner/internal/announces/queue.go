@@ -24,25 +24,29 @@ const (
 	maxRetry = 5 * time.Minute
 	// pause is how long a worker waits after the receiver failed to respond.
 	pause = time.Second
-	// outsideTries limits the delivery attempts to a receiver outside the pool that responds with a temporary error.
+	// outsideTries is the maximum number of attempts to deliver an announce to a receiver outside the pool, if the
+	// receiver keeps responding with a temporary error.
 	outsideTries = 12
 )
 
-// queue holds the publishers whose newest announce has not been delivered to one receiver. Table.mu guards it.
+// queue is the delivery queue of one receiver. It holds the publishers whose newest announce that receiver has not
+// accepted yet. Table.mu guards the queue.
 type queue struct {
 	t       *Table
 	name    string
 	outside bool // the receiver is not in the pool
-	gossip  bool // the receiver is gossip, which gets only announces received over HTTP
+	gossip  bool // the receiver is the gossip network; it gets only announces that arrived over HTTP
 	send    func(ctx context.Context, an message.Announce) (owner bool, err error)
-	results *prometheus.CounterVec // by result
+	results *prometheus.CounterVec // counts deliveries by result
 
 	items        map[peer.ID]*item
 	ready        []*item       // items to send now, in order
-	woken        chan struct{} // wakes an idle worker for each item added to ready
+	woken        chan struct{} // signalled for each item that becomes ready, to wake an idle worker
 	unresponsive bool          // the receiver did not respond to the last request
 
-	refusals wait.Streak // an indexer that refuses everything causes one warning, not one per publisher
+	// refusals tracks consecutive refusals, so that an indexer that refuses every announce causes one warning, not one
+	// per publisher.
+	refusals wait.Streak
 }
 
 // item is a publisher's entry in a queue. It is ready, being sent, or waiting for a retry.
@@ -94,8 +98,8 @@ func (t *Table) openQueues() {
 	})
 }
 
-// queueForPrimary queues the publisher's announce for the primary assigner, if this one is a standby. The announce is not sent
-// if an owner accepts it first.
+// queueForPrimary queues the publisher's announce for the primary assigner, if this assigner is a standby. The announce
+// is not sent if an owner accepts it first.
 func (t *Table) queueForPrimary(publisher peer.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,10 +108,12 @@ func (t *Table) queueForPrimary(publisher peer.ID) {
 	}
 }
 
-// Send queues the publisher's announce, if there is one, for an indexer that has just been given the publisher.
+// Send queues the publisher's stored announce for an indexer that has just been given the publisher. It does nothing if
+// no announce is stored.
 func (t *Table) Send(ix Indexer, publisher peer.ID) { t.send(ix, publisher, true) }
 
-// send queues the publisher's announce for an indexer. If isNew is false, it only ends the backoff of a pending retry.
+// send queues the publisher's announce for an indexer. If isNew is false, it queues nothing new, and only makes a
+// pending retry happen immediately.
 func (t *Table) send(ix Indexer, publisher peer.ID, isNew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -178,11 +184,11 @@ func (q *queue) add(publisher peer.ID, isNew bool) {
 func (q *queue) push(it *item) {
 	it.retry, it.sending, it.isNew = nil, false, false
 	q.ready = append(q.ready, it)
-	wait.Wake(q.woken) // if the channel is full, all workers are awake, or will be
+	wait.Wake(q.woken) // if the channel is full, every worker already has a wakeup pending
 }
 
-// next dequeues a publisher and returns its newest announce. For a poll request, the announce has no head. The item is
-// nil if none is ready.
+// next dequeues a publisher, and returns the queue item and the publisher's newest announce. If the item is a poll
+// request, the announce has no head. If no item is ready, the returned item is nil.
 func (q *queue) next() (it *item, an message.Announce, seq uint64) {
 	q.t.mu.Lock()
 	defer q.t.mu.Unlock()
@@ -243,7 +249,8 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		q.t.setDelivered(it.publisher, seq)
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
-	responds = err == nil || gone || answered(err) || q.gossip // gossip errors concern the announce, not the transport
+	// An error from gossip is about the announce, and does not mean that the receiver is down.
+	responds = err == nil || gone || answered(err) || q.gossip
 	switch {
 	case gone, it.poll:
 	case err == nil:

@@ -17,8 +17,8 @@ import (
 const (
 	// checkEvery is the interval between health checks of the primary, and also their timeout.
 	checkEvery = time.Second
-	// checksNeeded is the number of consecutive failed checks that make a standby active, and of consecutive successful
-	// checks that make it passive again.
+	// checksNeeded is the number of consecutive failed health checks that make a standby active. The same number of
+	// consecutive successful checks make it passive again.
 	checksNeeded = 3
 )
 
@@ -29,8 +29,8 @@ type Standby struct {
 
 	mu      sync.Mutex
 	active  bool
-	streak  int           // consecutive checks that call for a change of state
-	changed chan struct{} // closed, and replaced, when active changes
+	streak  int           // consecutive checks whose result favors switching between active and passive
+	changed chan struct{} // closed, and replaced, when the assigner becomes active or passive
 }
 
 // StandbyConfig configures a Standby.
@@ -90,7 +90,8 @@ func (s *Standby) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) { // a primary stays active while it shuts down
+		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) {
+			// A primary that reports it is shutting down is considered healthy, because it stays active until it exits.
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
 				log.Warn("assigner becomes active: the primary is not responding", "err", pool.Cause(err))
@@ -113,7 +114,9 @@ func (s *Standby) checked(answered bool) (changed bool) {
 	if s.streak < checksNeeded {
 		return false
 	}
-	s.cfg.Changed() // must precede the change, because the primary may have written newer pool maps
+	// Call the hook before the state changes, so that the pool rereads the pool maps before it plans. The primary may
+	// have written newer maps.
+	s.cfg.Changed()
 	s.active, s.streak = !s.active, 0
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -123,13 +126,14 @@ func (s *Standby) checked(answered bool) (changed bool) {
 // Leaving is the body of the 503 response to /health while an assigner is shutting down.
 const Leaving = "assigner shutting down"
 
-// CutOffHeader is set in the response to /health by an assigner that reaches no indexer.
+// CutOffHeader is the header that an assigner sets in its response to /health if it cannot reach any indexer.
 const CutOffHeader = "X-Signpost-Cut-Off"
 
 // ErrCutOff is returned by Healthy for an assigner that responds with CutOffHeader.
 var ErrCutOff = errors.New("it cannot reach any indexer")
 
-// Healthy returns an error unless the daemon at baseURL reports that it is healthy and not cut off.
+// Healthy returns an error unless the daemon at baseURL reports that it is healthy. It returns ErrCutOff for an
+// assigner that cannot reach any indexer.
 func Healthy(ctx context.Context, hc *http.Client, baseURL string) error {
 	s, err := fetch.At(baseURL, hc, "")
 	if err != nil {

@@ -18,18 +18,19 @@ import (
 
 const (
 	// keepUndelivered is how long an undelivered announce is protected from eviction. Without eviction, publishers that
-	// every indexer refuses would fill the table permanently. keepJournalled replaces it for announces in an active
-	// assigner's journal, because their senders have been told that they were accepted.
+	// every indexer refuses would fill the table permanently. An active assigner with a journal uses keepJournalled
+	// instead, because it has already acknowledged the announces to their senders.
 	keepUndelivered = 10 * time.Minute
 	keepJournalled  = 24 * time.Hour
-	// deliveredBytes limits the size of the announces that an owner has accepted. They are kept for indexers that get the
-	// publisher later.
+	// deliveredBytes limits the total size of the stored announces that an owner has already accepted. These announces
+	// are kept for indexers that get the publisher later.
 	deliveredBytes = 96 << 20
 	// seenAnnounces is the number of recent announces that are remembered to detect duplicates.
 	seenAnnounces = 4096
-	// gossipEcho is how long after an announce an identical one from gossip is treated as a duplicate.
+	// gossipEcho is the period after an announce in which an identical announce from gossip is treated as a duplicate.
 	gossipEcho = time.Minute
-	// maxAddrBytes limits the stored addresses of an announce to several dozen. Indexers try only the first few anyway.
+	// maxAddrBytes limits the total size of the addresses that are stored with an announce. It is enough for several
+	// dozen addresses, and indexers try only the first few.
 	maxAddrBytes = 4 << 10
 )
 
@@ -37,8 +38,8 @@ const (
 type Table struct {
 	cfg     Config
 	log     *slog.Logger
-	outside []*queue           // to receivers outside the pool
-	primary *queue             // to the primary assigner; nil unless this one is a standby
+	outside []*queue           // queues for receivers outside the pool
+	primary *queue             // queue for the primary assigner; nil unless this assigner is a standby
 	passing singleflight.Group // deduplicates concurrent calls of passToPrimary
 	probes  chan struct{}      // semaphore for running probes
 	seen    *message.Seen
@@ -49,11 +50,11 @@ type Table struct {
 	by     map[peer.ID]*entry
 	seq    uint64 // sequence number of the newest announce
 	queues map[Indexer]*queue
-	// Undelivered announces are split between two partitions, so that a flood of forged announces cannot displace those
-	// of assigned publishers.
-	unassigned part // undelivered, from unassigned publishers
-	waiting    part // undelivered, from assigned publishers
-	delivered  part // accepted by an owner
+	// Undelivered announces are split between two partitions, so that a flood of forged announces cannot displace the
+	// announces of assigned publishers.
+	unassigned part // undelivered announces from unassigned publishers
+	waiting    part // undelivered announces from assigned publishers
+	delivered  part // announces that an owner has accepted
 
 	records []byte        // write buffer of the journal
 	onDisk  uint64        // all announces up to this sequence number are durable
@@ -65,18 +66,19 @@ type entry struct {
 	message.Announce
 	seq     uint64 // sequence number, counted across all publishers
 	at      time.Time
-	since   time.Time // arrival of the publisher's oldest announce that no owner has accepted
+	since   time.Time // arrival time of the publisher's oldest undelivered announce
 	record  []byte    // journal payload; nil without a journal, or once an owner has accepted the announce
 	size    int       // size of the journal record in bytes
 	part    *part
 	element *list.Element
-	// deliveredSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup, or
-	// 0. changed is closed when an owner accepts an announce, and is nil if no goroutine is waiting.
+	// deliveredSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup,
+	// or 0. The changed channel is closed when an owner accepts an announce. That channel is nil if no goroutine is
+	// waiting.
 	deliveredSeq uint64
 	changed      chan struct{}
 }
 
-// part is a partition of the table with its own size limit.
+// The part type is a partition of the announce table. Each partition has its own size limit.
 type part struct {
 	most, bytes int
 	list        list.List // of *entry, the oldest first
@@ -118,9 +120,9 @@ func Open(cfg Config) (*Table, error) {
 	return t, nil
 }
 
-// put stores an announce, replacing the publisher's previous one, and returns its sequence number. repeated is true if
-// the announce was seen before. isNew is true if it must be delivered, which can also apply to a repeated announce. If
-// there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
+// put stores an announce in place of the publisher's previous announce, and returns its sequence number. The second
+// result is true if the announce was seen before. The third result (isNew) is true if the announce must be delivered,
+// which can also apply to a repeated announce. If there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
 func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
 	an, size := trim(an)
 	var record []byte
@@ -162,16 +164,18 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 	return e.seq, repeated, true, nil
 }
 
-// resends reports whether an announce that was seen before replaces e and is sent to the indexers again.
+// resends reports whether a repeated announce should replace the stored announce e, and be sent to the indexers again.
 func (t *Table) resends(e *entry, an message.Announce, now time.Time) bool {
 	if an.Head == e.Head && an.Key() != e.Key() {
 		return true // the publisher has moved back to an earlier address
 	}
-	// The publisher may have fixed a problem that prevented the owner from reaching it.
+	// Deliver a repeated announce again, because the publisher may have fixed a problem that kept the owner from
+	// fetching. An early repeat over gossip is only an echo of the same announce.
 	return e.part == &t.delivered && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 
-// partFor returns the partition for an undelivered announce. known is true if an indexer has the publisher.
+// partFor returns the partition for an undelivered announce. The argument is true if the publisher is assigned to an
+// indexer.
 func (t *Table) partFor(known bool) *part {
 	if known {
 		return &t.waiting
@@ -179,8 +183,9 @@ func (t *Table) partFor(known bool) *part {
 	return &t.unassigned
 }
 
-// makeRoom evicts the oldest announces until p can hold an entry of the given size that replaces e. e may be nil or in
-// another partition. makeRoom returns false if too few announces are old enough to evict. The caller holds mu.
+// makeRoom evicts the oldest announces from partition p until a new entry of the given size fits. e is the entry that
+// the new entry replaces; it may be nil or in another partition. makeRoom returns false if too few announces are old
+// enough to evict. The caller holds mu.
 func (t *Table) makeRoom(p *part, e *entry, size int, now time.Time) bool {
 	for {
 		more := size
@@ -220,7 +225,8 @@ func (t *Table) drop(e *entry) {
 	delete(t.by, e.Publisher.ID)
 }
 
-// setDelivered records that an owner has accepted the publisher's announce with sequence number seq. The caller holds mu.
+// setDelivered records that an owner has accepted the publisher's announce with sequence number seq. The caller holds
+// mu.
 func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 	e := t.by[publisher]
 	if e == nil {
@@ -228,7 +234,7 @@ func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 	}
 	if seq > e.deliveredSeq {
 		e.deliveredSeq = seq
-		e.since = e.at // only a newer announce can still be waiting
+		e.since = e.at // any announce that is still undelivered is newer, so restart the wait time
 	}
 	if e.changed != nil {
 		close(e.changed)
@@ -249,7 +255,7 @@ func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) er
 	for {
 		t.mu.Lock()
 		e := t.by[publisher]
-		if e == nil || e.deliveredSeq >= seq || t.onDisk >= seq { // nil e: it was delivered and then evicted
+		if e == nil || e.deliveredSeq >= seq || t.onDisk >= seq { // a nil entry was delivered and then evicted
 			t.mu.Unlock()
 			return nil
 		}
@@ -278,11 +284,11 @@ func (t *Table) Publishers() []peer.ID {
 type Backlog struct {
 	Announces int
 	Publisher peer.ID       // the publisher that has waited longest
-	Longest   time.Duration // its wait so far; repeating an announce does not reset it
+	Longest   time.Duration // how long that publisher has waited; a repeated announce does not reset this
 }
 
-// Backlog returns the announces that have waited for at least minWait. A passive standby has none, because it does not
-// deliver announces.
+// Backlog summarizes the undelivered announces that have waited for at least minWait. The result is empty on a passive
+// standby, which does not deliver announces.
 func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
 	var b Backlog
 	if !t.cfg.Standby.Active() {
@@ -306,8 +312,8 @@ func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
 	return b
 }
 
-// trim truncates an announce's address list to maxAddrBytes. Gossip and HTTP accept messages of up to 1 MiB, which no
-// honest publisher sends. size is the approximate size of the announce's journal record.
+// trim truncates an announce's address list to maxAddrBytes. Gossip and HTTP accept messages of up to 1 MiB, far more
+// than an honest publisher sends. The second result is the approximate size of the announce's journal record.
 func trim(an message.Announce) (_ message.Announce, size int) {
 	for i, addr := range an.Publisher.Addrs {
 		n := len(addr.Bytes()) + 3
