@@ -19,10 +19,10 @@ func Publisher(n int) peer.ID {
 	return peer.ID(identity(key))
 }
 
-// Head returns a CID that embeds word.
+// Head returns a CID that embeds the given string.
 func Head(word string) cid.Cid { return cid.NewCidV1(cid.DagJSON, identity([]byte(word))) }
 
-// Word returns the word that Head embedded in a CID.
+// Word returns the string that the Head function embedded in a CID.
 func Word(head cid.Cid) string {
 	mh, err := multihash.Decode(head.Hash())
 	if err != nil {
@@ -31,7 +31,7 @@ func Word(head cid.Cid) string {
 	return string(mh.Digest)
 }
 
-// Of returns a direct announce of Head(word).
+// Of returns an announce from the publisher, marked as received over HTTP. Its head is the CID Head(word).
 func Of(publisher peer.ID, word string) message.Announce {
 	addr := multiaddr.StringCast("/ip4/192.0.2.1/tcp/3104/http")
 	return message.Announce{
