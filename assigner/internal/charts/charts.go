@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// most is the maximum number of points in a chart. Each point initially covers one minute. Whenever the chart is
-	// full, that interval doubles, until the chart spans a day.
+	// The constant named most is the maximum number of points in a chart. Each point initially covers one minute.
+	// Whenever the chart is full, that interval doubles, until the chart spans a day.
 	most        = 90
 	sampleEvery = time.Minute
 	day         = 24 * time.Hour
-	writeEvery  = 15 // samples
+	writeEvery  = 15 // number of samples between writes of the file
 	// suffix is appended to the path of the intents file to give the path of the charts file.
 	suffix = ".charts"
 )
@@ -44,7 +44,7 @@ type saved struct {
 	Charts map[string][]float32
 }
 
-// Open loads the charts from the file next to the intents file, if there is one.
+// Open loads the charts from their file, if it exists. The file's path is intentsFile followed by ".charts".
 func Open(intentsFile string, log *slog.Logger) *Day {
 	d := &Day{log: log}
 	if intentsFile != "" {
@@ -88,7 +88,7 @@ func (d *Day) Add(now time.Time, samples map[string]float64) {
 		if len(c) == 0 {
 			c = []float32{-1}
 		}
-		if value <= math.MaxFloat32 { // false for NaN
+		if value <= math.MaxFloat32 { // the comparison also excludes NaN
 			c[len(c)-1] = max(c[len(c)-1], float32(value))
 		}
 		charts[name] = c
@@ -96,7 +96,7 @@ func (d *Day) Add(now time.Time, samples map[string]float64) {
 	d.Charts = charts
 }
 
-// reach appends unknown points until the newest one covers now.
+// reach extends the charts with empty points until the newest point covers the given time.
 func (d *Day) reach(now time.Time) {
 	if now.Sub(d.Next) > day {
 		d.saved = saved{Every: sampleEvery, Next: now.Truncate(sampleEvery)}
