@@ -14,7 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Limits on the events in memory, the state changes in memory, and the events that are waiting to be written.
+// These constants limit the number of events in memory, of state changes in memory, and of events that are waiting to
+// be written.
 const (
 	maxEvents = 10_000
 	maxStates = 20_000
@@ -24,7 +25,7 @@ const (
 // State is the name of a member's state.
 type State string
 
-// Event is an operator request, a step, or a change of an indexer's state.
+// Event records an operator's command, a step of a plan, or a change of an indexer's state.
 type Event struct {
 	Seq       uint64 // sequence number; continues after a restart if events are written to a file
 	Time      time.Time
@@ -34,8 +35,8 @@ type Event struct {
 	From      peer.ID `json:",omitempty"` // the source of a handoff
 	Text      string  `json:",omitempty"` // description of what happened
 	Error     string  `json:",omitempty"` // why the operation failed
-	// State is the new state of the member at Admin; empty if the event changes none. By
-	// names the operator that set the state, and Reason gives the operator's reason.
+	// State is the new state of the member whose admin URL is Admin. It is empty if the event is not a state change. By
+	// names the operator who requested the state, and Reason is the reason that the operator gave.
 	State  State  `json:",omitempty"`
 	Admin  string `json:",omitempty"`
 	By     string `json:",omitempty"`
@@ -58,8 +59,9 @@ type Log struct {
 	states []Event // the events with a State, oldest first; kept longer
 }
 
-// Open returns a log that appends all events to path, and the state changes of members to statesPath. It loads earlier
-// state changes from statesPath. Either path may be empty. dropped counts the events that could not be written.
+// Open returns a log that appends all events to the file at path, and the members' state changes to the file at
+// statesPath. It loads earlier state changes from statesPath. Either path may be empty. The counter is incremented for
+// each event that could not be written.
 func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger) (*Log, error) {
 	l := &Log{log: log, queue: make(chan Event, 2*maxQueue), dropped: dropped}
 	for _, f := range []*file{{path: path, limit: maxBytes}, {path: statesPath, limit: maxBytes, states: true}} {
@@ -81,7 +83,7 @@ func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger)
 	return l, nil
 }
 
-// last returns up to most elements from the end of list.
+// last returns the last elements of list, up to the given number.
 func last(list []Event, most int) []Event { return list[max(0, len(list)-most):] }
 
 // Run writes queued events to the files. When ctx is canceled, it flushes the queue and returns.
@@ -128,8 +130,8 @@ func (e Event) logged() (level slog.Level, attrs []slog.Attr) {
 	}, func(a slog.Attr) bool { return a.Value.String() == "" })
 }
 
-// Add stores an event and logs it; a step that fails again is logged at debug level.
-// It sets Seq, and Time if that is zero.
+// Add stores an event and logs it. Repeated failures of the same step are logged at debug level. Add sets the event's
+// Seq, and also its Time if Time is zero.
 func (l *Log) Add(e Event) {
 	level, attrs := e.logged()
 	if l.failing.repeats(e) {
@@ -150,10 +152,11 @@ func (l *Log) Add(e Event) {
 	if len(l.files) == 0 {
 		return
 	}
-	// Half of the queue is reserved for state changes, because a lost indexer causes an event for each of its
-	// publishers.
+	// Half of the queue is reserved for state changes. The loss of an indexer causes an event for each of its
+	// publishers, and that burst could otherwise fill the queue.
 	if n := len(l.queue); n < maxQueue || e.State != "" && n < cap(l.queue) {
-		l.queue <- e // the lock keeps events in order, and guarantees that the send does not block
+		// The lock keeps events in order, and guarantees that this send does not block.
+		l.queue <- e
 	} else {
 		l.dropped.Inc()
 	}
@@ -168,16 +171,16 @@ type Query struct {
 	States    bool    // only state changes, which have a longer history
 }
 
-// Find returns the events that match q, oldest first, and the sequence number of the newest event in the log. A Since
-// beyond that number must predate a restart, and is treated as 0. A query for an indexer's state changes includes those
-// recorded at its admin URL before its peer ID was known.
+// Find returns the events that match q, oldest first, and the sequence number of the newest event in the log. If
+// q.Since is greater than that number, it must come from before a restart, and is treated as 0. A query for an
+// indexer's state changes also returns the changes that were recorded under its admin URL before its peer ID was known.
 func (l *Log) Find(q Query) (found []Event, newest uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if q.Since > l.seq {
 		q.Since = 0
 	}
-	all, at := l.events, "" // at is the admin URL of q.Indexer at the current point in the history
+	all, at := l.events, "" // "at" tracks the admin URL that q.Indexer had at the time of each event
 	if q.States {
 		all = l.states
 	}
@@ -190,7 +193,7 @@ func (l *Log) Find(q Query) (found []Event, newest uint64) {
 			at = e.Admin
 		} else if q.States && e.Admin == at {
 			about = e.Indexer == ""
-			if !about { // either its ID was not known yet, or another indexer had this URL
+			if !about { // another indexer had this URL earlier, so stop matching by URL
 				at = ""
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// maxFailing bounds failingSteps, because a step that is abandoned never succeeds.
+// maxFailing limits the size of failingSteps. Without it, steps that are never retried would accumulate.
 const maxFailing = 100_000
 
 // failingSteps remembers the steps whose last attempt failed. The zero value is empty. It is safe for concurrent use.
@@ -20,7 +20,7 @@ type step struct {
 	publisher, indexer peer.ID
 }
 
-// repeats records e, and reports whether it is the failure of a step that also failed the last time.
+// repeats records the event e, and reports whether it is a repeated failure of the same step.
 func (f *failingSteps) repeats(e Event) bool {
 	if e.Publisher == "" || e.Indexer == "" {
 		return false

@@ -36,7 +36,7 @@ func (f *file) read() (kept []Event, err error) {
 		}
 		for line := range bytes.Lines(b) {
 			var e Event
-			if json.Unmarshal(line, &e) == nil { // skip truncated and foreign lines
+			if json.Unmarshal(line, &e) == nil { // skip truncated lines, and lines that are not events
 				kept = append(kept, e)
 			}
 		}
