@@ -17,7 +17,8 @@ import (
 // This file converts between Requests and the entries that assigners replicate. Each line of the intents file is one
 // entry. Its key names the subject, such as "drain 12D3KooW...", and its value is the line.
 //
-// Stamps fall into three ranges, so that better evidence always wins:
+// Each entry has a version number, called its stamp, and the higher stamp wins a conflict. Stamps fall into three
+// ranges, so that an entry from a more reliable source always wins:
 //
 //	below stampOfFile   inferred from a pool map; the stamp is the map's version
 //	from stampOfFile    found in an intents file, at an unknown time
@@ -27,15 +28,16 @@ const (
 	stampOfClock = 2e14
 )
 
-// kinds lists the keywords of the intents file in the order in which their entries are applied. "add" follows "remove",
-// so that a member stays in the pool if one assigner added it while the other removed it.
+// kinds lists the keywords of the intents file, in the order in which their entries are applied. "add" is applied after
+// "remove". A member therefore stays in the pool if one assigner added it while the other assigner removed it.
 var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
 
-// underDeny is the suffix of the value of an exception to "policy deny". An exception applies only under the policy for
-// which it was made. Otherwise a concurrent change of the policy would invert its meaning.
+// underDeny is a suffix that marks an "except" entry as made under "policy deny", where it allows a publisher. Under
+// the opposite policy, an exception denies the publisher. Each exception therefore applies only under the policy for
+// which it was made, so that a concurrent change of the policy cannot invert its meaning.
 const underDeny = " (allowed)"
 
-// values returns the intents as values by key.
+// values returns the operator settings as the key-value pairs that assigners replicate.
 func (in Requests) values() map[string]string {
 	values := make(map[string]string)
 	for line := range strings.Lines(string(in.text())) {
@@ -62,10 +64,14 @@ func (in Requests) values() map[string]string {
 
 func addKey(l admin.PoolLine) string { return "add " + cmp.Or(l.Admin, l.Name()) }
 
-// requestsOf returns the intents in entries. It skips entries that this version cannot apply; they stay in the Set.
+// requestsOf decodes the replicated entries into operator settings. It skips entries that this version cannot apply;
+// they stay in the Set.
 //
-// The assigner sends a member's token to the address in the member's line, and any indexer can invent entries. An added
-// member therefore keeps its token file only if its line is among the trusted ones, or its proof is valid.
+// An entry that adds a member may name a token file, and the assigner sends that token to the member's address. Any
+// indexer can forge entries, and could use one to obtain a token. The token file is therefore kept only in two cases:
+//
+//   - The trusted list contains the same member line.
+//   - The entry has a valid MAC, which only someone who knows the token can compute (see Store.proof).
 func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requests {
 	byKind := make(map[string][]string)
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
@@ -96,7 +102,8 @@ func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requ
 					_ = in.read(kind, id)
 				}
 			default:
-				// The key must match the line, or no command could delete the entry.
+				// Ignore an entry whose key does not match its value. Commands derive the key from the value, so no
+				// command could delete such an entry.
 				if e.Value == key || strings.HasPrefix(e.Value, key+" ") {
 					_ = in.read(kind, rest)
 				}
@@ -106,7 +113,8 @@ func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requ
 	return in
 }
 
-// addedLine parses the line of an added member, and drops a token file that is not authenticated.
+// addedLine parses the pool line of an added member. It clears the line's token file, unless the line is in the trusted
+// list or the proof is a valid MAC of the line.
 func (s *Store) addedLine(text, proof string, trusted []admin.PoolLine) (admin.PoolLine, bool) {
 	l, err := admin.ParsePoolLine(text)
 	if err != nil || s.cfg.CheckMember != nil && s.cfg.CheckMember(l) != nil {
@@ -121,7 +129,8 @@ func (s *Store) addedLine(text, proof string, trusted []admin.PoolLine) (admin.P
 	return l, true
 }
 
-// proof returns a MAC of a member's line under the member's token, or "" if there is no readable token.
+// proof returns an HMAC of the member's pool line, with the member's token as the key. It returns "" if there is no
+// readable token.
 func (s *Store) proof(l admin.PoolLine) string {
 	if l.TokenFile == "" || s.cfg.ReadToken == nil {
 		return ""
@@ -135,8 +144,8 @@ func (s *Store) proof(l admin.PoolLine) string {
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// diff returns the entries that turn the values before into the values after. Their stamps are at least minStamp, and
-// above those in base.
+// diff compares two versions of the values, and returns an entry for each key whose value differs. The stamp (version
+// number) of each entry is at least minStamp, and is greater than the stamp of the same key in base.
 func diff(base poolstate.Set, before, after map[string]string, minStamp uint64) poolstate.Set {
 	changes := make(poolstate.Set)
 	for _, values := range []map[string]string{before, after} {
@@ -149,12 +158,12 @@ func diff(base poolstate.Set, before, after map[string]string, minStamp uint64) 
 	return changes
 }
 
-// changesOf returns the entries that turn the intents before into the intents after. It also renews the proofs of
-// added members whose tokens have been rotated.
+// changesOf compares two versions of the operator settings, and returns a replicated entry for each difference. If the
+// token of an added member has been rotated, it also returns that member's entry with a new MAC.
 func (s *Store) changesOf(base poolstate.Set, before, after Requests, minStamp uint64) poolstate.Set {
 	old, values := before.values(), after.values()
 	if before.Policy.Deny != after.Policy.Deny {
-		maps.Copy(old, base.Values("except ")) // including those that did not apply
+		maps.Copy(old, base.Values("except ")) // also replace the exceptions that were ignored under the old policy
 	}
 	changes := diff(base, old, values, minStamp)
 	for _, l := range after.Added {
@@ -169,5 +178,5 @@ func (s *Store) changesOf(base poolstate.Set, before, after Requests, minStamp u
 	return changes
 }
 
-// clockStamp returns the lowest stamp for a command that is given now.
+// clockStamp returns the lowest version number (stamp) for a change that an operator makes now.
 func clockStamp() uint64 { return uint64(max(time.Now().UnixMicro(), stampOfClock)) }

@@ -1,5 +1,6 @@
-// Package intents stores the operators' intents, which describe the desired state of a pool. It writes them to a
-// human-readable file, and converts them to and from the versioned entries that assigners replicate.
+// Package intents stores the settings that operators have requested for a pool (intents), such as drains and pins. It
+// writes them to a human-readable file. It also converts them to and from the versioned key-value entries that
+// assigners replicate.
 package intents
 
 import (
@@ -14,14 +15,15 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Intents is the state that operators have requested for the pool. The actual state is stored at the indexers. Added
-// and Proposals are sorted by time, Removed by admin URL, and the other lists by peer ID.
+// Intents is the state that operators have requested for the pool. The actual state is stored at the indexers.
+//
+// Added and Proposals are sorted by time. Removed is sorted by admin URL. The other lists are sorted by peer ID.
 type Intents struct {
-	// Added lists members in addition to those in the pool file. Removed lists members that are excluded from the pool
-	// although the pool file or DNS names them.
+	// Added lists members in addition to those in the pool file. Removed lists members that are excluded from the pool,
+	// even though they appear in the pool file or in DNS.
 	Added   []admin.PoolLine `json:",omitempty"`
 	Removed []Removal        `json:",omitempty"`
-	// Drains lists the indexers to empty.
+	// Drains lists the indexers whose publishers and content must move to other indexers.
 	Drains []Drain `json:",omitempty"`
 	// Copies overrides the number of replicas for individual publishers.
 	Copies []Copies `json:",omitempty"`
@@ -48,7 +50,8 @@ type Removal struct {
 // Drain is a request to move all publishers and content off an indexer.
 type Drain struct {
 	Indexer peer.ID
-	Paused  bool `json:",omitzero"` // nothing moves off the indexer, and it still gets no new publishers
+	// Paused suspends the drain: nothing moves off the indexer, but it still gets no new publishers.
+	Paused bool `json:",omitzero"`
 	Wish
 }
 
@@ -70,8 +73,8 @@ type Name struct {
 	Name      string
 }
 
-// Policy determines which publishers the pool accepts: all except those in Except or, if Deny is true, only those in
-// Except.
+// Policy determines which publishers the pool accepts. If Deny is false, Except is a denylist, and all other publishers
+// are accepted. If Deny is true, Except is an allowlist.
 type Policy struct {
 	Deny   bool      `json:",omitzero"`
 	Except []peer.ID `json:",omitempty"`
@@ -100,7 +103,8 @@ func (p Policy) Allows(publisher peer.ID) bool {
 // Drained reports whether a drain has been requested for the indexer.
 func (in Intents) Drained(indexer peer.ID) bool { return find(in.Drains, indexer) != nil }
 
-// CopiesOf returns the publisher's number of replicas, or def if it has no override.
+// CopiesOf returns the number of replicas that an operator has set for the publisher. If there is no such setting, it
+// returns the given default.
 func (in Intents) CopiesOf(publisher peer.ID, def int) int {
 	if c := find(in.Copies, publisher); c != nil {
 		return c.Copies
@@ -117,8 +121,8 @@ func (in Intents) PinnedTo(publisher peer.ID) []peer.ID {
 	return nil
 }
 
-// Requests extends Intents with methods for the assigner's internal use. Changes are copy-on-write: they replace a list
-// instead of modifying it, so earlier copies of a Requests are unaffected.
+// Requests wraps the operator settings (Intents) with methods for the assigner's internal use. Changes are
+// copy-on-write: they replace a list instead of modifying it, so earlier copies of a Requests value are unaffected.
 type Requests struct{ Intents }
 
 // DrainOf returns the indexer's drain. ok is false if there is none.
@@ -132,8 +136,9 @@ func (in Requests) DrainOf(indexer peer.ID) (d Drain, ok bool) {
 // Exempts reports whether the indexer has an Exemption.
 func (in Requests) Exempts(indexer peer.ID) bool { return find(in.Exempt, indexer) != nil }
 
-// Removes reports whether an operator has removed the member with the given admin URL or peer ID. id may be empty. The
-// result is false if the operator has added that URL, even for an indexer that was removed at another address.
+// Removes reports whether an operator has removed the member with the given admin URL or peer ID. The peer ID may be
+// empty. If an operator has added the URL, the result is always false, even if the same indexer was removed at another
+// address.
 func (in Requests) Removes(adminURL string, id peer.ID) bool {
 	added := slices.ContainsFunc(in.Added, func(l admin.PoolLine) bool { return l.Admin != "" && l.Admin == adminURL })
 	return !added && slices.ContainsFunc(in.Removed, func(r Removal) bool {
@@ -141,7 +146,8 @@ func (in Requests) Removes(adminURL string, id peer.ID) bool {
 	})
 }
 
-// about is an intent that concerns one indexer or publisher. Each list has at most one element per peer ID.
+// The about interface is implemented by the operator settings that concern one indexer or publisher. Its method returns
+// that peer's ID. Each list in Intents has at most one element per peer ID.
 type about interface{ about() peer.ID }
 
 func (d Drain) about() peer.ID     { return d.Indexer }
@@ -164,15 +170,15 @@ func find[T about](list []T, id peer.ID) *T {
 // MaxText is the maximum length of Wish.By and Wish.Reason, in bytes.
 const MaxText = 256
 
-// Wish records when, by whom and why an intent was requested. By and Reason are optional free text: one line of at most
-// 256 bytes each.
+// Wish records who requested a change to the pool, when and why. By and Reason are optional free text: one line of at
+// most 256 bytes each.
 type Wish struct { // no exported methods, because the types that embed it would inherit them
 	Since  time.Time `json:",omitzero"`
 	By     string    `json:",omitempty"`
 	Reason string    `json:",omitempty"`
 }
 
-// Plain returns w normalized for the intents file.
+// Plain returns w in the form that the intents file stores: single-line text, and a UTC time in whole seconds.
 func Plain(w Wish) Wish {
 	w.By, w.Reason = PlainText(w.By), PlainText(w.Reason)
 	w.Since = w.Since.UTC().Truncate(time.Second)
@@ -185,10 +191,10 @@ func PlainText(s string) string {
 	return api.PlainText(s[:min(len(s), MaxText)], 0) // drops a rune that the truncation split
 }
 
-// Limits on the intents.
+// Limits on the number and size of operator settings.
 const (
 	maxAddedLines = 1000
-	maxRequests   = 10_000 // for each of the other lists
+	maxRequests   = 10_000 // entries in each list that has no limit of its own
 	maxProposals  = 100
 	maxAsk        = 16 << 10 // bytes in Proposal.Ask
 	MaxPinned     = 64       // indexers per pin
@@ -196,7 +202,8 @@ const (
 	maxName       = 64 // bytes
 )
 
-// Add adds a line to the pool. It cancels an earlier removal of the same admin URL.
+// Add adds a member or a DNS name to the pool, given as a line in the pool file's format. It cancels an earlier removal
+// of the same admin URL.
 func (in *Requests) Add(l admin.PoolLine) error {
 	for _, old := range in.Added {
 		if old.String() == l.String() || l.Admin != "" && old.Admin == l.Admin || l.Name() != "" && old.Name() == l.Name() {
@@ -211,11 +218,12 @@ func (in *Requests) Add(l admin.PoolLine) error {
 	return nil
 }
 
-// Unadd deletes the added lines for which the predicate returns true.
+// Unadd deletes the entries of Added for which the predicate returns true.
 func (in *Requests) Unadd(so func(admin.PoolLine) bool) { in.Added = without(in.Added, so) }
 
-// Remove removes a member, and deletes the line that added it, its drain and its exemption. elsewhere must be true if
-// the pool file or a DNS name also lists the member. Remove then records r, so that the assigner ignores that listing.
+// Remove removes a member: it deletes the member's entry in Added, its drain and its exemption. The last parameter must
+// be true if the pool file or a DNS name also lists the member. Remove then appends r to Removed, so that the assigner
+// ignores that listing.
 func (in *Requests) Remove(r Removal, elsewhere bool) error {
 	if r.Admin == "" && r.Indexer == "" {
 		return fmt.Errorf("%w: name the indexer by its admin URL or its peer ID", admin.ErrBadRequest)
@@ -364,7 +372,8 @@ func (in *Requests) TakeProposal(id string) (Proposal, error) {
 
 var errFull = fmt.Errorf("%w: the limit of %d intents of this kind is reached: remove some first", admin.ErrRefused, maxRequests)
 
-// put replaces *list with a copy that contains t, overwriting any element with the same peer ID.
+// put inserts t into the sorted list, overwriting any element with the same peer ID. It modifies a copy of the list,
+// and stores the copy in *list.
 func put[T about](list *[]T, t T) error {
 	i, found := search(*list, t.about())
 	if !found && len(*list) >= maxRequests {
@@ -379,7 +388,8 @@ func put[T about](list *[]T, t T) error {
 	return nil
 }
 
-// drop replaces *list with a copy without the element for id, and reports whether there was one.
+// drop deletes the element with the given peer ID from the list, and reports whether there was such an element. It
+// modifies a copy of the list, and stores the copy in *list.
 func drop[T about](list *[]T, id peer.ID) bool {
 	i, found := search(*list, id)
 	if found {

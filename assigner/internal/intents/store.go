@@ -20,21 +20,23 @@ import (
 
 // Config configures a Store.
 type Config struct {
-	// File is the intents file. If it is empty, the Store is in memory only.
+	// File is the path of the file that stores the operator settings. If it is empty, the Store is in memory only.
 	File string
-	// Standby gives the lines of an unversioned intents file lower precedence than those of the primary's file.
+	// Standby is true if this assigner is a standby. Settings that are found in its file but have no stored version
+	// then get a lower version number than at the primary assigner, so the primary's file wins a conflict.
 	Standby bool
 	// ReadToken returns the token in a member's token file. It may be nil.
 	ReadToken func(file string) (string, error)
-	// CheckMember returns an error if a line from another assigner cannot be added to the pool. It may be nil.
+	// CheckMember validates a member that another assigner has added. It returns an error if the member cannot join the
+	// pool. It may be nil.
 	CheckMember func(admin.PoolLine) error
 }
 
-// Store is one assigner's copy of the pool's intents. It is safe for concurrent use.
+// Store is one assigner's copy of the pool's operator settings (intents). It is safe for concurrent use.
 //
 // It writes two files. The intents file is human-readable, and may be edited while the assigner is stopped. The
-// versions file next to it holds the replicated entries. Any difference between the two at startup is treated as a
-// manual edit.
+// versions file, in the same directory, holds the same settings as versioned entries for replication. Any difference
+// between the two files at startup is treated as a manual edit.
 type Store struct {
 	cfg  Config
 	lost bool
@@ -54,11 +56,11 @@ type state struct {
 
 const versionsSuffix = ".versions"
 
-// Open calls OpenConfig with only the file set.
+// Open is like OpenConfig, with only Config.File set.
 func Open(file string) (*Store, error) { return OpenConfig(Config{File: file}) }
 
-// OpenConfig reads the intents file, if it exists. Otherwise the first change creates it. A file with an invalid line
-// is an error, because guessing might drain the wrong indexer.
+// OpenConfig returns a Store with the contents of the intents file. If the file does not exist, the first change
+// creates it. An invalid line in the file is an error, because guessing its meaning might drain the wrong indexer.
 func OpenConfig(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, lost: true}
 	s.now.Store(&state{digest: poolstate.Set{}.Digest()})
@@ -86,8 +88,9 @@ func OpenConfig(cfg Config) (*Store, error) {
 	return s, s.load(in)
 }
 
-// load combines the intents from the file with their versions. An edited line gets the lowest stamp that replaces the
-// version that was edited, so commands that the other assigner has received since then take precedence.
+// load combines the settings from the intents file with their versions from the versions file. A manually edited line
+// gets the lowest version number that supersedes the original line. Any command that the other assigner has received in
+// the meantime therefore takes precedence over the edit.
 func (s *Store) load(in Requests) error {
 	var entries poolstate.Set
 	file := s.cfg.File + versionsSuffix
@@ -98,7 +101,8 @@ func (s *Store) load(in Requests) error {
 	if s.cfg.Standby {
 		stamp = stampOfFile
 		if entries == nil {
-			// An unversioned standby file may contain drains that were copied from a pool map and have since ended.
+			// There is no versions file. The standby's intents file may then contain drains that were copied from a
+			// pool map and have since ended, so discard all drains that came from a map.
 			in.Drains = without(in.Drains, func(d Drain) bool { return d.Reason == reasonOfMap })
 		}
 	}
@@ -107,28 +111,28 @@ func (s *Store) load(in Requests) error {
 	return nil
 }
 
-// Current returns the intents in effect. The caller must not modify them.
+// Current returns the operator settings that are in effect. The caller must not modify them.
 func (s *Store) Current() Requests { return s.now.Load().requests }
 
-// Entries returns the replicated form of the Store, and its digest.
+// Entries returns the Store's content as versioned entries for replication, and the digest of those entries.
 func (s *Store) Entries() (poolstate.Set, string) {
 	now := s.now.Load()
 	return now.entries, now.digest
 }
 
-// Lost reports whether there was no file at startup.
+// Lost reports whether the Store started without an intents file.
 func (s *Store) Lost() bool { return s.lost }
 
 // Kept reports whether the Store has a file.
 func (s *Store) Kept() bool { return s.cfg.File != "" }
 
-// Changed returns a channel that is closed at the next change of the intents.
+// Changed returns a channel that is closed when the operator settings next change.
 func (s *Store) Changed() <-chan struct{} { return *s.changed.Load() }
 
-// Changes returns the number of changes of the intents since startup.
+// Changes returns how often the operator settings have changed since startup.
 func (s *Store) Changes() uint64 { return s.changes.Load() }
 
-// Change applies f to the intents and writes them to disk. If f or the write fails, nothing changes.
+// Change applies f to the operator settings and writes the result to disk. If f or the write fails, nothing changes.
 func (s *Store) Change(f func(*Requests) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +144,7 @@ func (s *Store) Change(f func(*Requests) error) error {
 	return s.commit(old.entries.Merge(s.changesOf(old.entries, old.requests, in, clockStamp())), &in)
 }
 
-// Merge merges entries from an indexer.
+// Merge merges the replicated entries that were read from an indexer into the Store.
 func (s *Store) Merge(entries poolstate.Set) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -163,8 +167,9 @@ func (s *Store) Values(prefix string) map[string]string { return s.now.Load().en
 // Value returns the replicated value of a key, or "".
 func (s *Store) Value(key string) string { return s.now.Load().entries[key].Value }
 
-// ChangeValues applies f to the values whose keys have the given prefix. It is for state that is replicated with the
-// intents but has no line in the intents file. If f or the write fails, nothing changes.
+// ChangeValues applies f to the replicated values whose keys have the given prefix. It is meant for state, such as
+// tasks, that is replicated with the operator settings but does not appear in the intents file. If f or the write
+// fails, nothing changes.
 func (s *Store) ChangeValues(prefix string, f func(values map[string]string) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,13 +192,15 @@ func (s *Store) Identify() error {
 	})
 }
 
-// reasonOfMap is the reason of a drain that is known only from a pool map.
+// reasonOfMap is the Reason text of a drain that the assigner learned from a pool map, not from an operator.
 const reasonOfMap = "known from an indexer's pool map"
 
-// MergeMap merges the added members and the drains from a pool map. They are the only intents that are shared by
-// releases that do not replicate intents. They have the lowest precedence, and are withdrawn if a later map omits them.
+// MergeMap merges the added members and the drains from a pool map, the snapshot of the pool that is stored at the
+// indexers. Older releases do not replicate operator settings, and share only these two kinds, through the map.
+// Settings from a map have the lowest precedence, and are withdrawn if a later map omits them.
 //
-// An added member keeps its token file only if it equals tokenFile, that of the indexer which stored the map.
+// The parameter tokenFile is the token file of the indexer that stored the map. An added member keeps its own token
+// file only if that is the same file.
 func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -240,7 +247,8 @@ func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 	return s.commit(merged, new(s.requestsOf(merged, old.requests.Added)))
 }
 
-// commit writes a new state and puts it into effect. in is nil if the intents are unchanged. The caller holds mu.
+// commit writes the entries and the operator settings to disk, and then puts them into effect. The last parameter is
+// nil if the settings are unchanged. The caller holds mu.
 func (s *Store) commit(entries poolstate.Set, in *Requests) error {
 	next := &state{s.Current(), entries, entries.Digest()}
 	if in != nil {
@@ -257,7 +265,8 @@ func (s *Store) commit(entries poolstate.Set, in *Requests) error {
 	return nil
 }
 
-// write writes the intents file first. After a crash between the two files, the change then looks like an edit.
+// write writes the intents file, and then the versions file. If the process crashes between the two writes, the next
+// startup treats the change as a manual edit, and applies it.
 func (s *Store) write(next *state) error {
 	if !s.Kept() {
 		return nil
@@ -267,7 +276,7 @@ func (s *Store) write(next *state) error {
 	}
 	err := durable.ReplaceJSON(s.cfg.File+versionsSuffix, next.entries)
 	if err != nil {
-		// A restart must not apply a change that has failed.
+		// Restore the previous intents file, so that a restart does not apply the failed change.
 		return errors.Join(err, durable.Replace(s.cfg.File, s.Current().text(), 0o600))
 	}
 	return nil

@@ -100,7 +100,7 @@ func parse(r io.Reader) (in Requests, err error) {
 	return in, nil
 }
 
-// read adds the intent from one line, given its keyword and the rest of the line.
+// read parses one line of the intents file, given as its keyword and the remaining text, and applies the setting.
 func (in *Requests) read(word, rest string) error {
 	switch word {
 	case "add":
@@ -161,14 +161,15 @@ func (in *Requests) readSwitch(line string) error {
 	return nil
 }
 
-// field is one element of a line: a positional word if key is empty, and key=value otherwise. value points to the
-// variable that is formatted or parsed.
+// field is one element of a line in the intents file. It is written as key=value, or as a bare value if the key is
+// empty. The value member points to the variable that is formatted or parsed.
 type field struct {
 	key   string
 	value any
 }
 
-// The line methods list the fields of each kind of intent, for both formatting and parsing.
+// Each line method lists the fields that its type has in a line of the intents file. The list is used for both
+// formatting and parsing.
 
 func (r *Removal) line() []field {
 	return append([]field{{"admin", (*url)(&r.Admin)}, {"indexer", &r.Indexer}}, r.Wish.line()...)
@@ -221,7 +222,7 @@ func write[T any, P request[T]](w io.Writer, word string, list []T) {
 	}
 }
 
-// read parses the fields of a line into a T, and passes it to change.
+// read parses the fields of a line into a value of type T, and calls the change function with that value.
 func read[T any, P request[T]](rest string, change func(T) error) error {
 	var t T
 	fields := P(&t).line()
@@ -265,7 +266,7 @@ func cutValue(s string) (value, rest string, err error) {
 	return value, s[len(quoted):], err
 }
 
-// textOf formats the variable that value points to. It returns "" for a zero value, except for an int.
+// textOf formats the variable that the argument points to. It returns "" for a zero value, unless the type is int.
 func textOf(value any) string {
 	switch v := value.(type) {
 	case *peer.ID:
@@ -294,7 +295,7 @@ func textOf(value any) string {
 	return ""
 }
 
-// set parses text into the variable that value points to.
+// set parses text, and stores the result in the variable that the first argument points to.
 func set(value any, text string) (err error) {
 	switch v := value.(type) {
 	case *peer.ID:
