@@ -42,7 +42,8 @@ type PlanPage struct {
 	Underway []PlannedStep
 	// Unplaced is the number of publishers that have no owner and that no indexer can accept now.
 	Unplaced int
-	// Unread is the number of members that the assigner is waiting for before it assigns new publishers.
+	// Unread is the number of members whose state is still unknown. The assigner waits for them before it assigns new
+	// publishers.
 	Unread int `json:",omitzero"`
 }
 
@@ -66,8 +67,8 @@ type Explanation struct {
 	Publisher peer.ID
 	// Standing describes whether clients can find all of the publisher's content.
 	Standing judge.Judgement
-	// Wished is the desired number of owners and complete replicas. Whole is the actual number of complete replicas, or
-	// -1 if that is unknown because an indexer without the roles API has part of the chain.
+	// Wished is the desired number of owners and of complete replicas. Whole is the actual number of complete replicas.
+	// Whole is -1 if an indexer without the roles API has part of the chain, because the number is then unknown.
 	Wished, Whole int
 	Places        []Place
 	// Steps lists what a plan would do now. Waiting explains what prevents further steps.
@@ -91,18 +92,19 @@ type Place struct {
 	// Plain is true if the indexer has no roles API and so does not report the fields below.
 	Plain   bool `json:",omitzero"`
 	Ranges  []admin.Range
-	Since   time.Time `json:",omitzero"` // when it got the role
+	Since   time.Time `json:",omitzero"` // when the indexer got this role
 	Mark    string    `json:",omitempty"`
 	Height  uint64
 	Pending int
 	Filling bool    `json:",omitzero"`
 	Load    float64 // multihashes per second
-	// NeverFetched is true if the indexer has tried the publisher but never got a valid head. LastError is the cause.
+	// NeverFetched is true if the indexer has tried to fetch the publisher's head, but has never got a valid one.
+	// LastError is the cause.
 	NeverFetched bool   `json:",omitzero"`
 	LastError    string `json:",omitempty"`
 }
 
-// Explain returns the part of the plan for v that concerns one publisher, with the reasons.
+// Explain computes a plan for the view v, and returns the steps and reasons that concern publisher p.
 func Explain(v plan.View, p peer.ID) Explanation {
 	is := plan.AccountOf(v, p)
 	x := Explanation{Publisher: p, Wished: is.Wished, Whole: is.Whole, Bound: is.Bound, Waiting: string(is.Waiting)}
@@ -157,7 +159,7 @@ func (o *Operators) getExplain(hr *http.Request) (any, error) {
 	return x, nil
 }
 
-// Explain combines the result of Look with the planner's view of the publisher.
+// Explain describes a publisher by combining the members' reports (see Operators.Look) with the planner's next steps.
 func (o *Operators) Explain(id peer.ID) Explanation {
 	now := time.Now()
 	x, seen := Explain(o.Pool.Peek(now), id), o.Look(id)
@@ -173,7 +175,8 @@ func (o *Operators) Explain(id peer.ID) Explanation {
 	}
 	x.Refused = o.Pool.Refusals(id, now)
 	switch plan.Reason(x.Waiting) {
-	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner: // all of these wait for an indexer
+	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner:
+		// Each of these reasons means waiting for an indexer, so name the unusable indexers.
 		if silent := o.unusableMembers(now); silent != "" {
 			x.Waiting += "; " + silent
 		}
@@ -208,7 +211,7 @@ func (o *Operators) Look(id peer.ID) Explanation {
 	return x
 }
 
-// clean makes subsequent plans release surplus replicas. A dry run only lists them.
+// clean handles the command that makes subsequent plans delete surplus replicas. A dry run only lists those replicas.
 func (o *Operators) clean(r *request) (Done, error) {
 	dry := r.boolParam("dry-run", true)
 	if r.err != nil {

@@ -26,8 +26,8 @@ func (o *Operators) Checks() []health.Check {
 	}
 }
 
-// unusableMembers describes the members that are unreachable, misconfigured or in a crash loop, except for those that may still
-// be starting.
+// unusableMembers describes the members that are unreachable, misconfigured or in a crash loop. It omits members that
+// may still be starting.
 func (o *Operators) unusableMembers(now time.Time) string {
 	var names []string
 	broken := []pool.State{pool.StateCrashing, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
@@ -39,8 +39,8 @@ func (o *Operators) unusableMembers(now time.Time) string {
 	return text.Some(names, maxListedIndexers, "; ")
 }
 
-// noRoom counts the publishers that no indexer can accept, and gives the states of the indexers. It names pinned
-// publishers, because adding an indexer does not help them.
+// noRoom describes the publishers that no indexer can accept: their number, and the states of the indexers. It points
+// out pinned publishers, because adding an indexer does not help them.
 func (o *Operators) noRoom(now time.Time) string {
 	last := o.Pool.Outcome()
 	if last.Unplaced == 0 {

@@ -39,7 +39,7 @@ func (o *Operators) addMember(r *request) (Done, error) {
 	return Done{Text: "added to the pool: " + l.String()}, o.changeMembers(r, func(in *intents.Requests) error { return in.Add(l) })
 }
 
-// changeMembers applies f to the intents on behalf of r, and then updates the pool's member list.
+// changeMembers applies f to the operator settings for the request r, and then updates the pool's member list.
 func (o *Operators) changeMembers(r *request, f func(*intents.Requests) error) error {
 	if err := o.changeIntents(r, f); err != nil {
 		return err
@@ -47,8 +47,8 @@ func (o *Operators) changeMembers(r *request, f func(*intents.Requests) error) e
 	return o.updateRoster()
 }
 
-// updateRoster updates the pool's member list from the intents. If that fails, for example because a member's token cannot
-// be read, the roster retries every two seconds.
+// updateRoster updates the pool's member list from the operator settings. If that fails, for example because a member's
+// token cannot be read, Roster.Run retries every two seconds.
 func (o *Operators) updateRoster() error {
 	if err := o.Roster.Update(); err != nil {
 		return fmt.Errorf("%w: the request is stored, but has not taken effect yet: %w", admin.ErrUnavailable, err)
@@ -56,8 +56,10 @@ func (o *Operators) updateRoster() error {
 	return nil
 }
 
-// addable returns an error if the line cannot be added to the pool. The assigner sends the token file's contents to the
-// server in the line, so it accepts only a token file that the pool file names or that is in the pool file's directory.
+// addable returns an error if the member or DNS name in l cannot be added to the pool.
+//
+// The assigner sends the contents of l's token file to the new member, so an arbitrary path could leak any file. The
+// token file must therefore be named in the pool file, or be in the pool file's directory.
 func (o *Operators) addable(l admin.PoolLine) error {
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
@@ -113,7 +115,8 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		done.Note = fmt.Sprintf("other indexers take over its %s", text.Count(m.Publishers(), "publisher"))
 	}
 	if dry {
-		// Scripts repeat a dry run until the drain is complete. The Helm chart does so before it stops the pod.
+		// Fail the dry run while the indexer is still draining, because scripts repeat it to wait for the end of the
+		// drain. The Helm chart does so before it stops the pod.
 		if m.Up && m.Publishers() > 0 && o.Requests.Current().Drained(m.ID()) {
 			return done, fmt.Errorf("%w: indexer %s is still draining: it owns or holds %s",
 				admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
@@ -170,8 +173,8 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 	})
 }
 
-// Removable returns an error if removing the member would leave a publisher with too few complete replicas, or if the
-// member serves content that belongs to none of its roles.
+// Removable returns an error if removing the member would leave a publisher with too few complete replicas. It also
+// returns an error if the member serves content outside its assigned publishers.
 func (o *Operators) Removable(m pool.Seen) error {
 	if m.State == pool.StateStandalone {
 		if err := standaloneRemovable(m); err != nil {
@@ -197,8 +200,8 @@ func (o *Operators) Removable(m pool.Seen) error {
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
 }
 
-// standaloneRemovable returns an error if an indexer that runs without --assigned-only has content, or may have.
-// Frontends query such a member, but it reports no roles.
+// standaloneRemovable checks a member that runs without --assigned-only, and returns an error if the member has content
+// or may have content. Such a member reports no assigned publishers, but frontends still query it.
 func standaloneRemovable(m pool.Seen) error {
 	operator, ok := m.Client.(admin.Operator)
 	if !ok {
@@ -220,7 +223,8 @@ func standaloneRemovable(m pool.Seen) error {
 		"restart it with --assigned-only and drain it, or stop it to abandon that content", admin.ErrRefused, m.Name())
 }
 
-// callMember returns an action that makes one call to an indexer. done describes the indexer's state after the call.
+// callMember returns a command handler that makes one call to an indexer. The first parameter is the text for the
+// response, such as "is frozen".
 func (o *Operators) callMember(done string, call func(pool.Client, context.Context) error) func(*request) (Done, error) {
 	return func(r *request) (Done, error) {
 		m := r.anyMember(r.value("indexer"))
@@ -242,9 +246,11 @@ func (o *Operators) callMember(done string, call func(pool.Client, context.Conte
 	}
 }
 
-// MergeMap merges the intents from a pool map. If the intents file was lost, the first call also records an event for
-// each indexer that has content according to the map but is not in the pool. tokenFile is the token file of the indexer
-// that stored the map.
+// MergeMap merges the operator settings from a pool map. tokenFile is the token file of the indexer that stored the
+// map.
+//
+// If the intents file was lost, the first call also looks for indexers that have content according to the map, but are
+// not in the pool. It records an event for each of them.
 func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 	err := o.Requests.MergeMap(m, tokenFile)
 	if err == nil {

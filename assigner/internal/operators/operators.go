@@ -13,14 +13,14 @@
 //
 // # Design
 //
-// Most commands only change the intents, which describe the desired state of the pool; the planner then works toward
-// that state. Freeze and unfreeze are direct calls to an indexer. Every command runs inside Operators.action, which
-// first merges the commands that the other assigner has received, and afterwards replicates the change and records an
-// event.
+// Most commands only change the operator settings (intents), which describe the desired state of the pool; the planner
+// then works toward that state. Freeze and unfreeze are direct calls to an indexer. Every command runs inside
+// Operators.action, which first merges the commands that the other assigner has received, and afterwards replicates the
+// change and records an event.
 //
 // A [Task] is a state machine with one step per indexer. Tasks are stored and replicated with the intents. On the
-// active assigner, [Operators.Run] advances the current step based on its stored state and the indexer's latest facts,
-// so a task resumes after a restart or a failover.
+// active assigner, [Operators.Run] advances the current step based on its stored state and the indexer's latest
+// reported state, so a task resumes after a restart or a failover.
 //
 // With [Config.SecondApproval], a drain, a removal, a policy change or an upgrade is stored as a proposal, and runs
 // when another operator confirms it.
@@ -28,8 +28,8 @@
 // # Invariants
 //
 //   - If there is an intents file, a change is written to it before it takes effect.
-//   - A change is sent to the indexers before it is acknowledged. If none stores it, and it would therefore be missing
-//     at the other assigner or lost on restart, the response says so.
+//   - A change is sent to the indexers before it is acknowledged. If no indexer stores the change, it may be missing at
+//     the other assigner or lost on restart. The response then reports that risk.
 //   - Only one upgrade or re-index runs at a time, and it works on one indexer at a time.
 //   - A dry run changes nothing and records no event.
 package operators
@@ -68,7 +68,8 @@ type Config struct {
 	Active func() bool
 	// Shared reports whether the pool is known to have another assigner.
 	Shared func() bool
-	// TasksFile is the path of a legacy tasks file, which Open migrates into the intents store. It may be empty.
+	// TasksFile is the path of a tasks file in the legacy format. Open moves its tasks into the Requests store. It may
+	// be empty.
 	TasksFile string
 	// PoolFile is the path of the pool file. Added members may use token files in its directory. ReadToken reads a
 	// token file, and may be nil.
@@ -88,7 +89,7 @@ type Config struct {
 type Operators struct {
 	Config
 	taskStore
-	began time.Time // process start; an indexer's downtime is measured from here at the earliest
+	began time.Time // process start; no downtime before this time is counted
 	// mapMerged is true after the first call of MergeMap. Only one goroutine calls MergeMap.
 	mapMerged bool
 
@@ -126,11 +127,11 @@ const (
 // Kinds of events.
 const (
 	EventOperator = "operator"  // an operator gave a command
-	EventOverride = "override"  // one operator overrode the requirement for a second approval
+	EventOverride = "override"  // an operator bypassed the approval by a second operator
 	EventPoolFile = "pool-file" // the pool file was reloaded, or could not be read
 )
 
-// Done is the response to a command.
+// Done is the response to an operator's command.
 type Done struct {
 	Text   string // what the command did, or would do in a dry run
 	DryRun bool   `json:",omitzero"`
@@ -140,10 +141,10 @@ type Done struct {
 	Proposal string `json:",omitempty"`
 }
 
-// catchUpTimeout bounds how long a command waits for the indexers' copies of the intents.
+// catchUpTimeout bounds how long a command waits to read the latest operator settings from the indexers.
 const catchUpTimeout = 2 * time.Second
 
-// NotKept is the note for a change that is stored neither in a file nor at an indexer.
+// NotKept is the note in the response to a command whose change could not be saved, either in a file or at an indexer.
 const NotKept = "not saved: the assigner has no --intents file"
 
 // methods maps the HTTP methods of a path to their handlers.
@@ -178,7 +179,8 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(RebalancePath, o.dispatch(methods{http.MethodPut: o.setting(rebalance)}))
 }
 
-// dispatch returns an HTTP handler that dispatches on the request method, and writes the result as JSON, or the error.
+// dispatch returns an HTTP handler that calls the function for the request's method. The handler writes that function's
+// result as JSON, or else its error.
 func (o *Operators) dispatch(by methods) http.HandlerFunc {
 	allowed := slices.Sorted(maps.Keys(by))
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -236,16 +238,17 @@ func (o *Operators) action(f func(*request) (Done, error)) func(*http.Request) (
 	}
 }
 
-// changeIntents applies f to the intents on behalf of r.
+// changeIntents applies f to the operator settings, and marks the request r so that the change is replicated.
 func (o *Operators) changeIntents(r *request, f func(*intents.Requests) error) error {
 	r.changesIntents = true
 	return o.Requests.Change(f)
 }
 
-// catchUp reads the commands that the other assigner has acknowledged since the last poll.
+// catchUp reads the operator settings from the indexers, to learn of commands that the other assigner has accepted
+// since the last poll.
 func (o *Operators) catchUp(ctx context.Context) {
 	if !o.Shared() {
-		return // nothing to read, and a hung indexer would delay the command
+		return // there is no other assigner, and a hung indexer would only delay the command
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -256,8 +259,9 @@ func (o *Operators) catchUp(ctx context.Context) {
 	}
 }
 
-// replicate stores a command at the indexers, so that it survives the loss of this assigner. If no indexer stores it,
-// that is an error in a pool with two assigners, because the other one would not apply it.
+// replicate stores the effect of a command at the indexers, so that it survives the loss of this assigner. In a pool
+// with two assigners, it is an error if no indexer stores the command, because the other assigner would not learn of
+// it.
 func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 	stored := o.Pool.Replicate(ctx)
 	if o.Pool.NeedsMap() {
@@ -279,7 +283,7 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 
 // IntentsPage is the response to GET /signpost/v1/intents.
 type IntentsPage struct {
-	Kept    bool // the intents are stored in a file
+	Kept    bool // the operator settings are saved in a file
 	Intents intents.Intents
 }
 

@@ -29,7 +29,7 @@ func (o *Operators) requireApproval(r *request) error {
 	return nil
 }
 
-// propose stores r as a proposal for another operator to confirm. text describes the command.
+// propose stores the request r as a proposal for another operator to confirm. The text parameter describes the command.
 func (o *Operators) propose(r *request, text string) (Done, error) {
 	if admin.NameOf(r.Request) == "" {
 		return Done{}, fmt.Errorf("%w: this command requires two named operators, and your token has no name: "+
@@ -40,7 +40,7 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 		q.Del(key)
 	}
 	if id := r.event.Indexer; id != "" {
-		q.Set("indexer", id.String()) // by then, another indexer may be at the same address
+		q.Set("indexer", id.String()) // use the ID, because another indexer may have the address by the time of approval
 	}
 	p := intents.Proposal{
 		ID:   strings.ToLower(rand.Text()[:6]),
@@ -58,7 +58,8 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 	return Done{Text: "waiting for a second operator; confirm with signpost pool confirm " + p.ID, Note: p.Text, Proposal: p.ID}, nil
 }
 
-// confirm executes another operator's proposal. With override and a reason, operators can confirm their own.
+// confirm executes another operator's proposal. Operators can confirm their own proposal only if they set the
+// "override" parameter and give a reason.
 func (o *Operators) confirm(r *request) (Done, error) {
 	override := r.value("override") == "true"
 	p, err := o.takeProposal(r, func(p intents.Proposal) error {
@@ -84,7 +85,8 @@ func (o *Operators) confirm(r *request) (Done, error) {
 	return done, err
 }
 
-// takeProposal removes and returns the proposal that r names. If refused returns an error, the proposal stays.
+// takeProposal removes and returns the proposal whose ID is in the request r. If the callback returns an error, the
+// proposal is not removed.
 func (o *Operators) takeProposal(r *request, refused func(intents.Proposal) error) (p intents.Proposal, err error) {
 	err = o.changeIntents(r, func(in *intents.Requests) (err error) {
 		if p, err = in.TakeProposal(r.value("id")); err != nil {
@@ -152,7 +154,7 @@ func (o *Operators) ExpireProposals(now time.Time) {
 		return nil
 	})
 	for _, p := range waiting {
-		if err == nil && old(p) { // after an error, the next call retries
+		if err == nil && old(p) { // if the deletion failed, the next call retries it
 			o.Events.Add(events.Event{
 				Kind: EventOperator,
 				Text: "request expired, because no second operator confirmed it within a day: " + p.Text + " (" + p.By + ")",

@@ -12,12 +12,12 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// ReindexSettings configures a re-index, in which one indexer after another reprocesses all ads to restore postings
-// that were lost in a repair.
+// ReindexSettings configures a re-index. In a re-index, one indexer after another reprocesses all ads, to restore index
+// entries (postings) that were lost when its store was repaired.
 type ReindexSettings struct {
 	// BackWithin is how long an indexer may be unresponsive before its step fails.
 	BackWithin time.Duration
-	// MarkWhole clears each indexer's record of lost postings when it has finished.
+	// MarkWhole makes each indexer clear its record of lost index entries once its re-index has finished.
 	MarkWhole bool `json:",omitzero"`
 }
 
@@ -37,8 +37,9 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 	}
 	m, inPool := o.Pool.Find("", s.Indexer)
 	if !m.Up {
-		silent := m.Failing // zero if it has not been polled yet
-		if !inPool {        // or not polled successfully since this process started
+		silent := m.Failing // when the indexer stopped responding; zero if it has not been polled yet
+		if !inPool {
+			// The indexer has left the pool, or has not been polled successfully since this process started.
 			silent = o.began
 		}
 		if !silent.IsZero() && min(now.Sub(silent), now.Sub(s.Since)) > t.Reindex.BackWithin {
@@ -79,8 +80,8 @@ func startReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Dura
 	return s.to(StepFailed, now, "%s", intents.PlainText("the indexer refused the re-index: "+pool.Cause(err)))
 }
 
-// endReindex finishes a step if a fresh status confirms that the indexer is done. The pool's facts are not sufficient,
-// because they may predate the re-index request.
+// endReindex finishes a step if a fresh status request confirms that the indexer is done. The result of the last poll
+// is not sufficient, because it may predate the re-index request.
 func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSettings, now time.Time) TaskStep {
 	node, err := m.Client.Node(ctx)
 	if err != nil || node.Frozen || node.Reindexing == nil || *node.Reindexing > node.ReindexPassedOver {
@@ -101,7 +102,8 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		return s.to(StepFailed, now, "%s, so the index is not marked as complete; "+
 			"to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
 	}
-	// Use force, because any syncs that are still running are unrelated to the lost postings.
+	// Force the indexer to mark its index as complete even if syncs are running. Those syncs are unrelated to the lost
+	// index entries.
 	if err := m.Client.MarkWhole(ctx, true); err != nil {
 		state := StepFailed
 		if errors.Is(err, admin.ErrUnavailable) {

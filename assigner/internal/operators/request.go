@@ -22,8 +22,8 @@ type request struct {
 	*http.Request
 	o              *Operators
 	event          events.Event
-	changesIntents bool // the command changes the intents store, which must then be replicated
-	// confirmed names both operators while a proposal is being executed. Otherwise it is nil.
+	changesIntents bool // the command changes operator settings or tasks, which must then be replicated
+	// The confirmed field is set only while an approved proposal is being executed. It names both operators.
 	confirmed *intents.Wish
 	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
 	err error
@@ -45,7 +45,7 @@ func (r *request) origin() intents.Wish {
 	return intents.Plain(intents.Wish{Since: time.Now(), By: cmp.Or(admin.NameOf(r.Request), r.value("by")), Reason: r.value("reason")})
 }
 
-// peer parses a peer ID. what is the prefix of the error message.
+// peer parses text as a peer ID. If that fails, it records an error in r.err, with the first argument as a prefix.
 func (r *request) peer(what, text string) peer.ID {
 	id, err := intents.DecodePeer(text)
 	if err != nil {
@@ -82,7 +82,7 @@ func (r *request) anyMember(indexer string) pool.Seen {
 	if indexer == "" {
 		r.invalid("missing indexer: specify its peer ID or admin URL")
 	}
-	id, _ := intents.DecodePeer(indexer) // empty for a URL
+	id, _ := intents.DecodePeer(indexer) // the ID stays empty if the argument is a URL
 	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
 	if !ok {
 		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list",

@@ -18,14 +18,14 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// setting is a parsed command that changes the intents.
+// setting is a parsed command that changes the operator settings.
 type setting struct {
 	summary       string // description of the change
 	change        func(*intents.Requests) error
 	needsApproval bool // requires a second operator if Config.SecondApproval is set
 }
 
-// setting returns the handler for a command that read parses into a setting.
+// setting returns the handler for a command that changes the operator settings. The given function parses the request.
 func (o *Operators) setting(read func(*request) setting) func(*http.Request) (any, error) {
 	return o.action(func(r *request) (Done, error) { return o.set(r, read) })
 }
@@ -62,8 +62,8 @@ func drain(r *request) setting {
 	return s
 }
 
-// describeTargets describes which indexers would take over the given indexer's publishers if it were drained now, and how much
-// space they would have left.
+// describeTargets describes the effect of draining the given indexer now: which indexers would take over its
+// publishers, and how much space they would have left.
 func (o *Operators) describeTargets(id peer.ID) string {
 	v, to := o.Pool.Peek(time.Now()), make(map[peer.ID]int)
 	var each int64 // average bytes per publisher
@@ -92,7 +92,9 @@ func (o *Operators) describeTargets(id peer.ID) string {
 
 func undrain(r *request) setting {
 	id, err := intents.DecodePeer(r.value("indexer"))
-	if err != nil { // an admin URL; a peer ID is accepted even if it has left the pool
+	if err != nil {
+		// The parameter is an admin URL. A peer ID is not looked up, so it works even after the indexer has left the
+		// pool.
 		id = r.indexer().ID()
 	}
 	r.event.Indexer = id
@@ -139,8 +141,11 @@ func replication(r *request) setting {
 	return s
 }
 
-// pin pins a publisher to indexers, or unpins it. With the "from" parameter it moves one replica: it takes the
-// publisher's pinned indexers, or its owners if it is not pinned, replaces "from" with "indexer", and pins the result.
+// pin pins a publisher to indexers, or unpins it.
+//
+// With the "from" parameter, it moves one replica instead. It starts with the indexers to which the publisher is
+// pinned, or with its owners if it is not pinned. In that list it replaces the "from" indexer with the one in the
+// "indexer" parameter, and pins the publisher to the result.
 func pin(r *request) setting {
 	publisher, to := r.publisher(), r.indexers()
 	if from := r.value("from"); from != "" {

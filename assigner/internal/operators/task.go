@@ -52,7 +52,7 @@ type TaskStep struct {
 	Ingest  string `json:",omitempty"`
 	Admin   string `json:",omitempty"`
 	State   StepState
-	Since   time.Time `json:",omitzero"` // when it entered State
+	Since   time.Time `json:",omitzero"` // when the step entered its current state
 	// Text describes what the step is waiting for, or why it failed or was skipped.
 	Text string `json:",omitempty"`
 	// Started is the start time of the indexer process that is to be restarted.
@@ -61,13 +61,14 @@ type TaskStep struct {
 	Commands int `json:",omitzero"`
 	// Deprecated: use State.
 	Refused bool `json:",omitzero"`
-	// Lost is the fraction of multihashes for which the indexer had lost postings when its re-index began. PassedOver
-	// is the number of publishers that the re-index skipped.
+	// Lost is the fraction of multihashes whose index entries the indexer had lost when its re-index started.
+	// PassedOver is the number of publishers that the re-index skipped.
 	Lost       float64 `json:",omitzero"`
 	PassedOver int     `json:",omitzero"`
 }
 
-// StepState is the state of a task step. A successful upgrade step goes through pending, ready, away, thawing and done.
+// StepState is the state of a task step. A successful upgrade step goes through the states "pending", "ready", "away"
+// (restarting), "thawing" (catching up) and "done".
 type StepState string
 
 const (
@@ -90,7 +91,7 @@ func (t Task) current() int {
 	return slices.IndexFunc(t.Steps, func(s TaskStep) bool { return !s.finished() })
 }
 
-// to returns a copy of s with the given state and text.
+// The to method returns a copy of the step s with the given state and formatted text.
 func (s TaskStep) to(state StepState, now time.Time, format string, args ...any) TaskStep {
 	if s.State != state {
 		s.State, s.Since = state, now.UTC()
@@ -99,14 +100,15 @@ func (s TaskStep) to(state StepState, now time.Time, format string, args ...any)
 	return s
 }
 
-// with returns a copy of t with step n replaced. It does not modify t's steps, which may be shared.
+// The with method returns a copy of the task t in which step n is replaced by s. It does not modify t's steps, which
+// may be shared.
 func (t Task) with(n int, s TaskStep, now time.Time) Task {
 	t.Steps = slices.Clone(t.Steps)
 	t.Steps[n] = s
 	return t.withDerivedState(now)
 }
 
-// withDerivedState returns t with the state that follows from its steps.
+// withDerivedState returns a copy of the task t whose state is computed from the states of its steps.
 func (t Task) withDerivedState(now time.Time) Task {
 	switch n := t.current(); {
 	case t.finished():

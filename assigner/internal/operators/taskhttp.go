@@ -69,7 +69,7 @@ func (r *request) minCopies() int {
 	return n
 }
 
-// time parses a duration parameter. The argument "or" is the default.
+// time parses the duration parameter with the given key. The second argument is the default value.
 func (r *request) time(key string, or time.Duration) time.Duration {
 	text := cmp.Or(r.value(key), or.String())
 	d, err := time.ParseDuration(text)

@@ -21,10 +21,11 @@ import (
 
 // taskBehavior defines the behavior of one kind of task.
 type taskBehavior struct {
-	// advance checks a step, performs any action that is due, and returns the updated step. It relies only on state that
-	// is stored here or at the indexer, so the step can resume after a crash.
+	// advance checks a step, performs any action that is due, and returns the updated step. It relies only on state
+	// that is stored in the task or at the indexer, so the step can resume after a crash.
 	advance func(o *Operators, ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep
-	// Message fragments: what the task does to indexers, the effect of pausing it, and the effect of ending it early.
+	// These fields are message fragments. In order, they describe what the task does to indexers, the effect of pausing
+	// the task, and the effect of ending it early.
 	done, paused, ended string
 }
 
@@ -85,7 +86,7 @@ func (o *Operators) AdvanceTask(ctx context.Context, now time.Time) {
 		return
 	}
 	if s.State != was.State {
-		o.Pool.Replicate(ctx) // the other assigner must not repeat the step
+		o.Pool.Replicate(ctx) // share the progress now, so that the other assigner does not repeat the step
 		e := events.Event{Kind: string(t.Kind), Indexer: s.Indexer, Text: t.ID + ": " + string(s.State)}
 		if s.State == StepFailed {
 			e.Error = s.Text
@@ -96,8 +97,8 @@ func (o *Operators) AdvanceTask(ctx context.Context, now time.Time) {
 	}
 }
 
-// NewTask returns t with a step for each indexer in only, in pool order. If only is empty, an upgrade covers all
-// indexers, and a re-index covers those that have lost postings.
+// NewTask returns the task t with one step for each of the given indexers, in pool order. If the list is empty, an
+// upgrade covers all indexers, and a re-index covers the indexers that have lost index entries.
 func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 	members := o.Pool.Members(time.Now())
 	if t.Kind == TaskUpgrade {
@@ -126,8 +127,9 @@ func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 	return t, fmt.Errorf("%w: there is no such indexer", admin.ErrBadRequest)
 }
 
-// TaskChange is an operator's change to a task. Do is "pause", "resume" or "end" for the whole task, or "retry", "skip"
-// or "command" for the step of Indexer. An empty Indexer selects the current step.
+// TaskChange is an operator's change to a task. Do names the change. The values "pause", "resume" and "end" apply to
+// the whole task. The values "retry", "skip" and "command" apply to the step of Indexer, or to the current step if
+// Indexer is empty.
 type TaskChange struct {
 	Do      string
 	Indexer peer.ID
@@ -209,7 +211,8 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	return s.to(StepSkipped, now, "%s", reason), nil
 }
 
-// Tasks returns the tasks that operators requested, oldest first, followed by derived tasks for drains and backfills.
+// Tasks returns the tasks that operators requested, oldest first. It appends a task for each drain and each backfill,
+// to show their progress.
 func (o *Operators) Tasks(now time.Time) []Task {
 	all := slices.Clone(o.Requested())
 	members := o.Pool.Members(now)
@@ -245,8 +248,9 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 // behindAds is the number of pending ads above which an owner is considered to be catching up with a chain.
 const behindAds = 64
 
-// fillTask returns a task that describes members[i] fetching content that other members have or had. ok is false if it
-// is fetching none. Progress is measured per publisher, against the member with the most multihashes.
+// fillTask returns a task that shows the progress of members[i] in fetching content that other members have or had. It
+// reports false if the member is not fetching such content. For each publisher, progress is measured against the member
+// that has the most multihashes of that publisher.
 func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 	n := members[i]
 	if n.Facts == nil {
@@ -282,7 +286,9 @@ func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 		if c.SecondsLeft > 0 {
 			words += fmt.Sprintf(", about %s left", (time.Duration(c.SecondsLeft) * time.Second).Round(time.Second))
 		}
-	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && done < all && rate > 0 { // backfill totals include newer content
+	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && done < all && rate > 0 {
+		// Estimate the progress only if no backfill is running. During a backfill, the indexer's multihash count also
+		// includes the newer ads that it already had, so the count does not measure the backfill.
 		left := time.Duration(min(float64(all-done)/rate, 1e9) * float64(time.Second))
 		words += fmt.Sprintf(", %d %% done, about %s left", done*100/all, left.Round(time.Second))
 	}

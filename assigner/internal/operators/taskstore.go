@@ -21,13 +21,13 @@ import (
 // maxKept is the number of tasks that are remembered, including finished ones.
 const maxKept = 20
 
-// Tasks are replicated with the intents. A task and each of its steps have their own key, so that a command at one
-// assigner, such as a pause, does not conflict with the progress that the other one records:
+// Tasks are replicated together with the operator settings. A task and each of its steps have separate keys. A command
+// at one assigner, such as a pause, therefore does not conflict with progress that the other assigner records:
 //
 //	task upgrade-3 1798302000      the task in JSON, without its steps
 //	task upgrade-3 1798302000 0    its first step
 //
-// The time of the request distinguishes tasks to which two assigners have given the same ID.
+// The key includes the Unix time of the request, because two assigners may give the same ID to different tasks.
 const taskPrefix = "task "
 
 // taskStore keeps the tasks that operators have requested. It is safe for concurrent use.
@@ -37,11 +37,12 @@ type taskStore struct {
 }
 
 type decodedTasks struct {
-	digest string // of the store
+	digest string // digest of the store's entries when the tasks were decoded
 	tasks  []Task
 }
 
-// open initializes s, and migrates the tasks from a legacy tasks file, if one exists, into the store.
+// open initializes the task store. If a tasks file in the legacy format exists, it moves that file's tasks into the
+// store.
 func (s *taskStore) open(store *intents.Store, file string) error {
 	s.store = store
 	if file == "" {
@@ -76,7 +77,8 @@ func (t Task) number() int {
 	return n
 }
 
-// encode adds the task to values. States that follow from the steps are not stored.
+// encode adds the task and its steps to the map of replicated values. The task states "failed" and "done" are not
+// stored, because they can be derived from the steps.
 func (t Task) encode(values map[string]string) error {
 	for n, step := range t.Steps {
 		b, err := json.Marshal(step)
@@ -94,7 +96,8 @@ func (t Task) encode(values map[string]string) error {
 	return err
 }
 
-// decodeTasks returns the tasks in values, oldest first. It skips those that this version cannot carry out.
+// decodeTasks decodes the tasks from the replicated values, oldest first. It skips tasks that this version cannot
+// execute.
 func decodeTasks(values map[string]string) (tasks []Task) {
 	for key, value := range values {
 		var t Task

@@ -20,11 +20,12 @@ type UpgradeSettings struct {
 	// MaxDown is the maximum number of indexers that may be unavailable at the same time, for any reason. It is a
 	// number, or a percentage of the pool such as "25%".
 	MaxDown string
-	// MinCopies is the number of complete replicas of an indexer's chains that other indexers must have before it is
-	// restarted. With 0, lookups may return partial results or 503 during the restart.
+	// MinCopies is the number of complete replicas that must remain available during a restart. An indexer is restarted
+	// only if the other indexers have this many replicas of each of its publishers. With 0, lookups may return partial
+	// results or 503 during the restart.
 	MinCopies int
-	// BackWithin is how long a restarted indexer may take to respond again. After that, it has BackWithin plus DownFor
-	// to catch up.
+	// BackWithin is how long a restarted indexer may take to respond again. Once the indexer responds, it may take the
+	// sum of BackWithin and DownFor to catch up.
 	DownFor, BackWithin time.Duration
 	// Exec is true if the client that requested the upgrade runs a command to restart
 	// each indexer. Otherwise the operator restarts each indexer when it is ready.
@@ -56,7 +57,8 @@ func (s UpgradeSettings) maxDown(n int) (int, error) {
 }
 
 // upgrade advances a step of an upgrade. The assigner does not restart indexers itself. It marks the step as ready once
-// other indexers have the content, and moves on when the indexer has been restarted and has caught up.
+// other indexers have replicas of the indexer's content. The step is done when the indexer has been restarted and has
+// caught up.
 func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep {
 	m, _ := o.Pool.Find("", s.Indexer)
 	set := *t.Settings
@@ -100,7 +102,8 @@ func (s TaskStep) restarted(m pool.Seen) bool {
 	return m.Up && !s.Started.IsZero() && !m.Facts.Node.Started.Equal(s.Started)
 }
 
-// awaitReady advances the step of a restarted indexer. The step is done when the indexer's /health reports that it is ready.
+// awaitReady advances the step of a restarted indexer. The step is done when the indexer's /health endpoint reports
+// that the indexer is ready.
 func (o *Operators) awaitReady(ctx context.Context, set UpgradeSettings, s TaskStep, m pool.Seen, now time.Time) TaskStep {
 	waitingFor, limit := "the indexer is not responding", set.BackWithin+set.DownFor
 	if m.Up {
@@ -135,7 +138,9 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 	v := o.Pool.Peek(now)
 	for _, ix := range v.Indexers {
 		for n := range ix.Held {
-			if ix.ID == m.ID() { // ignore the newest ads; the indexer waits for their replication when it shuts down
+			if ix.ID == m.ID() {
+				// Ignore the indexer's newest ads. When it shuts down, the indexer itself waits until they are
+				// replicated.
 				h := &ix.Held[n]
 				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
 			}
@@ -152,7 +157,7 @@ func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) str
 
 // Results that a client reports for the command that restarts an indexer.
 const (
-	CommandBegun  = "begun" // has no effect, like CommandLost
+	CommandBegun  = "begun" // this result does not change the step, and neither does CommandLost
 	CommandFailed = "failed"
 	CommandLost   = "lost"
 )
