@@ -31,7 +31,7 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	case answers && !m.Facts.Frozen:
 		add("Freeze", http.MethodPut, operators.FreezePath,
 			"Freeze "+host+"? It stops ingesting new content, and its publishers are handed off to other indexers.")
-	case answers && m.Facts.Room() != 0 && !m.Facts.Plain: // without room, it would freeze again immediately
+	case answers && m.Facts.Room() != 0 && !m.Facts.Plain: // without free space, the indexer would freeze again immediately
 		add("Unfreeze", http.MethodPut, operators.UnfreezePath, "Unfreeze "+host+"? It resumes ingesting new content.")
 	}
 	switch {
@@ -70,7 +70,7 @@ func taskActions(t operators.Task) (as []page.Action) {
 	return as
 }
 
-// publisherActions returns the actions that apply to a publisher, given the current intents.
+// publisherActions returns the actions that apply to a publisher, given the current operator settings.
 func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) {
 	name := id.String()
 	as = append(as, page.Action{Label: "Set name", Do: actionRequest(http.MethodPut, operators.NamePath, "publisher", name),

@@ -16,7 +16,7 @@ import (
 
 // frontendView joins the frontends' reports with the members of the pool.
 type frontendView struct {
-	all     []frontends.Frontend // with details added to their conditions
+	all     []frontends.Frontend // the frontends' reports, with details added to their health conditions
 	members map[string]pool.Seen // by find URL
 }
 
@@ -40,8 +40,9 @@ func (ps *Pages) frontendView(now time.Time, known []pool.Seen) frontendView {
 
 func (v frontendView) name(find string) string { return v.members[find].Host() }
 
-// explain returns a frontend's conditions with details, which its report does not include. It omits conditions that are
-// due to an indexer's planned restart. others holds the URLs of the pool's other assigners.
+// explain returns a frontend's health conditions, and adds the details that the frontend's report omits. It leaves out
+// conditions that are due to an indexer's planned restart. The last parameter lists the URLs of the pool's other
+// assigners.
 func (v frontendView) explain(f frontends.Frontend, others []string) []health.Condition {
 	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix frontends.Indexer) bool { return v.members[ix.Find].Resting })
 	var all []health.Condition
@@ -61,7 +62,9 @@ func (v frontendView) explain(f frontends.Frontend, others []string) []health.Co
 		case health.LookupsFailing:
 			c.Detail = frontends.DescribeFailures(f.FailedShare, f.PartialShare, frontends.Cause(f.Indexers, v.name))
 		case health.AssignerSilent:
-			if len(others) == 0 { // it concerns this assigner, which the frontend has just reached
+			if len(others) == 0 {
+				// The condition can only be about this assigner. It is outdated, because the frontend's report has
+				// arrived.
 				continue
 			}
 			c.Detail = "it cannot reach " + strings.Join(others, " or ")
@@ -71,8 +74,9 @@ func (v frontendView) explain(f frontends.Frontend, others []string) []health.Co
 	return all
 }
 
-// conditions returns the conditions of all frontends, and reports whether lookups are known to be at risk. Any client
-// can send a report, so a condition is critical only if the assigner sees an unresponsive indexer too.
+// conditions returns the health conditions of all frontends, and reports whether lookups are known to be at risk. Any
+// client can forge a frontend's report. A condition therefore becomes critical only if the assigner itself also finds
+// an indexer unresponsive.
 func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urgent bool) {
 	confirmed := slices.ContainsFunc(known, unresponsive)
 	for _, f := range v.all {
@@ -92,7 +96,8 @@ func (v frontendView) addVitals(vitals *page.Vitals) {
 	for _, f := range v.all {
 		vitals.Asked += f.PerSecond
 		vitals.AskedSeconds = max(vitals.AskedSeconds, f.Seconds99)
-		w := max(f.PerSecond, 1e-6) // a frontend reports its first failures before its first rate
+		// Use a nonzero weight, because a frontend may report failures before it has measured a lookup rate.
+		w := max(f.PerSecond, 1e-6)
 		weight += w
 		vitals.FailedShare += w * f.FailedShare
 		vitals.PartialShare += w * f.PartialShare
@@ -111,7 +116,8 @@ func (v frontendView) addVitals(vitals *page.Vitals) {
 	}
 }
 
-// addDaemons adds the assigners, the frontends and their measurements to a page whose Nodes are in the order of known.
+// addDaemons adds the assigners, the frontends and the frontends' measurements to the page p. The given members must be
+// in the same order as p.Nodes.
 func (ps *Pages) addDaemons(p *page.Pool, known []pool.Seen) {
 	v := ps.frontendView(p.At, known)
 	v.addVitals(&p.Vitals)

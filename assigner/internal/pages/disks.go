@@ -17,14 +17,14 @@ func tightestDisk(n admin.NodeStatus) (admin.Disk, bool) {
 	return slices.MinFunc(n.Disks, byRoom), true
 }
 
-// frozenBySpace reports whether a disk or the quota froze the indexer.
+// frozenBySpace reports whether the indexer froze because a disk or its storage quota was full.
 func frozenBySpace(f *pool.Facts) bool {
 	by := f.Node.FrozenBy
 	return f.Frozen && (by == admin.FrozenByPercent || by == admin.FrozenByFree || by == admin.FrozenByQuota)
 }
 
-// isFull reports whether a responding indexer is out of space. Compaction usually frees a little space after a freeze,
-// so an indexer that froze at its limit is considered full while it remains close to that limit.
+// isFull reports whether a responding indexer is out of space. An indexer that froze at its limit is still considered
+// full while it remains close to that limit, because compaction usually frees a little space after a freeze.
 func isFull(m pool.Seen) bool {
 	if !m.Up {
 		return false
@@ -33,5 +33,5 @@ func isFull(m pool.Seen) bool {
 	return room == 0 || frozenBySpace(m.Facts) && (room < 0 || m.Facts.Node.NearFreeze)
 }
 
-// boundedBytes converts a size that an indexer reported, without overflow.
+// boundedBytes converts a size that an indexer reported to int64, and clamps it to prevent overflow.
 func boundedBytes(n uint64) int64 { return int64(min(n, 1<<62)) }

@@ -20,23 +20,23 @@ type PoolPage struct {
 	ID         peer.ID  `json:",omitempty"` // the assigner's ID, if it has one
 	Members    []Member // in the order of the pool file
 	Publishers int      // number of assigned publishers
-	Unplaced   int      // number of known publishers that no active indexer owns or can accept
+	Unplaced   int      // number of publishers that have no active owner and cannot be assigned
 	// Standings counts the publishers by state, such as "indexed", "indexing", "waiting" or "silent".
 	Standings map[judge.State]int `json:",omitempty"`
-	// Vitals holds the pool's key figures. Worst lists the publishers that most need attention: first those whose
-	// content clients cannot find, then the slowest.
+	// Vitals holds the pool's key figures. Worst lists the publishers that most need attention. Publishers whose
+	// content clients cannot find come first, followed by the slowest publishers.
 	Vitals page.Vitals
 	Worst  []page.Publisher `json:",omitempty"`
-	// Assigners lists the assigner that responds, followed by the other assigners of the pool.
+	// Assigners lists the assigner that sent this response, followed by the other assigners of the pool.
 	Assigners []assigners.Assigner `json:",omitempty"`
 	// Frontends lists the frontends that report to this assigner. Only operators see them.
 	Frontends []frontends.Frontend `json:",omitempty"`
-	// Following describes the indexes that the pool follows. Only operators see them.
+	// Following describes the external indexes that the pool keeps up with. Only operators see this field.
 	Following []admin.Followed `json:",omitempty"`
 	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
-	// Incomplete is true if members may be missing: the assigner has not read the pool's current intents from the
-	// indexers, or has not applied them yet.
+	// Incomplete is true if the member list may be incomplete. The assigner has then not yet read the current operator
+	// settings from the indexers, or has not applied them yet.
 	Incomplete bool `json:",omitzero"`
 }
 
@@ -47,33 +47,35 @@ type Member struct {
 	Ingest     string
 	Admin      string
 	State      pool.State
-	Publishers int     // number of publishers for which it is an owner or a holder
-	Owned      int     // number of publishers that it owns
-	Unfetched  int     `json:",omitzero"` // number of publishers from which it has tried and never managed to fetch a valid head
-	Usage      float64 // percentage in use; -1 if unknown
-	UsageOf    string  `json:",omitempty"` // what Usage refers to: "disk" or "quota"; empty if not reported
-	// FreezePercent is the configured usage at which the indexer freezes; absent if it has none. If the disk reserve
-	// freezes it earlier, ReserveBytes is that reserve. FreeBytes is the free space of the disk with the least room.
+	Publishers int // number of publishers for which it is an owner or a holder
+	Owned      int // number of publishers that it owns
+	// Unfetched is the number of publishers whose head the indexer has tried to fetch, but never successfully.
+	Unfetched int     `json:",omitzero"`
+	Usage     float64 // percentage of the disk or quota in use; -1 if unknown
+	UsageOf   string  `json:",omitempty"` // what Usage refers to: "disk" or "quota"; empty if not reported
+	// FreezePercent is the configured usage at which the indexer freezes, and is absent if there is no such limit.
+	// ReserveBytes is the minimum free disk space; it is present only if that limit would freeze the indexer first.
+	// FreeBytes is the free space of the disk with the least room.
 	FreezePercent float64 `json:",omitzero"`
 	ReserveBytes  int64   `json:",omitzero"`
 	FreeBytes     int64   `json:",omitzero"`
-	// Full is true if the indexer has reached its limit, or froze at that limit and is still close to it.
+	// Full is true if the indexer has reached its storage limit, or froze at that limit and is still close to it.
 	Full bool `json:",omitzero"`
 	// FreezeSeconds is the time until the indexer freezes at its current growth rate. It is absent if the indexer is
 	// not growing. FrozenWhy is the reason why it is frozen.
 	FreezeSeconds        *float64 `json:",omitempty"`
 	FrozenWhy            string   `json:",omitempty"`
-	MultihashesPerSecond float64  // over the last minute
+	MultihashesPerSecond float64  // ingest rate over the last minute
 	PendingAds           int      // ads that are known but not processed
 	StoredBytes          int64
 	RoomBytes            int64 // bytes that it can store before it freezes; -1 if unknown
-	// LostShare is the fraction of multihashes, from 0 to 1, whose postings the indexer may have lost to corruption.
+	// LostShare is the fraction of multihashes, from 0 to 1, whose index entries may have been lost to corruption.
 	LostShare float64 `json:",omitzero"`
 	// Copies lists the transfers of content from other indexers to this one.
 	Copies []admin.Copy `json:",omitempty"`
 	Plain  bool         `json:",omitzero"`  // it has no roles API, so it is not a Signpost indexer
 	Steps  int          `json:",omitzero"`  // number of steps in progress
-	Error  string       `json:",omitempty"` // why the last poll failed, with the remedy if that is certain
+	Error  string       `json:",omitempty"` // why the last poll failed, with the remedy if one is known
 	// AsOf is when these figures were read. It is present only if the indexer is currently not responding.
 	AsOf time.Time `json:",omitzero"`
 }
@@ -96,7 +98,8 @@ func MemberOf(s pool.Seen) Member {
 	if d, ok := tightestDisk(f.Node); ok {
 		m.FreeBytes = boundedBytes(d.FreeBytes)
 		_, byReserve := d.Limit(f.Node.FreezePercent)
-		if byReserve && d.Room(f.Node.FreezePercent) < float64(m.RoomBytes)+1 { // the quota may be reached earlier
+		if byReserve && d.Room(f.Node.FreezePercent) < float64(m.RoomBytes)+1 {
+			// The disk reserve is the limit that the indexer will reach first, before its quota.
 			m.ReserveBytes = boundedBytes(d.MinFreeBytes)
 		}
 	}
@@ -116,8 +119,8 @@ func MemberOf(s pool.Seen) Member {
 	return m
 }
 
-// Brief returns the part of Summary that frontends poll. It omits Vitals, Standings and Worst, which are expensive to
-// compute.
+// Brief returns a reduced Summary for frontends, which poll it often. It omits Vitals, Standings and Worst, which are
+// expensive to compute.
 func (ps *Pages) Brief(now time.Time) PoolPage {
 	d := ps.Pool.Outcome()
 	p := PoolPage{ID: ps.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !ps.Active(), Incomplete: !ps.Pool.Complete()}
@@ -143,7 +146,7 @@ func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
 }
 
 // Placement is one row of GET /signpost/v1/assignments. Indexer is an owner or a holder of Publisher. Continued is the
-// indexer from which it took the publisher over, if any. State is the indexer's state, or StatePending.
+// previous owner, if Indexer got the publisher by a handoff. State is the indexer's state, or StatePending.
 type Placement struct {
 	Publisher peer.ID
 	Indexer   peer.ID

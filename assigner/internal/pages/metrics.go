@@ -27,7 +27,8 @@ var (
 		[]string{"publisher", "name"}, nil)
 )
 
-// Describe implements prometheus.Collector. Pages exports the page's own figures, so that dashboards agree with it.
+// Describe implements prometheus.Collector. The metrics come from the same data as the pool page, so that dashboards
+// agree with the page.
 func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, problems, allFull, slowest} {
 		ch <- d

@@ -1,5 +1,5 @@
-// Package pages builds the data that the API and the pool page show. Operators see all of it. Other clients see only
-// the page fields that public.go lists.
+// Package pages builds the data that the API and the pool page show. Operators see all of the data. Other clients see
+// only the fields that are listed in public.go.
 package pages
 
 import (
@@ -43,11 +43,12 @@ type Config struct {
 // building the data to a tenth of one CPU.
 type Pages struct {
 	Config
-	data memo.Last[time.Time, views] // keyed by the time at which next was computed
+	// The data field caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
+	data memo.Last[time.Time, views]
 	next memo.Last[struct{}, preview]
 }
 
-// views holds the page data for operators (full) and for the public (open).
+// views holds two versions of the page data: the "full" version for operators, and the "open" version for the public.
 type views struct{ full, open *page.Pool }
 
 // preview summarizes what a plan would do now.
@@ -66,7 +67,7 @@ func New(cfg Config) *Pages {
 	}
 }
 
-// following returns the state of the indexes that the pool follows.
+// following returns the state of the external indexes that the pool keeps up with (see assigner.Config.Follow).
 func (ps *Pages) following() []admin.Followed {
 	if ps.Following == nil {
 		return nil
@@ -100,7 +101,7 @@ func (ps *Pages) Page(operate bool) *page.Pool {
 	return ps.current().full
 }
 
-// current returns the cached views, including the most recent preview.
+// current returns the cached page data, including the most recent preview of the plan.
 func (ps *Pages) current() views {
 	next, made := ps.next.Kept()
 	return ps.data.Get(made, func(now time.Time) (v views) {
@@ -129,8 +130,8 @@ func private(kind string) bool {
 	return kind == operators.EventOperator || kind == operators.EventOverride || kind == operators.EventPoolFile
 }
 
-// nameMatcher returns a function that reports whether a name contains text. text may be abbreviated with an ellipsis, as the
-// page abbreviates peer IDs: 12D3…aB3xY9.
+// nameMatcher returns a function that reports whether a name contains the search text. The search text may also be
+// abbreviated with an ellipsis, in the way that the page abbreviates peer IDs: 12D3…aB3xY9.
 func nameMatcher(text string) func(name string) bool {
 	begin, end, isCut := strings.Cut(text, "…")
 	return func(name string) bool {
@@ -141,8 +142,8 @@ func nameMatcher(text string) func(name string) bool {
 	}
 }
 
-// find returns the publishers whose peer ID, name or indexer name matches text, with those that most need attention
-// first.
+// find returns the publishers that match the search text, by their peer ID, their display name, or the name of one of
+// their indexers. The publishers that most need attention come first.
 func (ps *Pages) find(text string, operate bool) (found []page.Publisher, more bool) {
 	has, called := nameMatcher(text), ps.Page(operate).Called
 	s := summarizePublishers(ps.Pool.Members(time.Now()), func(id peer.ID, indexer string) bool {

@@ -21,7 +21,8 @@ import (
 // EventsShown limits the number of events that the page processes, regardless of the size of the pool.
 const EventsShown = 1000
 
-// Make builds the page data for operators (full) and for the public (open). It does not include the plan preview.
+// Make builds two versions of the page data: the first for operators, and the second for the public. Neither includes
+// the plan preview.
 func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p := &page.Pool{At: now, ID: ps.ID, Passive: !ps.Active(), Names: make(map[peer.ID]string), Called: make(map[peer.ID]string)}
 	known := ps.Pool.Members(now)
@@ -143,8 +144,8 @@ func nodeOf(k pool.Seen) page.Node {
 	return n
 }
 
-// leavingOf returns the progress of moving publishers off a frozen or draining member. It returns nil for any other
-// member, and for a frozen one that is not draining and owns no publishers.
+// leavingOf returns the progress of moving publishers off a frozen or draining member. It returns nil for other
+// members. It also returns nil for a member that is only frozen and no longer owns any publisher.
 func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 	d, drained := requests.DrainOf(m.ID())
 	if m.Leaving.Since.IsZero() || m.Facts == nil || !drained && m.Facts.Owned() == 0 {
@@ -165,7 +166,7 @@ func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
 		SlowPublisher: s.Slowest.ID,
 		StillWaits:    s.Slowest.Lag > 0,
 	}
-	var room, growth float64 // bytes, and bytes per second
+	var room, growth float64 // total free bytes, and total growth in bytes per second
 	hasRoom := false
 	for _, n := range nodes {
 		ingests := n.State == string(pool.StateActive) || n.State == string(pool.StateStandby) || n.State == string(pool.StateResting)
@@ -201,10 +202,12 @@ func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
 	return v
 }
 
-// minAnnounceWait is how long an announce must wait before it is shown. A healthy pool accepts one in milliseconds.
+// minAnnounceWait is how long an announce must be undelivered before the page shows it. A healthy pool accepts an
+// announce within milliseconds.
 const minAnnounceWait = 2 * time.Second
 
-// addBacklog adds the announces that no indexer has accepted. Indexers cannot report those waits themselves.
+// addBacklog adds the announces that no indexer has accepted to the key figures. The indexers cannot report these
+// delays, because they have not received the announces.
 func addBacklog(v *page.Vitals, b announces.Backlog) {
 	v.WaitingAnnounces = b.Announces
 	if b.Announces > 0 && (!v.StillWaits || b.Longest.Seconds() > v.LongestIndex) {
@@ -248,7 +251,8 @@ const (
 	maxGroups  = 1000
 )
 
-// stepGroups counts steps by kind, reason, indexer and source. It keeps only the first maxGroups groups.
+// stepGroups counts the steps of a plan, grouped by kind, reason, indexer and previous owner. It keeps only the first
+// maxGroups groups.
 type stepGroups map[page.Steps]*page.Steps
 
 // Add counts a step, and returns its group.
@@ -265,8 +269,8 @@ func (gs stepGroups) Add(s plan.Step) *page.Steps {
 	return g
 }
 
-// Largest returns the groups with the most steps. Given the total number of steps, it also returns how many are not in
-// those groups.
+// Largest returns the groups with the most steps. Its argument is the total number of steps. The second result is the
+// number of steps that are not in the returned groups.
 func (gs stepGroups) Largest(steps int) (all []page.Steps, more int) {
 	for _, g := range gs {
 		all = append(all, *g)

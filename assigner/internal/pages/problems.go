@@ -14,17 +14,18 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// problemText holds the texts for a problem that affects indexers. One is appended to the name of a single indexer. Many is a
-// format string for a count.
+// problemText holds the texts for a problem that affects indexers. The field One is for a single indexer, and is
+// appended to its name. The field Many is for several indexers, and is a format string for their number.
 type problemText struct{ One, Many, Remedy string }
 
-// stateProblems has the texts for indexers that the pool cannot use.
+// stateProblems holds the problem texts for the states in which the pool cannot use an indexer.
 var stateProblems = map[pool.State]problemText{
-	pool.StateDown:       {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
-	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
-	pool.StateUnknown:    {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
-	pool.StateCrashing:   {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
-	pool.StateRefusing:   {" refuses the assigner", "%d indexers refuse the assigner", ""}, // the error has the remedy
+	pool.StateDown:     {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
+	pool.StateLost:     {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
+	pool.StateUnknown:  {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
+	pool.StateCrashing: {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
+	// The remedy for this state is empty, because it is taken from the poll's error text.
+	pool.StateRefusing:   {" refuses the assigner", "%d indexers refuse the assigner", ""},
 	pool.StateStandalone: {" does not accept assignments", "%d indexers do not accept assignments", "restart it with --assigned-only"},
 }
 
@@ -45,14 +46,14 @@ func unresponsive(k pool.Seen) bool {
 	return stateProblems[k.State].One != "" && k.State != pool.StateRefusing && k.State != pool.StateStandalone
 }
 
-// card is the page's description of a member's condition.
+// card is the description of a member's health condition on the pool page.
 type card struct {
 	problemText
 	page.Trouble
 }
 
-// conditions returns the health conditions of the assigner, the indexers and, for operators, the frontends. cards has
-// page descriptions for some of them.
+// conditions returns the health conditions of the assigner and the indexers. For operators, it includes the conditions
+// of the frontends. The second result maps some of the conditions to their descriptions on the page.
 func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (all []health.Condition, cards map[health.Condition]card) {
 	all = slices.DeleteFunc(ps.Board.Report().Conditions, func(c health.Condition) bool { return c.Code == health.PoolNodeSilent })
 	urgent := false
@@ -81,8 +82,8 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 	return all, cards
 }
 
-// conditionOf returns the condition of a member that is unusable or frozen. For any other member, the condition's code
-// is empty. A member that may still be starting is reported only as information, unless urgent is true.
+// conditionOf returns the health condition of a member that is unusable or frozen. For any other member, the
+// condition's code is empty. A member that may still be starting gets the severity Info, unless the urgent flag is set.
 func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 	texts.problemText = stateProblems[k.State]
 	if texts.One != "" {
@@ -97,7 +98,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 		switch {
 		case k.State == pool.StateRefusing:
 			texts.Text, texts.Remedy, _ = strings.Cut(k.Error, ": ")
-		case k.State == pool.StateStandalone: // the headline already explains it
+		case k.State == pool.StateStandalone: // the headline already explains this state
 			texts.Text = ""
 		case k.Joins && !urgent:
 			c.Severity, texts.problemText = health.Info, joining
@@ -115,8 +116,8 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 	return c, texts
 }
 
-// Health returns the assigner's report on the whole pool. The command "signpost health" groups it into the same
-// problems as the page.
+// Health returns the assigner's health report for the whole pool. The command "signpost health" groups the report's
+// conditions into the same problems that the pool page shows.
 func (ps *Pages) Health(now time.Time) health.Report {
 	all, _ := ps.conditions(now, ps.Pool.Members(now), true)
 	r := health.ReportOf(all)
@@ -127,21 +128,21 @@ func (ps *Pages) Health(now time.Time) health.Report {
 // placesShown limits the number of indexers that the pool page lists for one problem.
 const placesShown = 5
 
-// problems returns the pool's problems, most severe first. Only operators see the frontends' reports, and details that
-// are otherwise available only on an admin port.
+// problems returns the pool's problems, most severe first. Two kinds of information are included only for operators:
+// the frontends' reports, and details that are otherwise available only on an admin port.
 func (ps *Pages) problems(now time.Time, known []pool.Seen, missing map[string]int, operator bool) (shown []page.Problem) {
 	all, cards := ps.conditions(now, known, operator)
 	for _, p := range health.Problems(all) {
-		if p.Code != health.StandingBy { // the page shows that separately
+		if p.Code != health.StandingBy { // the page shows the standby state separately
 			shown = append(shown, problemOf(p, cards, missing, operator))
 		}
 	}
 	return shown
 }
 
-// problemOf converts a problem to its page representation. It uses the text of the cards if possible. Otherwise it uses
-// the text from the reporting daemon, which may know codes that this release does not. missing is the number of
-// unfindable publishers, by indexer name.
+// problemOf converts a problem to its page representation. It prefers the page's own descriptions, which are in the
+// cards map. Otherwise it uses the text from the daemon that reported the condition, because that daemon may know codes
+// that this release does not. The third parameter counts the unfindable publishers by indexer name.
 func problemOf(p health.Problem, cards map[health.Condition]card, missing map[string]int, details bool) page.Problem {
 	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Since: p.Since}
 	for _, c := range p.At {
@@ -180,16 +181,16 @@ func problemOf(p health.Problem, cards map[health.Condition]card, missing map[st
 	return shown
 }
 
-// effectsOf returns a sentence for each code that follows from the cause of p. With details, the sentence includes the
-// detail of the first condition with that code.
+// effectsOf describes the consequences of problem p, with one sentence for each health code that the problem causes. If
+// the details flag is set, each sentence includes the detail text of the first condition with that code.
 func effectsOf(p health.Problem, details bool) []string {
 	var effects []string
 	told := map[health.Code]bool{
 		p.Code:                true,
-		health.BackendDown:    true, // the cause as frontends see it
+		health.BackendDown:    true, // not a consequence, but the same problem as frontends report it
 		health.BackendFailing: true,
 		health.AssignerSilent: true,
-		health.NoSpace:        true, // the card already has the disk figures
+		health.NoSpace:        true, // the problem's description already has the disk figures
 	}
 	for _, c := range p.At {
 		if told[c.Code] {
@@ -198,12 +199,12 @@ func effectsOf(p health.Problem, details bool) []string {
 		told[c.Code] = true
 		effect := capitalize(c.Meaning)
 		switch {
-		case c.Code == health.LookupsFailing && c.Detail != "": // the card already names the cause
+		case c.Code == health.LookupsFailing && c.Detail != "": // omit the cause, which the problem already names
 			shares, _, _ := strings.Cut(c.Detail, ": ")
 			effect = shares + " at " + c.From
 		case c.Code == health.UnderReplicated && details:
 			effect = c.Detail
-		case c.Code == health.UnderReplicated: // the count is public
+		case c.Code == health.UnderReplicated: // without details, show only the number of publishers
 			effect, _, _ = strings.Cut(c.Detail, "; ")
 		case details && c.Detail != "":
 			effect += " (" + c.Detail + ")"

@@ -21,14 +21,14 @@ type publisherSummary struct {
 	Publishers map[judge.State]int
 	Worst      []page.Publisher
 	Lagging    int // number of publishers whose content is not completely findable
-	// Missing counts the unfindable publishers by the name of the unresponsive indexer that has them.
+	// Missing maps the name of each unresponsive indexer to the number of publishers that are unfindable because of it.
 	Missing map[string]int
 	Slowest page.Publisher
 	seconds []float64 // the known latencies from announce to indexed
 }
 
-// summarizePublishers evaluates the publishers for which wanted returns true. wanted gets the publisher's ID and the name of an
-// indexer that has it.
+// summarizePublishers summarizes the publishers that satisfy the predicate. The predicate is called with a publisher's
+// ID and the name of an indexer that has the publisher.
 func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, indexer string) bool) publisherSummary {
 	type place struct{ member, role int32 }
 	all := make(map[peer.ID][]place)
@@ -80,7 +80,8 @@ func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, ind
 	return s
 }
 
-// publisherOf evaluates one publisher. The result's Node is the indexer that its state refers to, or else an owner.
+// publisherOf evaluates one publisher. If the publisher's state is due to a specific indexer, the result's Node field
+// is that indexer. Otherwise Node is an owner.
 func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publisher {
 	j := judge.Publisher(readings, unread)
 	p := page.Publisher{ID: id, Standing: j, Lag: j.Missing, LastError: j.Cause}
@@ -102,7 +103,7 @@ func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publishe
 	return p
 }
 
-// ownersOf returns the value of page.Publisher.Owners.
+// ownersOf returns the peer IDs of a publisher's owners, separated by spaces, for page.Publisher.Owners.
 func ownersOf(readings []judge.Reading) string {
 	var owners []string
 	for i := range readings {

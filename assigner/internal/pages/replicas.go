@@ -23,20 +23,21 @@ const underReplicatedAfter = 5 * time.Second
 // shortfall describes a publisher that has fewer replicas than it should.
 type shortfall struct {
 	wanted int
-	owners int // indexers that ingest its new content
-	stored int // complete replicas of its older content, at most wanted
+	owners int // number of indexers that ingest the publisher's new content
+	stored int // number of complete replicas of its older content, capped at the desired number
 }
 
-// shortfalls returns the publishers that have fewer replicas than they should. replication is the pool's default.
+// shortfalls returns the publishers that have fewer replicas than they should. The replication parameter is the pool's
+// default number of replicas.
 //
-// A lagging owner is still counted, and so is an indexer in a planned restart. As in plans, an indexer whose first poll
-// is still awaited is assumed to be a replica of every publisher.
+// An owner is counted even if it is lagging or in a planned restart. An indexer that has not been polled yet is assumed
+// to be a replica of every publisher, as in the planner.
 func shortfalls(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
 		hasContent bool
-		plain      bool // an indexer does not report its ranges
+		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
 	pinned := make(map[peer.ID]int)
@@ -97,8 +98,8 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 	return short
 }
 
-// storedReplicas counts the replicas of a chain, up to wanted. It includes a replica that ends where its indexer froze,
-// because that one is only missing new content, which shortfall.owners accounts for.
+// storedReplicas counts the replicas of a chain, up to the desired number. A replica counts even if it ends where its
+// indexer froze. Such a replica is missing only new content, and shortfall.owners already reports that.
 func storedReplicas(parts []holdings.Part, wanted int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {
@@ -116,11 +117,11 @@ func storedReplicas(parts []holdings.Part, wanted int) int {
 	return holdings.Copies(parts, admin.Range{}, 0, wanted)
 }
 
-// underReplicated summarizes the publishers that have lacked replicas for underReplicatedAfter.
+// underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.
 type underReplicated struct {
 	publishers int
-	example    peer.ID // the one with the lowest ID, so that the text is stable
-	shortfall          // of the example
+	example    peer.ID // the affected publisher with the lowest ID, so that the text is stable
+	shortfall          // the replica counts of the example publisher
 }
 
 // headline returns a sentence such as "16 publishers are under-replicated", without a full stop.
@@ -136,7 +137,8 @@ func (u underReplicated) headline() string {
 type ReplicaWatch struct {
 	operators *operators.Operators
 	last      memo.Last[struct{}, underReplicated]
-	since     map[peer.ID]time.Time // when each current shortfall was first seen; guarded by last
+	// The since map records when each current shortfall was first seen. The lock of the cache above guards it.
+	since map[peer.ID]time.Time
 }
 
 // NewReplicaWatch returns a ReplicaWatch for o's pool.
@@ -144,7 +146,8 @@ func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
 	return &ReplicaWatch{operators: o, last: memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30}}
 }
 
-// current returns a recent result. Computing it uses about 3 % of a CPU at most.
+// current returns a cached summary of the under-replicated publishers. The cache limits the computation to about 3 % of
+// a CPU.
 func (w *ReplicaWatch) current() underReplicated {
 	return w.last.Get(struct{}{}, func(now time.Time) underReplicated {
 		o := w.operators
@@ -174,7 +177,7 @@ func (w *ReplicaWatch) update(short map[peer.ID]shortfall, now time.Time) underR
 	return u
 }
 
-// Detail returns the detail of the condition health.UnderReplicated, or "" if the condition does not hold.
+// Detail returns the detail text for the condition health.UnderReplicated, or "" if no publisher is under-replicated.
 func (w *ReplicaWatch) Detail(time.Time) string {
 	u := w.current()
 	if u.publishers == 0 {
