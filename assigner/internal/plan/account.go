@@ -8,9 +8,11 @@ import (
 
 // Account describes the replication state of one publisher, and what its next steps are waiting for.
 type Account struct {
-	Wished int       // desired number of owners and of complete replicas
-	Whole  int       // complete replicas according to the indexers' reports; -1 if a plain indexer has a role
-	Bound  []peer.ID // indexers to which the publisher is pinned
+	Wished int // desired number of owners, which is also the desired number of replicas
+	// Whole is the number of complete replicas according to the indexers' reports. It is -1 if an indexer without the
+	// roles API has the publisher.
+	Whole int
+	Bound []peer.ID // indexers to which the publisher is pinned
 	// Waiting is the reason why a plan cannot do more. It is empty if nothing is left to do.
 	Waiting Reason
 }
@@ -33,7 +35,8 @@ func AccountOf(v View, p peer.ID) Account {
 	return a
 }
 
-// waiting returns the reason why a plan cannot do more for p. It plans p's steps to find out, which modifies t.
+// waiting returns the reason why a plan cannot do more for publisher p. To find out, it plans the steps for p, which
+// modifies the tally.
 func (t *tally) waiting(p peer.ID) Reason {
 	switch {
 	case t.denied[p]:

@@ -13,15 +13,18 @@ import (
 // multiples of participant.most, which is the greater of the share and the load of the pool's largest publisher: a
 // publisher cannot be split, so some indexer has to carry that much.
 const (
-	// highFill is the level to which moves reduce an overloaded indexer. No move fills an indexer beyond it.
+	// highFill is the upper bound for balancing: moves reduce the load of an overloaded indexer to this level, and no
+	// move raises the load of another indexer above it.
 	highFill = 1.045
-	// Balancing starts only when the load of some indexer crosses a trigger. The wider "doubtful" bounds apply
-	// instead while less than half of its load is measured reliably. Moves raise an underloaded indexer to lowTrigger.
+	// Balancing starts only when the load of some indexer is below lowTrigger or above highTrigger. If less than half
+	// of that indexer's load is measured reliably, the wider bounds lowDoubtful and highDoubtful apply instead. Moves
+	// raise the load of an underloaded indexer to lowTrigger.
 	lowTrigger, lowDoubtful   = 0.8, 0.6
 	highTrigger, highDoubtful = 1.05, 1.4
-	// An indexer is excluded from balancing if more than this fraction of its publishers is unmeasured.
+	// An indexer is excluded from balancing if the load is unknown for more than this fraction of its publishers.
 	maxUnmeasured = 0.25
-	// beyondShare is the fixed penalty for being out of bounds, as a fraction of the indexer's share. See participant.imbalance.
+	// beyondShare is a fixed penalty for an indexer whose load is too high or too low. It is a fraction of the
+	// indexer's target load. See participant.imbalance.
 	beyondShare = 0.1
 )
 
@@ -29,13 +32,19 @@ const (
 type participant struct {
 	*entry
 	share float64 // target load; see setShares
-	most  float64 // base of the upper bounds: the greater of share and the largest publisher's load
+	// most is the target load, or the load of the pool's largest publisher if that is greater. The thresholds for
+	// overload, such as highTrigger, are multiples of this value.
+	most  float64
 	rates float64
 	owned []owned
-	gets  map[peer.ID]bool // publishers moved here by this plan, which must not get a second replica here
+	// gets holds the publishers that this plan moves to the indexer. It prevents a move of a second replica of the same
+	// publisher to this indexer.
+	gets map[peer.ID]bool
 
-	count, unknown int     // number of owned publishers, and how many of them are unmeasured
-	reliableRates  float64 // the part of rates that is measured reliably
+	// count is the number of publishers that the indexer owns. The field unknown counts those whose load has not been
+	// measured yet.
+	count, unknown int
+	reliableRates  float64 // the part of the indexer's load that is measured reliably
 }
 
 type owned struct {
@@ -48,13 +57,13 @@ type owned struct {
 // move transfers one publisher between two indexers.
 type move struct {
 	from, to *participant
-	n        int // index in from.owned
+	n        int // index of the publisher in from.owned
 	gain     float64
 }
 
-// balance appends handoffs that move publishers from overloaded to underloaded indexers. It is greedy: each move is
-// the one that brings the most load within bounds, which keeps the number of moves small. No stored content moves,
-// because the old owner becomes a holder. Idle publishers are never moved.
+// balance appends handoffs that move publishers from overloaded to underloaded indexers. It is greedy: it always picks
+// the move that reduces the imbalance most, which keeps the number of moves small. No stored content is transferred,
+// because the previous owner keeps what it has. Idle publishers are never moved.
 func (t *tally) balance(steps []Step) []Step {
 	if t.v.Moves == 0 || t.v.Unread > 0 {
 		return steps
@@ -64,8 +73,8 @@ func (t *tally) balance(steps []Step) []Step {
 		return steps
 	}
 	setShares(participants)
-	// Drop unresponsive indexers only after computing the shares. They keep their share until they are lost, so that
-	// a short outage does not cause moves among the others.
+	// Exclude unresponsive indexers only after computing the target loads. Such an indexer then keeps its share of the
+	// load until it is declared lost, so a short outage does not cause moves among the other indexers.
 	participants = slices.DeleteFunc(participants, func(s *participant) bool { return !s.candidate() })
 	if !slices.ContainsFunc(participants, (*participant).uneven) {
 		return steps
@@ -93,9 +102,9 @@ func (t *tally) balance(steps []Step) []Step {
 	return steps
 }
 
-// bestMove returns the move that brings the most load within bounds. It considers moves to the indexer that is
-// furthest below its share, and moves from the one that is most overloaded. If back is true, a publisher may return
-// to its previous owner. If no move helps, best.to is nil.
+// bestMove returns the move that reduces the imbalance most. It considers only moves to the most underloaded indexer,
+// and moves from the most overloaded indexer. If the parameter back is true, a publisher may return to its previous
+// owner. If no move helps, best.to is nil.
 func (t *tally) bestMove(participants []*participant, back bool) (best move) {
 	best.gain = 1 // a smaller gain is a rounding error
 	leastLoaded, mostLoaded := participants[0], participants[0]
@@ -114,7 +123,8 @@ func (t *tally) bestMove(participants []*participant, back bool) (best move) {
 	return best
 }
 
-// improve replaces best if moving one of from's publishers to the other indexer has a greater gain.
+// improve considers moving each publisher of the first indexer (from) to the second indexer (to). It updates *best
+// whenever such a move has a greater gain.
 func (t *tally) improve(best *move, from, to *participant, back bool) {
 	if from == to {
 		return
@@ -132,8 +142,9 @@ func (t *tally) improve(best *move, from, to *participant, back bool) {
 	}
 }
 
-// imbalance returns how far the indexer would be out of bounds if more were added to its load. Being out of bounds adds a
-// fixed penalty, which favors moves that bring an indexer fully within bounds.
+// imbalance returns how far the indexer's load would be outside its lower and upper bounds after a change by the given
+// amount. Any load outside the bounds also incurs a fixed penalty, which favors moves that bring an indexer fully
+// within its bounds.
 func (s *participant) imbalance(more float64) float64 {
 	rates := s.rates + more
 	beyond := max(rates-highFill*s.most, lowTrigger*s.share-rates)
@@ -186,12 +197,13 @@ func (t *tally) participants() []*participant {
 	return participants
 }
 
-// setShares divides the total load among the indexers in proportion to their weights. The shares do not depend on
-// which indexer owns which publisher.
+// setShares computes each indexer's target load (its share) by dividing the total load in proportion to the indexers'
+// weights. The shares do not depend on which indexer owns which publisher.
 //
-// A publisher that is larger than an average share is excluded, together with one indexer of mean weight that would
-// serve only that publisher. Its load cannot be split, so including it would give the other indexers shares that they
-// cannot reach. They would all look underloaded, and none would give publishers to an empty indexer.
+// A publisher's load cannot be split. A publisher that is larger than an average share is therefore left out of the
+// calculation, together with one indexer of mean weight that would serve only that publisher. Otherwise the remaining
+// indexers would get shares that they cannot reach. They would all appear underloaded, and none would give publishers
+// to an empty indexer.
 func setShares(participants []*participant) {
 	var load, weights float64
 	var rates []float64
@@ -218,7 +230,7 @@ func setShares(participants []*participant) {
 	}
 }
 
-// uneven reports whether the indexer's load is far enough from its share to start balancing.
+// uneven reports whether the indexer's load is far enough from its target to start balancing.
 func (s *participant) uneven() bool {
 	if s.reliableRates < s.rates/2 {
 		return s.rates > highDoubtful*s.most || s.rates < lowDoubtful*s.share
@@ -226,7 +238,8 @@ func (s *participant) uneven() bool {
 	return s.rates > highTrigger*s.most || s.rates < lowTrigger*s.share
 }
 
-// movable reports whether from can hand off p, and no other step is needed for p.
+// movable reports whether the given indexer can hand off publisher p to balance load. It returns false if p needs any
+// other step.
 func (t *tally) movable(p peer.ID, from *entry) bool {
 	if from.Plain || t.busy[p] || t.denied[p] || from.refused[p] || t.stale(p) {
 		return false

@@ -10,14 +10,15 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// lacksReplicas reports whether the remaining indexers will have fewer than desired complete replicas of p's chain. It
-// returns false if that cannot be determined, because a member is unread or a plain indexer has a role for p.
+// lacksReplicas reports whether publisher p will have fewer complete replicas than desired. Lost and draining indexers
+// do not count. It returns false if the answer is unknown, because a member has not been polled yet or an indexer
+// without the roles API has the publisher.
 func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	cs := t.placements[p]
 	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.counts() }) {
 		return false
 	}
-	// planned is the state after the steps planned so far are done and the owners have caught up.
+	// planned is what each indexer will store once the steps planned so far are done and the owners have caught up.
 	var planned []holdings.Part
 	for _, c := range cs {
 		if c.counts() {
@@ -32,18 +33,19 @@ func (h Held) part() holdings.Part {
 	return holdings.Part{Ranges: h.Ranges, Height: h.Height}
 }
 
-// hasCompleteReplica reports whether the indexer has a complete replica on its own.
+// hasCompleteReplica reports whether this indexer alone stores the complete chain.
 func (h Held) hasCompleteReplica() bool {
 	return holdings.Copies([]holdings.Part{{Ranges: h.Ranges}}, admin.Range{}, 0, 1) > 0
 }
 
-// drains reports whether a draining indexer has a role for p.
+// drains reports whether a draining indexer is an owner or a holder of publisher p.
 func (t *tally) drains(p peer.ID) bool {
 	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
-// hasUniqueOffChain reports whether c has off-chain content that no other remaining, reachable indexer
-// is known to have. Indexers in leaving do not count.
+// hasUniqueOffChain reports whether c's indexer may have the only copy of content that the publisher does not serve,
+// such as an import or an abandoned branch of the chain. A copy on another indexer counts only if that indexer is
+// reachable, is neither lost nor draining, and is not in the set named leaving.
 func (t *tally) hasUniqueOffChain(c placement, leaving map[*entry]bool) bool {
 	if !c.OffChain {
 		return false
@@ -57,7 +59,8 @@ func (t *tally) hasUniqueOffChain(c placement, leaving map[*entry]bool) bool {
 	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
 }
 
-// fillOffChain makes an owner copy the off-chain content that only a draining indexer has.
+// fillOffChain handles content that only a draining indexer has and that the publisher does not serve, such as an
+// import. It appends a backfill step, which makes an owner copy that content.
 func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
 	cs := t.placements[s.publisher]
 	needsCopy := func(c placement) bool { return c.on.Draining && !c.on.Lost && t.hasUniqueOffChain(c, nil) }
@@ -95,7 +98,7 @@ func (t *tally) fill(s *shortage, steps []Step) []Step {
 	for _, c := range eligible {
 		if c.Filling {
 			s.waiting = waitsFilling
-			c.Ranges = []admin.Range{{}} // the state after the backfill
+			c.Ranges = []admin.Range{{}} // once the backfill ends, the indexer has the complete chain
 		}
 	}
 	for _, c := range eligible {
@@ -111,11 +114,12 @@ func (t *tally) fill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// release appends the releases for a stale publisher, or for the publisher's roles on draining indexers. A draining
-// indexer keeps its content until other indexers report that they have it; the steps of this plan do not count. If
-// the drain cannot make progress, release increments the indexer's count in stuck.
+// release appends Release steps in two cases: for a publisher that never served an ad, and for draining indexers that
+// have the publisher. A draining indexer keeps its content until other indexers report that they have that content;
+// steps that are only planned do not count. If the drain cannot make progress, release increments the indexer's entry
+// in the stuck map.
 //
-// On an indexer without the roles API, a release only stops it from following the publisher.
+// On an indexer without the roles API, a release only stops the syncing of the publisher.
 func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step {
 	p := s.publisher
 	for _, c := range t.placements[p] {
@@ -133,14 +137,16 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	return steps
 }
 
-// beginningLost reports whether no remaining indexer can get the start of p's chain: each is a plain indexer that
-// took over from another one, and so cannot fetch older ads.
+// beginningLost reports whether the start of p's chain cannot be fetched by any indexer that keeps the publisher. That
+// is the case if each of these indexers has no roles API and got the publisher by a handoff, because such an indexer
+// cannot backfill older ads.
 func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.counts() && (!c.on.Plain || c.Continued == "") })
 }
 
-// replicasWithout returns the number of complete replicas, up to want, that lookups would find without c's indexer. It counts
-// reachable holders, and reachable owners that have caught up with c.
+// replicasWithout returns the number of complete replicas of publisher p that lookups would find without c's indexer.
+// It counts reachable holders, and reachable owners that have caught up with that indexer. The last parameter caps the
+// result.
 func (t *tally) replicasWithout(p peer.ID, c placement, want int) int {
 	if t.hasUniqueOffChain(c, nil) {
 		return 0
@@ -150,14 +156,20 @@ func (t *tally) replicasWithout(p peer.ID, c placement, want int) int {
 	}, max(c.Height, c.Top), want)
 }
 
-// lacksBeginning reports whether c is a plain owner, which cannot fetch older ads, and its older ads are on an
-// indexer that is lost or draining. The search continues through holders, because they do not fetch older ads either.
+// lacksBeginning reports whether the owner c will never have the start of the chain. That is the case if both of these
+// are true:
+//
+//   - The owner has no roles API, so it cannot backfill older ads.
+//   - The older ads are on a previous owner that is lost or draining.
+//
+// If the previous owner is a holder without the start of the chain, the search continues with that holder's
+// predecessor, because holders do not backfill either.
 func (t *tally) lacksBeginning(c placement) bool {
 	if !c.on.Plain {
 		return false
 	}
 	cs := t.placements[c.Publisher]
-	for range cs { // bounded, because handoffs can form a cycle
+	for range cs { // the number of iterations is bounded, because handoffs can form a cycle
 		from := slices.IndexFunc(cs, func(d placement) bool { return d.on.ID == c.Continued })
 		if from < 0 {
 			return false
@@ -174,11 +186,13 @@ func (t *tally) lacksBeginning(c placement) bool {
 	return false
 }
 
-// caughtUpWith reports whether d has everything that c has, if either is a plain indexer and so reports no height.
-// Otherwise it returns true, and replicasOn compares the heights.
+// caughtUpWith reports whether d's indexer has all ads that c's indexer has. The check is needed only if one of the two
+// has no roles API, and therefore reports no height. Otherwise caughtUpWith returns true, and replicasOn compares the
+// heights.
 func (d placement) caughtUpWith(c placement) bool {
 	switch {
-	case d.on.Plain: // Current is not enough: after a restart, it knows only the ads that it has applied
+	case d.on.Plain:
+		// Current alone is not enough: after a restart, such an indexer knows only the ads that it has applied.
 		return d.was.Current && d.was.Mark == c.Mark
 	case c.on.Plain:
 		return d.was.Current
@@ -186,7 +200,8 @@ func (d placement) caughtUpWith(c placement) bool {
 	return true
 }
 
-// empty reports whether the indexer is known to have no content for the publisher.
+// empty reports whether the indexer is known to have no content for the publisher. The argument is true for an indexer
+// without the roles API.
 func (h *Held) empty(plain bool) bool {
 	if plain {
 		return !h.Unsure
@@ -194,8 +209,11 @@ func (h *Held) empty(plain bool) bool {
 	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
 }
 
-// replicasOn returns the number of complete replicas of p, up to most, on the remaining indexers that satisfy which. It
-// uses the reported state and ignores planned steps. An open range counts only if its indexer has reached height.
+// replicasOn counts the complete replicas of publisher p on the indexers that the predicate selects. Lost and draining
+// indexers never count. The last parameter caps the result.
+//
+// It uses the state that the indexers reported, and ignores planned steps. A range that is still being extended counts
+// only if its indexer has reached the given height.
 func (t *tally) replicasOn(p peer.ID, which func(placement) bool, height uint64, most int) int {
 	var parts []holdings.Part
 	for _, c := range t.placements[p] {

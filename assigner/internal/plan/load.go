@@ -8,8 +8,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// These constants define the load index. It is a weighted sum of three terms, each relative to the mean of the
-// candidate indexers: the ingest rate of the owned publishers, the backlog of ads, and the stored bytes.
+// These constants define the load index. It is a weighted sum of three terms: the ingest rate of the indexer's
+// publishers, its backlog of ads, and its stored bytes. Each term is relative to the mean of the indexers that can
+// accept publishers.
 //
 // The sum is divided by the indexer's weight, which is its free space relative to the mean. An indexer with twice the
 // free space gets twice the load, so that the disks of a pool fill up at the same time. The weight is clamped to
@@ -28,8 +29,8 @@ const (
 // addition.
 const loadUnit = 1000
 
-// idleShare is the load attributed to an idle publisher, as a fraction of the mean load of a publisher. An unmeasured
-// publisher is attributed the full mean.
+// idleShare is the load that is assumed for an idle publisher, as a fraction of the mean load per publisher. A
+// publisher whose load has not been measured yet is assumed to have the full mean.
 const idleShare = 0.05
 
 // scale holds the pool-wide means that normalize the terms of the load index. None of them is 0.
@@ -87,7 +88,7 @@ func (t *tally) weigh() {
 	}
 }
 
-// loadIndex returns the relative load of e. The average is about 1.
+// loadIndex returns the load of indexer e relative to the pool. An average indexer has a value of about 1.
 func (t *tally) loadIndex(e *entry) float64 {
 	busy := rateShare*float64(e.load)/t.scale.load +
 		lagShare*min(float64(e.Lag)/t.scale.lag, maxLag) +
@@ -112,15 +113,15 @@ func (t *tally) loadOf(p peer.ID) int64 {
 }
 
 // These thresholds are fractions of the twelve-hour window over which load is averaged. A rate is averaged over at
-// least minMeasured (15 minutes), so that a short burst is not mistaken for a high load. It is reliable after
-// reliablyMeasured (two hours), because many publishers publish only a few times per hour.
+// least 15 minutes (minMeasured), so that a short burst is not mistaken for a high load. A rate is considered reliable
+// only after two hours (reliablyMeasured), because many publishers publish only a few times per hour.
 const (
 	minMeasured      = 1.0 / 48
 	reliablyMeasured = 1.0 / 6
 )
 
-// measured returns the rate at which one owner ingests p, and the total weight of the measurements. The rate is the
-// weighted mean of what all recent owners measured, so it is unaffected by a handoff or a restart.
+// measured returns the ingest rate of publisher p at a single owner, and the total weight of the measurements. The rate
+// is the weighted mean of the measurements of all recent owners, so a handoff or a restart does not change it.
 func (t *tally) measured(p peer.ID) (rate, weight float64) {
 	var sum float64
 	for _, c := range t.placements[p] {

@@ -46,15 +46,16 @@ import (
 // View is the input of Plan: what the indexers reported and what the operator requested. The order of its lists is
 // irrelevant, and Plan does not modify them.
 type View struct {
-	// Indexers are the pool members whose state is known, from the last poll or from a pool map. IDs are unique.
+	// Indexers are the pool members whose state is known. The state comes from the last poll, or from the pool map, a
+	// snapshot of all roles that is stored at the indexers. IDs are unique.
 	Indexers []Indexer
 	// Wanted are the publishers that have been announced. Publishers that an indexer already has are planned for too,
 	// and need not be listed.
 	Wanted []peer.ID
 	// Busy are the publishers with steps in progress. The plan has no steps for them.
 	Busy []peer.ID
-	// Bound are the pinned publishers: those in the presets of any member, including unread members. They are
-	// assigned only to indexers whose Presets list them.
+	// Bound are the publishers that are pinned to specific indexers. It includes those pinned to members that have not
+	// been polled yet. A pinned publisher is assigned only to indexers whose Presets list it.
 	Bound []peer.ID
 	// Denied are the publishers that policy does not allow. The plan has no steps for them.
 	Denied []peer.ID
@@ -62,12 +63,12 @@ type View struct {
 	// individual publishers. If too few indexers can accept a publisher, it is assigned to all that can.
 	Replication int
 	Copies      map[peer.ID]int
-	// Unread is the number of members whose first report the assigner is still waiting for. Any of them may have any
-	// publisher. A plan therefore does not assign a publisher that no known indexer has, and counts each unread
-	// member as one more replica of every other publisher.
+	// Unread is the number of members whose first report the assigner is still waiting for. Such a member may already
+	// have any publisher. While Unread is positive, a plan therefore does not assign a publisher that no known indexer
+	// has. For every other publisher, it counts each unread member as one more replica.
 	Unread int
-	// MaxStrangers limits the number of assigned publishers from which no indexer has ever fetched an ad. Zero means
-	// no limit.
+	// MaxStrangers limits the number of assigned publishers that have never served an ad to any indexer. Zero means no
+	// limit.
 	MaxStrangers int
 	// Moves limits the number of publishers that are moved to balance load. A negative value means no limit.
 	Moves int
@@ -81,7 +82,7 @@ type View struct {
 // it is unreachable, until it is Lost.
 type Indexer struct {
 	ID peer.ID
-	// Reachable is true if the indexer answered the last poll. Only reachable indexers get steps.
+	// Reachable is true if the indexer answered the last poll. A plan contains steps only for reachable indexers.
 	Reachable bool
 	// Resting is true during a planned restart for maintenance. The indexer is then neither Frozen nor Reachable.
 	Resting bool
@@ -101,21 +102,21 @@ type Indexer struct {
 	// NoNew is true if the indexer keeps its publishers but gets no new ones. It is set while a drain is paused, and
 	// for a standby indexer that may not be needed.
 	NoNew bool
-	// Plain is true for an indexer without the roles API, such as the reference implementation. It cannot close or
-	// backfill, and releasing a publisher only makes it stop following the chain.
+	// Plain is true for an indexer without Signpost's roles API, such as storetheindex. Such an indexer cannot execute
+	// Close or Backfill steps. A Release only makes it stop syncing the publisher.
 	Plain bool
-	// Held lists the indexer's roles, with one entry per publisher.
+	// Held lists the indexer's roles (owner or holder), with one entry per publisher.
 	Held []Held
 	// Expected are the publishers that the indexer will own when the steps in progress finish.
 	Expected []peer.ID
-	// Preferred are the publishers for which the indexer has content but no role.
+	// Preferred are the publishers that are not assigned to the indexer, but of which it already stores content.
 	Preferred []peer.ID
 	// Presets are the publishers that the configuration pins to the indexer.
 	Presets []peer.ID
-	// Refused are the publishers for which the indexer recently refused an assignment or another step.
+	// Refused are the publishers for which the indexer recently rejected a step, such as an assignment.
 	Refused []peer.ID
-	// Spent are the publishers whose handoff from this indexer was accepted but had no effect, because the indexer
-	// had no content for them.
+	// Spent are the publishers that must not be handed off from this indexer again. An earlier handoff was accepted but
+	// had no effect, because this indexer had no content for the publisher.
 	Spent []peer.ID
 	// Room is the number of bytes that the indexer can store before it freezes, or negative if unknown. Stored is the
 	// number of bytes in use.
@@ -130,28 +131,32 @@ type Indexer struct {
 	Lag int
 }
 
-// Held describes an indexer's role for one publisher, and the part of the chain that it stores. Plain indexers report
-// neither Ranges nor Height. A plain indexer is assumed to have the complete chain if it is Current and did not take
-// over from another indexer.
+// Held describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer stores.
+//
+// An indexer without the roles API reports neither Ranges nor Height. It is assumed to have the complete chain if
+// Current is true and it did not take the publisher over from another indexer.
 type Held struct {
 	Publisher peer.ID
 	Role      admin.Role
 	Continued peer.ID
 	Ranges    []admin.Range
-	// LeansOn lists the indexers that store content within Ranges that this indexer is missing. Only an indexer with
-	// data from an older release reports any.
+	// LeansOn is set if this indexer is missing some of the content within Ranges. It lists the indexers that store the
+	// missing content. Only an indexer with data from an older release reports any.
 	LeansOn []peer.ID
-	Height  uint64 // number of ads up to and including Mark
-	Top     uint64 // if above Height, the height up to which the indexer has some content
+	Height  uint64 // number of ads up to and including the checkpoint (Mark)
+	// Top is the height that another indexer must reach to have all of this indexer's content. It applies only if it is
+	// greater than Height.
+	Top     uint64
 	Unsure  bool   // the extent of the indexer's content is unknown
-	Mark    string // checkpoint: the newest ad that is done and has only done ads before it
-	Current bool   // the indexer knows at least one ad, and has applied all that it knows
-	// Loose is true if the indexer has content but no checkpoint, because the start of the chain is missing. Pending
-	// is the number of ads that are known but not applied.
+	Mark    string // checkpoint: the newest ad such that it and all older ads are processed
+	Current bool   // the indexer knows at least one ad, and has applied every known ad
+	// Loose is true if the indexer has content but no checkpoint, because the start of the chain is missing. Pending is
+	// the number of ads that the indexer knows of but has not applied.
 	Loose   bool
 	Pending int
-	// OffChain is true if the indexer has content that other indexers cannot fetch from the publisher and must copy
-	// instead. OffChainParts identifies that content.
+	// OffChain is true if the indexer has content that the publisher does not serve: an import, or an abandoned branch
+	// of the chain. Other indexers must copy such content from this indexer. OffChainParts lists identifiers for that
+	// content.
 	OffChain      bool
 	OffChainParts []string
 	Filling       bool // a backfill is in progress
@@ -169,13 +174,14 @@ const (
 	// Assign makes the indexer an owner of the publisher. It starts at the beginning of the chain, or resumes where
 	// it stopped earlier.
 	Assign Kind = iota + 1
-	// Handoff makes the indexer an owner that continues the chain where From stops. From becomes a holder.
+	// Handoff makes the indexer an owner, which continues the chain where the previous owner (Step.From) stops. The
+	// previous owner becomes a holder: it keeps its content, but ingests no new content.
 	Handoff
-	// Close turns a surplus owner into a holder.
+	// Close turns a surplus owner into a holder, which keeps its content but ingests no new content.
 	Close
-	// Backfill makes the indexer fetch the ads that are older than its ranges.
+	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores.
 	Backfill
-	// Release ends the indexer's role for the publisher, and removes the content.
+	// Release unassigns the publisher from the indexer, which then deletes the publisher's content.
 	Release
 )
 
@@ -219,17 +225,18 @@ type Step struct {
 	Why       Reason
 }
 
-// Plan returns the steps that give every wanted publisher the configured number of owners and of complete replicas,
-// and that balance the load. It is pure, and the same facts in any order produce the same plan. The plan has these
+// Plan returns the steps that give every wanted publisher the configured number of owners and of complete replicas, and
+// that balance the load. It is pure, and the same input in any order produces the same plan. The plan has these
 // properties:
 //
 //  1. No publisher is given to an indexer that is frozen, unreachable, draining or lost, that refuses the
 //     publisher, or that already owns it. A pinned publisher is given only to indexers whose presets list it.
-//  2. A missing owner is created by a handoff if there is a source: an indexer that has stopped (it is frozen,
-//     closed or draining, or the publisher is pinned elsewhere) and from which no other has taken over. A
-//     completed handoff is therefore never repeated or reversed. If the source is unreachable, the plan waits
-//     until it returns or is lost. Without a source, the owner is created by assignment. A plain indexer also
-//     gets an assignment if the source is draining, because it could not fetch the older ads after a handoff.
+//  2. A missing owner is created by a handoff if there is a source. A source is an indexer that has stopped ingesting
+//     the publisher and has no successor yet. It may be frozen, closed or draining, or the publisher may be pinned
+//     elsewhere. A completed handoff is therefore never repeated or reversed. If the source is unreachable, the plan
+//     waits until it returns or is lost. Without a source, the owner is created by assignment. An indexer without the
+//     roles API also gets an assignment if the source is draining, because it could not fetch the older ads after a
+//     handoff.
 //  3. The new owner is chosen by these criteria, in order: not on standby, preferred, lowest load index
 //     (including what this plan gives it; see loadIndex), fewest publishers, lowest ID.
 //  4. If there are too many owners and all are reachable, those with the greatest height remain and the others
@@ -252,7 +259,7 @@ func Plan(v View) []Step {
 // Decision is a plan together with the problems that it cannot solve.
 type Decision struct {
 	Steps      []Step
-	Publishers int // number of publishers for which some indexer has a role
+	Publishers int // number of publishers that have an owner or a holder
 	// Unplaced is the number of wanted publishers that have no active owner, even after Steps.
 	Unplaced int
 	// Homeless lists the first few of the unplaced publishers.

@@ -13,14 +13,16 @@ import (
 type shortage struct {
 	publisher peer.ID
 	desired   int
-	missing   int         // number of owners to add
-	owned     int         // number of active owners, including those that this plan adds
-	sources   []placement // handoff sources: stopped and not yet taken over, the most advanced first
-	partial   int         // number of owners for which lacksBeginning is true
-	surplus   int         // number of owners beyond the desired number
-	stale     bool        // the publisher never served an ad
-	stepped   bool        // this plan adds or closes an owner
-	waiting   Reason      // why a missing owner or replica cannot be added now
+	missing   int // number of owners to add
+	owned     int // number of active owners, including those that this plan adds
+	// sources are the former owners from which the publisher can be handed off. They have stopped ingesting it and have
+	// no successor yet. The source with the greatest height is first.
+	sources []placement
+	partial int    // number of owners that will never have the start of the chain
+	surplus int    // number of owners beyond the desired number
+	stale   bool   // the publisher never served an ad
+	stepped bool   // this plan adds or stops an owner of the publisher
+	waiting Reason // why a missing owner or replica cannot be added now
 }
 
 const (
@@ -85,11 +87,11 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 				s.surplus++
 			}
 		case t.stopped(c) == "" || c.on.spent[p] || continued[c.on]:
-			// This is neither an owner nor a handoff source.
+			// This indexer is not an active owner, and the publisher cannot be handed off from it.
 		case c.on.Reachable && (c.on.Plain || !c.on.refused[p]):
 			s.sources = append(s.sources, c)
 		default:
-			s.missing-- // the handoff must wait for this source
+			s.missing-- // the handoff must wait until this previous owner is available
 			s.waiting = WaitsSource
 		}
 	}
@@ -102,8 +104,9 @@ func highestFirst(a, b placement) int {
 	return cmp.Or(cmp.Compare(b.Height, a.Height), cmp.Compare(a.on.ID, b.on.ID))
 }
 
-// setUnprovenQuota sets t.unprovenQuota to the number of publishers without an advertisement that may still be
-// assigned, or to -1 if there is no limit. Publishers on a plain indexer are not counted, because it reports no height.
+// setUnprovenQuota computes how many more unproven publishers may be assigned, and sets t.unprovenQuota to that number,
+// or to -1 if there is no limit. A publisher is unproven until it has served an advertisement. Publishers on an indexer
+// without the roles API do not use up the quota, because such an indexer reports no height.
 func (t *tally) setUnprovenQuota() {
 	t.unprovenQuota = -1
 	if t.v.MaxStrangers == 0 {
@@ -117,20 +120,20 @@ func (t *tally) setUnprovenQuota() {
 	}
 }
 
-// stale reports whether p has an owner, never had an advertisement, and is not currently announced.
+// stale reports whether publisher p has an owner, but has never served an advertisement and has no stored announce.
 func (t *tally) stale(p peer.ID) bool {
 	cs := t.placements[p]
 	return len(cs) > 0 && !t.wanted[p] && !slices.ContainsFunc(cs, func(c placement) bool { return !c.Stale })
 }
 
-// stopped returns the reason why c should be the source of a handoff, or "" if it should not.
+// stopped returns the reason why the publisher should be handed off from c's indexer, or "" if it should not.
 func (t *tally) stopped(c placement) Reason {
 	_, holds := c.last()
 	switch {
 	case c.on.Lost || !holds && !c.on.Plain:
 		return ""
 	case c.on.Plain && !c.on.Frozen:
-		return "" // a plain indexer cannot be closed
+		return "" // an indexer without the roles API cannot be told to stop
 	case c.on.Frozen:
 		return ReasonFrozen
 	case c.Role == admin.RoleHolder:
@@ -143,11 +146,11 @@ func (t *tally) stopped(c placement) Reason {
 	return ""
 }
 
-// continued returns the set of indexers from which another indexer has taken over the publisher.
+// continued returns the set of indexers that already have a successor for the publisher.
 //
-// Indexers with the roles API report the ad at which each range starts, which is matched against the ends of other
-// ranges. If several indexers stopped at the same ad, each needs a successor of its own. Plain indexers report only
-// the ID of their predecessor.
+// An indexer with the roles API reports the ad at which each of its ranges starts. It is the successor of an indexer
+// whose range ends at that ad. If several indexers stopped at the same ad, each needs a successor of its own. An
+// indexer without the roles API reports only the ID of its predecessor.
 func continued(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -186,8 +189,8 @@ func continued(copies []placement) map[*entry]bool {
 	return done
 }
 
-// runOf returns the index at which the final run of contiguous ranges starts. Such a run arises when an indexer is
-// closed and then reopened where it stopped.
+// runOf returns the index of the first range in the last sequence of adjoining ranges. Ranges adjoin if an indexer
+// stopped ingesting the publisher and later resumed at the same ad.
 func runOf(ranges []admin.Range) int {
 	n := max(len(ranges)-1, 0)
 	for n > 0 && ranges[n-1].To == ranges[n].From {
@@ -196,16 +199,18 @@ func runOf(ranges []admin.Range) int {
 	return n
 }
 
-// end is the end of one of an indexer's ranges.
+// end is the point at which one of an indexer's ranges of the chain ends.
 type end struct {
 	on        *entry
 	last      bool // the indexer has no newer range
 	continued bool
 }
 
-// match returns the end at which the indexer from took over, or nil. If named is set, the end must belong to that
-// indexer. Otherwise, for example if the predecessor has left the pool, match prefers an end whose indexer has newer
-// ranges, because some indexer must have continued from there. Failing that, it returns the first end.
+// match finds the predecessor of the given indexer: it returns the range end at which that indexer took over, or nil.
+//
+// If a peer ID is given, the range end must belong to the indexer with that ID. The ID is empty if, for example, the
+// predecessor has left the pool. In that case match prefers a range end whose indexer also has newer ranges, because
+// some indexer must have continued from that end. Failing that, it returns the first eligible end.
 func match(ends []*end, from *entry, named peer.ID) *end {
 	var best *end
 	for _, e := range ends {
@@ -225,7 +230,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			break
 		}
 		if t.ownsNow(from.on, s.publisher) {
-			continue // this plan has already made the source an owner again
+			continue // this plan has already made the previous owner an owner again
 		}
 		e := t.choose(s.publisher)
 		if e == nil {
@@ -233,8 +238,9 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			break
 		}
 		why := t.stopped(from)
-		// Assign instead of handing off if the holder resumes its own range, or if the new owner could not fetch the
-		// older ads later and must start from the beginning.
+		// Assign instead of handing off in two cases:
+		//   - The new owner is the previous owner, which resumes where it stopped.
+		//   - The new owner could not backfill the older ads later, so it must start at the beginning of the chain.
 		if e == from.on || t.lacksBeginning(placement{on: e, Held: Held{Publisher: s.publisher, Continued: from.on.ID}}) {
 			steps = append(steps, t.toAssign(s, e, why))
 			continue
@@ -291,7 +297,7 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 	return Step{Kind: Assign, Publisher: s.publisher, Indexer: e.ID, Why: why}
 }
 
-// closeSurplus appends steps that close the surplus owners, the least advanced first.
+// closeSurplus appends steps that turn surplus owners into holders, starting with the owner that is furthest behind.
 func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	if s.surplus <= 0 {
 		return steps
@@ -300,7 +306,7 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	for i, c := range t.placements[s.publisher] {
 		if t.owns(c) {
 			if !c.on.Reachable {
-				return steps // its reported height is out of date
+				return steps // the owners cannot be ranked, because this owner's reported height is out of date
 			}
 			owners = append(owners, &t.placements[s.publisher][i])
 		}

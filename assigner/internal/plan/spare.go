@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// minDaysLeft is the number of days for which the disks of the remaining indexers must last.
+	// minDaysLeft is how many days the free disk space must still last after an indexer is removed.
 	minDaysLeft = 90
 	// minCapacity is a load, in multihashes per second, that any indexer is assumed to sustain. It is one hundredth of
 	// the throughput of two cores (doc/reference/benchmarks.md).
@@ -26,8 +26,9 @@ type Advice struct {
 	Admin   string  `json:",omitempty"` // the indexer's admin URL
 	// Why explains why no indexer can be removed. It is empty if Indexer is set.
 	Why string `json:",omitempty"`
-	// Owned and Held are the numbers of publishers that the indexer owns and holds. Fetched is the number of those
-	// for which other indexers would have to fetch content, and Bytes is an upper bound on that content.
+	// Owned and Held are the numbers of publishers for which the indexer is an owner and a holder. Fetched is the
+	// number of these publishers whose content other indexers would have to fetch. Bytes is an upper bound on the size
+	// of that content.
 	Owned   int   `json:",omitzero"`
 	Held    int   `json:",omitzero"`
 	Fetched int   `json:",omitzero"`
@@ -36,9 +37,14 @@ type Advice struct {
 	FullDays float64 `json:",omitzero"`
 }
 
-// Advise finds the indexer with the least content that the pool could do without for 90 days. The remaining indexers
-// must be able to keep the desired number of replicas while one of them is down, have enough disk space at the
-// observed growth rate, and sustain the load. Advise is pure.
+// Advise finds an indexer that the pool will not need for the next 90 days. If there are several, it picks the one with
+// the least content. The remaining indexers must be able to:
+//
+//   - keep the desired number of replicas while one of them is down,
+//   - store the content at the observed growth rate, and
+//   - sustain the ingest load.
+//
+// Advise is a pure function.
 func Advise(v View) Advice {
 	var eligible []*Indexer
 	var room, growth, load, most float64
@@ -47,7 +53,7 @@ func Advise(v View) Advice {
 		growth += ix.Growth
 		switch {
 		case ix.Lost || ix.Draining:
-			room -= float64(ix.Stored) // its content must move to the others
+			room -= float64(ix.Stored) // the indexer's content must move to the other indexers
 		case !ix.acceptsPublishers() || ix.Standby || ix.Plain || ix.Room < 0:
 		case !ix.Watched:
 			return Advice{Why: fmt.Sprintf("the growth rate of indexer %s is unknown until it has been observed for a day", ix.ID)}
@@ -105,7 +111,8 @@ func (ix *Indexer) load() (sum float64) {
 	return sum
 }
 
-// daysLeft returns the number of days until room bytes are used up, at growth bytes per second.
+// daysLeft returns the number of days until the free space (room, in bytes) is used up at the given growth rate, in
+// bytes per second.
 func daysLeft(room, growth float64) float64 {
 	switch {
 	case room <= 0:
@@ -116,7 +123,8 @@ func daysLeft(room, growth float64) float64 {
 	return room / growth / (24 * time.Hour).Seconds()
 }
 
-// adviceToDrain returns the Advice to drain ix. days is how long the remaining disks would last.
+// adviceToDrain returns the Advice to drain indexer ix. The last parameter is the number of days for which the
+// remaining disks would last.
 func adviceToDrain(v View, ix *Indexer, days float64) Advice {
 	a := Advice{Indexer: ix.ID}
 	if !math.IsInf(days, 1) {
@@ -132,7 +140,8 @@ func adviceToDrain(v View, ix *Indexer, days float64) Advice {
 		}
 	}
 	v.Indexers = slices.Clone(v.Indexers)
-	for i := range v.Indexers { // keep only the publishers of ix
+	for i := range v.Indexers {
+		// Restrict the view to the publishers that ix has.
 		all := v.Indexers[i].Held
 		v.Indexers[i].Held = nil
 		for k := range all {

@@ -16,7 +16,7 @@ func Needing(v View, indexer peer.ID) []peer.ID {
 	return t.publishersOn(indexer, func(c placement) bool { return !c.on.Lost && t.needs(c) })
 }
 
-// publishersOn returns the publishers whose placement on the indexer satisfies wanted, sorted by ID.
+// publishersOn returns the indexer's publishers whose placement satisfies the predicate, sorted by ID.
 func (t *tally) publishersOn(indexer peer.ID, wanted func(placement) bool) (publishers []peer.ID) {
 	for p, cs := range t.placements {
 		if slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == indexer && wanted(c) }) {
@@ -37,8 +37,8 @@ func (t *tally) needs(c placement) bool {
 	return left == 0 || left < desired && (e.Plain || left < t.replicasOn(p, func(placement) bool { return true }, 0, desired))
 }
 
-// Surplus returns the releases that remove content from holders where other indexers have enough complete replicas.
-// An operator has to request these steps; Plan never removes surplus content.
+// Surplus returns the Release steps that delete redundant content from holders. Content is redundant if other indexers
+// have enough complete replicas of it. An operator has to request these steps; Plan never removes surplus content.
 func Surplus(v View) []Step {
 	t := newTally(v)
 	var steps []Step
@@ -54,7 +54,8 @@ func Surplus(v View) []Step {
 	return steps
 }
 
-// surplus appends the releases for p's redundant holders, starting with the one that has the least free space.
+// surplus appends a Release step for each redundant holder of publisher p, starting with the holder that has the least
+// free space.
 func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
 		return c.Role != admin.RoleHolder || !c.on.Reachable || c.on.refused[p]
@@ -76,8 +77,9 @@ func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	return steps
 }
 
-// LackingCopies returns the publishers for which the indexer has content, and for which the other reachable indexers
-// have fewer than copies complete replicas up to the indexer's newest ad. Frontends count replicas in the same way.
+// LackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
+// went down. It considers only publishers for which the indexer has content. A replica counts if it is on other
+// reachable indexers and extends to this indexer's newest ad. Frontends count replicas in the same way.
 func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 	if copies == 0 {
 		return nil

@@ -9,24 +9,27 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// maxPublishers limits the number of publishers that one indexer owns, so that forged announces cannot fill it with
-// roles.
+// maxPublishers limits the number of publishers that one indexer owns, so that forged announces cannot give it an
+// unbounded number of assignments.
 const maxPublishers = 200_000
 
 // tally is a View indexed for planning. It is updated to reflect the steps planned so far.
 type tally struct {
-	v             View
-	indexers      []*entry                // sorted by ID
-	placements    map[peer.ID][]placement // the roles for each publisher, in the order of indexers
-	pinned        map[peer.ID]bool
-	denied        map[peer.ID]bool
-	busy          map[peer.ID]bool
-	wanted        map[peer.ID]bool
-	prefer        map[peer.ID][]*entry
-	pinnedTo      map[peer.ID][]*entry
-	scale         scale
-	unprovenQuota int     // remaining quota under View.MaxStrangers; negative means no limit
-	mean          float64 // mean load of the active publishers; assumed for unmeasured ones
+	v          View
+	indexers   []*entry                // sorted by ID
+	placements map[peer.ID][]placement // each publisher's owners and holders, sorted by indexer ID
+	pinned     map[peer.ID]bool
+	denied     map[peer.ID]bool
+	busy       map[peer.ID]bool
+	wanted     map[peer.ID]bool
+	prefer     map[peer.ID][]*entry
+	pinnedTo   map[peer.ID][]*entry
+	scale      scale
+	// unprovenQuota is how many more publishers may be assigned under View.MaxStrangers. A negative value means no
+	// limit.
+	unprovenQuota int
+	// mean is the mean load of the active publishers. It is assumed for publishers whose load is unknown.
+	mean float64
 }
 
 // entry is an Indexer with its lists converted to sets, and with its computed load.
@@ -34,29 +37,28 @@ type entry struct {
 	Indexer
 	presets, refused, spent map[peer.ID]bool
 
-	weight     float64 // relative share of the load that it should have; about 1
-	load       int64   // load of the owned publishers, including planned ones; see loadUnit
+	weight     float64 // relative capacity for load; about 1 for an average indexer
+	load       int64   // total load of its publishers, including planned ones; see loadUnit
 	publishers int
 	index      float64 // see loadIndex
 }
 
-// placement is one indexer's role for one publisher.
+// placement describes one indexer as an owner or a holder of one publisher.
 type placement struct {
 	on   *entry
 	Held       // the state after the steps planned so far
-	was  *Held // the reported state; nil if this plan creates the role
+	was  *Held // the state that the indexer reported; nil if this plan creates the role
 }
 
-// owns reports whether c is an active owner: its indexer ingests the publisher's new ads and will continue to.
+// owns reports whether c is an active owner: its indexer ingests the publisher's new ads, and will keep doing so.
 func (t *tally) owns(c placement) bool {
 	return c.Role == admin.RoleOwner && !c.on.Frozen && !c.on.Lost && !c.on.Draining && t.allowed(c.on, c.Publisher)
 }
 
-// counts reports whether c's content counts toward replicas. It does if the indexer remains in the pool, that is, it
-// is neither lost nor draining.
+// counts reports whether c's content counts toward replicas. The content counts unless the indexer is lost or draining.
 func (c placement) counts() bool { return !c.on.Lost && !c.on.Draining }
 
-// last returns the newest range of c.
+// last returns the newest range of the chain that c's indexer stores. It reports false if there is none.
 func (c placement) last() (r admin.Range, ok bool) {
 	if len(c.Ranges) == 0 {
 		return r, false
@@ -109,7 +111,7 @@ func (t *tally) desiredReplicas(p peer.ID) int {
 	return t.v.Replication
 }
 
-// allowed reports whether p is unpinned or pinned to e.
+// allowed reports whether the pins allow indexer e to own publisher p: either p is not pinned, or it is pinned to e.
 func (t *tally) allowed(e *entry, p peer.ID) bool {
 	return !t.pinned[p] || e.presets[p]
 }
@@ -124,7 +126,8 @@ func (ix *Indexer) acceptsPublishers() bool {
 	return ix.Reachable && !ix.Frozen && !ix.Lost && !ix.Draining && !ix.NoNew
 }
 
-// canAccept reports whether e can become an owner of p. A plain indexer that has any role for p already owns it.
+// canAccept reports whether indexer e can become an owner of publisher p. It cannot if it is one already. An indexer
+// without the roles API is an owner of every publisher that it has.
 func (t *tally) canAccept(e *entry, p peer.ID) bool {
 	return e.candidate() && !e.refused[p] && t.allowed(e, p) &&
 		!slices.ContainsFunc(t.placements[p], func(c placement) bool {
@@ -153,14 +156,16 @@ func (t *tally) among(es []*entry, p peer.ID) *entry {
 	return best
 }
 
-// give records e as an owner of p. If from is set, e continues where from stops, and from becomes a holder.
+// give records indexer e as an owner of publisher p. For a handoff, the last parameter is the previous owner, which
+// becomes a holder; e then continues the chain where the previous owner stops. For an assignment, the last parameter is
+// empty.
 func (t *tally) give(e *entry, p, from peer.ID) {
 	end := ""
 	cs := t.placements[p]
 	for i := range cs {
 		switch c := &cs[i]; {
 		case from == "" || c.on.ID != from:
-		case c.on.Plain: // it keeps ingesting unless it is frozen
+		case c.on.Plain: // without the roles API, the previous owner keeps ingesting unless it is frozen
 			end = whereStops(from)
 		default:
 			end = t.stop(c)
@@ -171,7 +176,8 @@ func (t *tally) give(e *entry, p, from peer.ID) {
 		c := &cs[i]
 		h.Height, h.Filling, h.Load, h.Weight = c.Height, c.Filling, c.Load, c.Weight
 		h.Ranges = append(slices.Clone(c.Ranges), admin.Range{From: end})
-		if last, ok := c.last(); ok && from == "" { // e resumes its own range
+		if last, ok := c.last(); ok && from == "" {
+			// The indexer had this publisher before, and resumes where it stopped.
 			h.Ranges[len(h.Ranges)-1].From, h.Continued = last.To, c.Continued
 		}
 		c.Held = h
@@ -181,8 +187,8 @@ func (t *tally) give(e *entry, p, from peer.ID) {
 	t.credit(e, t.loadOf(p), 1)
 }
 
-// stop records c as a holder, and returns the ad at which its last range ends. If the range is still open, only the
-// indexer knows that ad, so the plan uses a unique placeholder.
+// stop records that c's indexer becomes a holder, and returns the ad at which it stops ingesting the chain. If the
+// indexer is still ingesting, the planner cannot know that ad, so stop returns a unique placeholder.
 func (t *tally) stop(c *placement) (end string) {
 	if c.Role == admin.RoleOwner {
 		t.credit(c.on, -t.loadOf(c.Publisher), -1)
@@ -203,7 +209,7 @@ func (t *tally) stop(c *placement) (end string) {
 // whereStops returns a placeholder for the ad at which the indexer will stop.
 func whereStops(indexer peer.ID) string { return "where " + indexer.String() + " stops" }
 
-// before reports whether e is a better choice for a new owner than o.
+// before reports whether indexer e is a better choice for a new owner than indexer o.
 func (e *entry) before(o *entry) bool {
 	switch {
 	case e.Standby != o.Standby:
