@@ -14,7 +14,7 @@ import (
 
 // This file has the methods that package announces calls on the pool and its members.
 
-// ErrNotHere is returned by Announce if the member has no role for the publisher.
+// ErrNotHere is returned by Announce if the member is neither an owner nor a holder of the publisher.
 var ErrNotHere = errors.New("the indexer does not have the publisher")
 
 // Having returns the members that should receive the publisher's announces: its owners and holders.
@@ -44,8 +44,8 @@ func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
 	return url, up
 }
 
-// Unfetched returns the publishers for which some owner has not fetched anything yet. Each is mapped to an address that
-// any member has reported for it, even a lost member, or to nil.
+// Unfetched returns the publishers that have an owner which has not fetched anything from them yet. The map's value is
+// an address of the publisher, or nil if none is known. The address may come from any member, even a lost one.
 func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,12 +91,12 @@ func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool,
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
 	if errors.Is(err, message.ErrNotAllowed) {
-		n.pollSoon() // it may no longer have the publisher
+		n.pollSoon() // the member may no longer have the publisher
 	}
 	return err == nil && n.isOwner(publisher), err
 }
 
-// Owned returns the publishers that n owns. read is false until n has been polled successfully.
+// Owned returns the publishers that member n owns. The second result is false until n has been polled successfully.
 func (n *Member) Owned() (publishers []peer.ID, read bool) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
@@ -111,8 +111,8 @@ func (n *Member) Owned() (publishers []peer.ID, read bool) {
 	return publishers, true
 }
 
-// Stuck returns the publishers with a fetch error that n will not retry. Only an indexer without the roles API has any,
-// because the others retry automatically.
+// Stuck returns the publishers whose last fetch failed and that member n will not retry. This happens only at indexers
+// without the roles API; other indexers retry automatically.
 func (n *Member) Stuck() (publishers []peer.ID) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()

@@ -10,9 +10,11 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
-// readBranches asks an indexer whether its chains include the newest ads of the members that are unavailable or about
-// to release content. If they do not, the two are on different branches of a fork. The answers are stored in f, the
-// facts from the current poll. old is from the previous poll, and may be nil.
+// readBranches detects forks of publishers' chains. For each member that is unavailable or about to delete content, it
+// asks the polled indexer whether its chains include that member's newest ads. If a chain does not, the two indexers
+// are on different branches.
+//
+// The answers are stored in f, the result of the current poll. The result of the previous poll (old) may be nil.
 func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts) {
 	var questions []branch.Question
 	for _, other := range p.unavailableOrReleasing(time.Now()) {
@@ -37,7 +39,8 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 	}
 }
 
-// unavailableOrReleasing returns the facts of the members that are unavailable or may release content.
+// unavailableOrReleasing returns the last known state of each member that is unavailable or may be told to delete
+// content.
 func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,8 +53,9 @@ func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
 	return facts
 }
 
-// mayBeForked reports whether the release must wait because of a possible fork: an owner has reached at least the height of
-// the releasing indexer, but is not known to be on the same branch. The caller holds mu.
+// mayBeForked reports whether a Release step must wait because the publisher's chain may have forked. A fork is
+// suspected if an owner is at least as far along the chain as the releasing indexer, but is not known to be on the same
+// branch. The caller holds mu.
 func (p *Pool) mayBeForked(release plan.Step) bool {
 	from := p.byID(release.Indexer)
 	if from == nil || from.facts.Plain || from.facts.Role(release.Publisher) == nil {

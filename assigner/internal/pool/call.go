@@ -18,9 +18,11 @@ import (
 // call is a batch of steps of one kind for one indexer. If the steps are handoffs, they all have the same source.
 type call struct {
 	Kind  plan.Kind
-	Steps []plan.Step // at most admin.MaxBatch; exactly one for a plain indexer
-	From  Client      // the source of a handoff; nil for a plain source and for other kinds of step
-	// Handoff is the request that is sent if the source or the target is a plain indexer.
+	Steps []plan.Step // at most admin.MaxBatch; exactly one for an indexer without the roles API
+	// From is the previous owner in a handoff. It is nil for other kinds of step, and if the previous owner has no
+	// roles API.
+	From Client
+	// Handoff is the request that is sent if the previous or the new owner has no roles API.
 	Handoff admin.Handoff
 }
 
@@ -31,8 +33,8 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	for n, s := range c.Steps {
 		ids[n] = s.Publisher
 	}
-	// batch calls f, a method of the roles API. If the indexer does not support that API, batch falls back to plain,
-	// which may be nil.
+	// batch calls f, a method of the roles API. If the indexer does not support that API, batch calls the fallback
+	// function (plain) instead, unless that is nil.
 	batch := func(
 		f func(context.Context, []peer.ID) ([]admin.Outcome, error),
 		plain func(context.Context, peer.ID) error,
@@ -55,7 +57,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 		return batch(ix.Backfill, nil)
 	case plan.Release:
 		return batch(ix.Release, func(ctx context.Context, id peer.ID) error {
-			if err := ix.Unassign(ctx, id); !errors.Is(err, admin.ErrNotFound) { // ErrNotFound: it is already unassigned
+			if err := ix.Unassign(ctx, id); !errors.Is(err, admin.ErrNotFound) { // "not found" means already unassigned
 				return err
 			}
 			return nil
@@ -64,7 +66,8 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	return nil, fmt.Errorf("unknown kind of step: %s", c.Kind)
 }
 
-// handOff closes the publishers at the source, if the source supports that, and tells the target to take them over.
+// handOff executes a batch of handoffs. It tells the previous owner to stop ingesting the publishers, if that indexer
+// has the roles API. It then tells the new owner to take the publishers over.
 func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, error) {
 	if c.From == nil {
 		return nil, ix.Handoff(ctx, ids[0], c.Handoff)
@@ -89,7 +92,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	done, err := ix.TakeOver(ctx, admin.TakeOver{From: c.Handoff.FrozenID, Offers: good})
 	taken, plain := outcomesOf(ids, done), isUnsupported(err)
 	for n, id := range ids {
-		if out[n] == nil && plain { // the target has no roles API: hand off one publisher at a time
+		if out[n] == nil && plain { // the new owner has no roles API: hand off one publisher at a time
 			taken[n], err = WithCause(ix.Handoff(ctx, id, c.Handoff)), nil
 		}
 		out[n] = cmp.Or(out[n], taken[n])
@@ -97,7 +100,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	return out, err
 }
 
-// sourceError is a handoff failure at the source. The target was not called.
+// sourceError means that a handoff failed at the previous owner. The new owner was not called.
 type sourceError struct{ error }
 
 func (e *sourceError) Unwrap() error { return e.error }
@@ -107,7 +110,8 @@ type outcomeError string
 
 func (e outcomeError) Error() string { return string(e) }
 
-// offered is like outcomesOf, but for offers.
+// offered returns the error that the previous owner reported in its handoff offer for each of ids, in order. A missing
+// offer is an error.
 func offered(ids []peer.ID, offers []admin.Offer) []error {
 	done := make([]admin.Outcome, len(offers))
 	for n, o := range offers {
@@ -138,14 +142,14 @@ type result string
 
 const (
 	accepted result = "accepted"
-	already  result = "already_assigned" // treated like accepted
+	already  result = "already_assigned" // the publisher was already assigned; treated as success
 	refused  result = "refused"          // the indexer rejected the step
 	notSent  result = "not_sent"         // connection refused: the step was certainly not executed
 	noAnswer result = "no_answer"        // the step may have been executed
 )
 
-// resultOf classifies the error of a call. An HTTP error response is an *api.StatusError. An [admin.ErrUnavailable]
-// without one means that the call was interrupted, so its effect is unknown.
+// resultOf classifies the error of a call. If the indexer sent an HTTP error response, the error is an
+// *api.StatusError. Any other [admin.ErrUnavailable] means that the call was interrupted, so its effect is unknown.
 func resultOf(err error) result {
 	var status *api.StatusError
 	var msg outcomeError
@@ -154,7 +158,7 @@ func resultOf(err error) result {
 	case err == nil:
 		return accepted
 	case errors.As(err, &fromSource):
-		return refused // the target was not called, and a close is idempotent
+		return refused // the new owner was not called, and the call to the previous owner can safely be repeated
 	case errors.Is(err, admin.ErrAlreadyAssigned):
 		return already
 	case errors.As(err, &status), errors.As(err, &msg), errors.Is(err, admin.ErrNotAssigner), errors.Is(err, admin.ErrNotAllowed),

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// callError is the error of a failed call to an indexer. Its text gives the cause, and the remedy if that is certain.
-// The caller adds the names of the indexer and the operation. It wraps the client's error.
+// callError wraps the client's error from a failed call to an indexer. Its text gives the cause, and also the remedy if
+// one is known for certain. The caller adds the names of the indexer and the operation.
 type callError struct {
 	text string
 	err  error

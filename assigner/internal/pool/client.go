@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// Client is the assigner's interface to a member. For an indexer without the roles API, the admin methods outside
-// admin.Indexer return an error for which isUnsupported reports true.
+// Client is the assigner's interface to a member. An indexer without the roles API supports only the admin methods of
+// admin.Indexer. The other admin methods then return an error that satisfies isUnsupported.
 type Client interface {
 	admin.Indexer
 	admin.Node
@@ -48,7 +48,7 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 		return nil, err
 	}
 	server.Refused, server.Silent = admin.ReadError, admin.ErrUnavailable
-	ingest, err := fetch.At(m.Ingest, hc, "") // a firewall may block the assigner's access to the find API
+	ingest, err := fetch.At(m.Ingest, hc, "") // use the ingest API, because a firewall may block the find API
 	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
 }
 

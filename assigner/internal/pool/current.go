@@ -8,22 +8,22 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// This file decides whether the assigner's knowledge is current. The other assigner may change the pool whenever this
-// one is stopped, suspended or partitioned from the indexers. Then this one must neither plan nor claim to know all
-// members.
+// This file decides whether the assigner's knowledge of the pool is up to date. While an assigner is stopped, suspended
+// or cut off from the indexers, the other assigner may change the pool. An assigner with outdated knowledge must
+// neither plan nor claim to know all members.
 
 const (
-	// contactSlack is added to the poll interval to give the time after which an assigner that has read no member
-	// considers itself cut off.
+	// An assigner considers itself cut off if it has reached no member for one poll interval plus contactSlack.
 	contactSlack = 3 * time.Second
-	// takeoverTime is how long the other assigner needs to take over from one that is cut off.
+	// takeoverTime is how long an assigner needs to take over after the other assigner is cut off from the indexers.
 	takeoverTime = 5 * time.Second
 )
 
 // staleAfter returns the age at which knowledge of the pool is outdated.
 func (p *Pool) staleAfter() time.Duration { return p.cfg.PollInterval + contactSlack }
 
-// lastContact returns when a current member's intents were last read, or the zero time. The caller holds mu.
+// lastContact returns when the operator settings were last read from any current member, or the zero time if they never
+// were. The caller holds mu.
 func (p *Pool) lastContact() (last time.Time) {
 	for _, n := range p.members {
 		if n.replica.readAt.After(last) {
@@ -33,8 +33,8 @@ func (p *Pool) lastContact() (last time.Time) {
 	return last
 }
 
-// CutOff reports whether the assigner has read no member recently, or none since it started. Its standby then takes
-// over.
+// CutOff reports whether the assigner has not reached any member recently, or has not reached any since it started. The
+// standby assigner then takes over.
 func (p *Pool) CutOff(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,8 +53,8 @@ func (p *Pool) Complete() bool {
 	return p.complete(func(n *Member) bool { return p.expected(n, now).IsZero() })
 }
 
-// AwaitCurrent waits for up to a second while the member list is about to be updated: at startup, after a change of
-// the intents, and after the process was suspended.
+// AwaitCurrent waits for up to a second if an update of the member list is imminent. That is the case at startup, after
+// an operator has added members, and after the process was suspended.
 func (p *Pool) AwaitCurrent(ctx context.Context) {
 	p.AwaitFirstPlan()
 	p.refreshIfOutdated(time.Now())
@@ -64,9 +64,9 @@ func (p *Pool) AwaitCurrent(ctx context.Context) {
 	}
 }
 
-// refreshIfOutdated polls all members immediately if the member list is outdated, at most once per loss of contact.
-// Polls that timed out while the process was suspended would otherwise stay in backoff for longer than AwaitCurrent
-// waits.
+// refreshIfOutdated polls all members immediately if the member list is outdated. It does so at most once per loss of
+// contact. Polls that timed out while the process was suspended are in backoff, and would otherwise not be retried
+// before AwaitCurrent gives up.
 func (p *Pool) refreshIfOutdated(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,18 +81,18 @@ func (p *Pool) updating(now time.Time) bool {
 	return p.cfg.Pending() || p.outdated(now)
 }
 
-// outdated reports whether the other assigner may have changed the member list, and a poll is likely to find out. The
-// caller holds mu.
+// outdated reports whether the member list should be refreshed: the other assigner may have changed it, and a new poll
+// is likely to succeed. The caller holds mu.
 func (p *Pool) outdated(now time.Time) bool {
 	age := now.Sub(p.lastContact())
-	// Members also appear to be down if their polls timed out while the process was suspended. A poll matters for as
-	// long as Complete would still vouch for the old list.
+	// Members that appear to be down may still respond, because polls also time out while this process is suspended. A
+	// new poll is therefore worthwhile for as long as Complete would still report the old member list as complete.
 	mayRespond := slices.ContainsFunc(p.members, (*Member).up) || age <= p.staleAfter()+takeoverTime
 	return mayRespond && age > p.staleAfter() && p.cfg.Shared()
 }
 
-// suspended reports whether members appear to be up only because they have not been polled for a long time. The caller
-// holds mu.
+// suspended reports whether this process seems to have been suspended: some members are still marked as up, but no poll
+// has succeeded for a long time. The caller holds mu.
 func (p *Pool) suspended(now time.Time) bool {
 	return slices.ContainsFunc(p.members, (*Member).up) && now.Sub(p.lastRead) > p.staleAfter()
 }
@@ -106,8 +106,8 @@ func (p *Pool) refresh(since time.Time) {
 	}
 }
 
-// mayPlan reports whether the facts about the members are recent enough for a plan. Without this check, the first
-// member that responds after a partition would get the publishers of all others.
+// mayPlan reports whether the members were polled recently enough for a plan. Without this check, the first member to
+// respond after a network partition would get the publishers of all other members.
 func (p *Pool) mayPlan(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,41 +15,51 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// staleAfter is how long an indexer keeps a publisher that has served nothing. The assigner then releases the
-// publisher, unless it still has an announce from it. Otherwise forged announces would fill the pool with publishers.
+// staleAfter is how long an indexer keeps a publisher that has served no ad. The assigner then unassigns the publisher,
+// unless it still stores an announce from that publisher. Without this limit, forged announces would fill the pool with
+// publishers.
 const staleAfter = time.Hour
 
-// holdJitter is the tolerance within which two polls are considered to report the same end of a maintenance hold.
+// holdJitter is the tolerance for comparing the end times of a maintenance hold, the period in which a restarting
+// indexer promises to ingest nothing. End times that differ by less are treated as equal.
 const holdJitter = 5 * time.Second
 
-// Values that an indexer reports are clamped to these limits. maxRanges is the most ranges that a Signpost indexer
-// stores per publisher; the newest are kept. maxRate is higher than any real ingest rate.
+// Values that an indexer reports are clamped to these limits. maxRanges is the maximum number of chain ranges that a
+// Signpost indexer stores per publisher; of a longer list, the newest ranges are kept. maxRate is higher than any real
+// ingest rate.
 const (
 	maxRanges  = 256
 	maxRate    = 1e12 // multihashes per second
 	maxSeconds = 1e9
-	maxError   = 1000 // characters; the error is repeated in pages and in responses to frontends
+	maxError   = 1000 // characters of an error text, which pages and responses to frontends repeat
 )
 
-// Facts is the state of an indexer, from one poll or from a pool map stored at another indexer. Once shared, a Facts
-// value is immutable; each poll creates a new one.
+// Facts is the state of an indexer. It comes from one poll, or from the pool map, a snapshot of the pool that is stored
+// at other indexers. Once shared, a Facts value is immutable; each poll creates a new one.
 type Facts struct {
-	ID              peer.ID
-	Plain           bool          // the indexer has no roles API
-	checkpointsAt   time.Time     // plain indexers only: when their checkpoints were last requested
-	checkpointsTook time.Duration // the duration of that request
+	ID    peer.ID
+	Plain bool // the indexer has no roles API
+	// checkpointsAt is when the indexer's progress was last requested. It is set only without the roles API.
+	checkpointsAt   time.Time
+	checkpointsTook time.Duration // how long the last request for the indexer's progress took
 	Frozen          bool
-	HeldUntil       time.Time // the earliest end of its maintenance hold; zero if there is none
-	Usage           float64   // percentage of its file system in use; -1 if unknown
-	Node            admin.NodeStatus
-	version         string                // the version of Roles
-	Roles           []admin.PublisherRole // sorted by publisher
-	index           map[peer.ID]int       // each publisher's index in Roles
-	Preferred       []peer.ID             // sorted
-	Unassigned      *admin.Unassigned     // content that no role covers; nil if there is none
-	read            time.Time             // when Roles and Preferred were read
-	emptySince      map[peer.ID]time.Time // start of each empty role, by the assigner's clock; see dateEmptyRoles
-	known           branch.Known          // whether it has the newest ads of unavailable or departing members
+	// HeldUntil is the time until which a restarting indexer has promised to ingest no new content (its maintenance
+	// hold). It is zero if there is no such promise.
+	HeldUntil  time.Time
+	Usage      float64 // percentage of its file system in use; -1 if unknown
+	Node       admin.NodeStatus
+	version    string                // the version of Roles
+	Roles      []admin.PublisherRole // sorted by publisher
+	index      map[peer.ID]int       // each publisher's index in Roles
+	Preferred  []peer.ID             // unassigned publishers of which it stores content; sorted
+	Unassigned *admin.Unassigned     // content outside its assigned publishers; nil if there is none
+	read       time.Time             // when Roles and Preferred were read
+	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
+	// assigner's clock; see dateEmptyRoles.
+	emptySince map[peer.ID]time.Time
+	// The known field records whether the indexer's chains include the newest ads of the members that are unavailable
+	// or leaving.
+	known branch.Known
 }
 
 // Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its
@@ -95,12 +105,12 @@ func (f *Facts) owns(publisher peer.ID) bool {
 	return r != nil && r.Role == admin.RoleOwner
 }
 
-// end returns the end of the indexer's part of the chain for role r.
+// end returns the point up to which the indexer stores the chain of r's publisher.
 func (f *Facts) end(r *admin.PublisherRole) branch.End {
 	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed)
 }
 
-// Same reports whether f and g are equivalent for planning, ignoring loads.
+// Same reports whether two states of an indexer are equivalent for planning. Differences in load are ignored.
 func (f *Facts) Same(g *Facts) bool {
 	if (f.Unassigned == nil) != (g.Unassigned == nil) {
 		return false
@@ -113,9 +123,11 @@ func (f *Facts) Same(g *Facts) bool {
 		})
 }
 
-// dateEmptyRoles records the start of each owner role that has neither advertisements nor content. old is the
-// previous poll of the indexer, or nil. The indexer's clock may be wrong, so the time that it reports is used
-// only for a role whose start the assigner did not observe. The caller has not shared f yet.
+// dateEmptyRoles records since when the indexer has owned each publisher for which it has neither ads nor content. The
+// result of the previous poll (old) may be nil.
+//
+// The indexer's clock may be wrong. The time that the indexer reports is therefore used only if there is no previous
+// poll. The caller must not have shared f yet.
 func (f *Facts) dateEmptyRoles(old *Facts, now time.Time) {
 	var dated map[peer.ID]time.Time
 	if old != nil {
@@ -138,7 +150,7 @@ func (f *Facts) dateEmptyRoles(old *Facts, now time.Time) {
 	}
 }
 
-// Held converts the roles to the planner's representation.
+// Held converts the indexer's roles to the planner's representation.
 func (f *Facts) Held(now time.Time) []plan.Held {
 	hs := make([]plan.Held, 0, len(f.Roles))
 	for _, r := range f.Roles {
@@ -187,8 +199,8 @@ func (f *Facts) Owned() (n int) {
 	return n
 }
 
-// PlainFacts returns the facts of an indexer without the roles API. The progress of each publisher is marked as
-// unknown.
+// PlainFacts builds the Facts of an indexer without the roles API from its status and assignments. The progress of each
+// publisher is marked as unknown.
 func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 	f := &Facts{ID: st.ID, Plain: true, Frozen: st.Frozen, Usage: st.Usage, read: time.Now()}
 	roles := make([]admin.PublisherRole, 0, len(assigned))
@@ -199,7 +211,7 @@ func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 	return f
 }
 
-// FactsOf converts a member's entry in a pool map to Facts.
+// FactsOf returns the state of an indexer according to its entry in a pool map.
 func FactsOf(m admin.MappedMember) *Facts {
 	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1}
 	if !m.HeldUntil.IsZero() {
@@ -226,7 +238,7 @@ func FactsOf(m admin.MappedMember) *Facts {
 	return f
 }
 
-// Mapped converts f to a pool map entry. It is the inverse of FactsOf.
+// Mapped converts the indexer's state f to an entry of the pool map. It is the inverse of FactsOf.
 func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	m := admin.MappedMember{
 		ID:         f.ID,
@@ -240,7 +252,7 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	}
 	for _, r := range f.Roles {
 		if f.Plain {
-			r.Mark = "" // a reader would mistake it for freshly polled progress
+			r.Mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress
 		}
 		m.Publishers = append(m.Publishers, admin.MappedPublisher{
 			Publisher:     r.Publisher,

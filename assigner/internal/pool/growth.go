@@ -3,13 +3,13 @@ package pool
 import "time"
 
 const (
-	// A store's growth rate is known after it has been observed for minObserved. Once there is enough history, the
-	// rate is averaged over at least growthSpan.
+	// A store's growth rate is known once the store has been observed for a day (minObserved). When there is enough
+	// history, the rate is averaged over at least a week (growthSpan).
 	minObserved = 24 * time.Hour
 	growthSpan  = 7 * 24 * time.Hour
 )
 
-// growth holds two samples of a store's size from the last two weeks.
+// growth holds two samples of a store's size, both from the last two weeks. They are used to estimate its growth rate.
 type growth struct{ older, newer stored }
 
 type stored struct {
@@ -27,7 +27,8 @@ func (g *growth) add(now time.Time, bytes int64) {
 	}
 }
 
-// rate returns the growth in bytes per second. known is false until the store has been observed for minObserved.
+// rate returns the growth in bytes per second. The second result is false until the store has been observed for
+// minObserved.
 func (g growth) rate(now time.Time, bytes int64) (rate float64, known bool) {
 	watched := now.Sub(g.older.at)
 	if g.older.at.IsZero() || watched < minObserved {

@@ -7,12 +7,13 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// discoveryTime is the time that frontends need to discover a new member. They poll the assigners every second, and read
-// their pool file every 2 seconds. The rest is a margin for slow responses.
+// discoveryTime is the time that frontends need to discover a new member. Frontends poll the assigners every second,
+// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
 const discoveryTime = 4 * time.Second
 
-// untilDiscovered returns how much longer a new member's steps must be delayed. A frontend that does not query the
-// member yet would respond "not found" for whatever the member indexes.
+// untilDiscovered returns how much longer the steps for a new member must be delayed, so that frontends can discover
+// the member. A frontend that does not query the member yet would respond "not found" for content that the member
+// indexes.
 func (p *Pool) untilDiscovered(n *Member, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -25,7 +26,8 @@ func (p *Pool) discoveryLeft(n *Member, now time.Time) time.Duration {
 	if left <= 0 {
 		return 0
 	}
-	// A member is new if it has joined the running pool, or if it was added while no assigner ran.
+	// A member is new to frontends if it joined after this assigner's first plan. It is also new if the newest pool map
+	// does not list it, because it was then added while no assigner was running.
 	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.Admin }
 	if n.since.After(p.firstPlanned) || p.newestMap != nil && !slices.ContainsFunc(p.newestMap.Members, isMapped) {
 		return left

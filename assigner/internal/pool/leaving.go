@@ -2,14 +2,14 @@ package pool
 
 import "time"
 
-// Leaving records the most publishers that this assigner has seen on a member since the member was frozen or began to
-// drain. It is the baseline for showing the progress of the handoffs.
+// Leaving records the highest publisher counts that this assigner has observed on a member since the member froze or
+// started to drain. The progress of the handoffs is shown relative to these counts.
 type Leaving struct {
 	Since       time.Time // zero if the member is neither frozen nor draining
-	Owned, Held int       // the number of publishers that it owned, and for which it had any role
+	Owned, Held int       // number of publishers that it owned, and that it had as an owner or a holder
 }
 
-// noteLeaving updates the Leaving record of each member. The caller holds mu.
+// noteLeaving updates each member's baseline for the progress of handoffs (see Leaving). The caller holds mu.
 func (p *Pool) noteLeaving(now time.Time) {
 	requests := p.requests()
 	for _, n := range p.members {

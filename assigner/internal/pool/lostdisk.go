@@ -24,15 +24,15 @@ import (
 //
 // When a service restarts with an empty disk, a new indexer responds at the old address, and the old content may be on
 // no member. The same happens when an indexer is removed too early. Until other indexers have that content, the pool
-// keeps the old indexer as a placeholder, called a lost member. Its address never responds. Frontends query it like any
-// other member, so they report a partial result instead of "not found".
+// keeps a placeholder for the old indexer, called a lost member. The placeholder has an address that never responds.
+// Frontends query that address like any other, so they report a partial result instead of "not found".
 
-// lostDisk is the suffix of a lost member's URLs.
+// lostDisk is the URL suffix that marks a member as the placeholder for a lost indexer.
 const lostDisk = holdings.LostSuffix
 
-// maxLostRoles limits the total number of roles of lost members. A limit is needed because a pool map, or a faulty
-// indexer with a new identity at each poll, could add any number of them. Frontends query every lost member, so each is
-// charged an extra lostMemberCost roles.
+// maxLostRoles limits the total number of publisher roles that the pool remembers for lost indexers. Without a limit, a
+// pool map could add any number of lost indexers, and so could a faulty indexer with a new identity at each poll.
+// Frontends query every lost indexer, so each one is charged lostMemberCost additional roles.
 const (
 	maxLostRoles   = 100_000
 	lostMemberCost = 100
@@ -42,8 +42,9 @@ var errLostDisk = errors.New("it is gone, and other indexers have not fetched al
 
 func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
 
-// keepLost adds a lost member for an indexer that is gone. It keeps only the roles with content that the other members
-// do not have, and adds nothing if there are none. The caller holds mu.
+// keepLost adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
+// content that the other members do not have. If there are no such publishers, keepLost adds nothing. The caller holds
+// mu.
 func (p *Pool) keepLost(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
 		return
@@ -71,7 +72,7 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	url := holdings.LostURL(f.ID)
 	n.PoolMember = admin.PoolMember{Find: url, Ingest: url, Admin: url}
 	n.facts, n.err, n.failing, n.lastSuccess = f, errLostDisk, now.Add(-p.cfg.Grace), now
-	n.started, n.reportedState = true, StateLost // prevents Run from starting goroutines for it
+	n.started, n.reportedState = true, StateLost // so that Run starts no goroutines for the placeholder
 	p.members = append(p.members, n)
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
@@ -80,8 +81,8 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	wait.Wake(p.lost)
 }
 
-// keepForgotten handles an indexer that has fewer roles after a restart because it was restored from a snapshot. The
-// missing roles become a separate lost member. The caller holds mu.
+// keepForgotten handles an indexer that has fewer publishers after a restart, because it was restored from a snapshot.
+// It adds a placeholder member that represents the content of the missing publishers. The caller holds mu.
 func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	var roles []admin.PublisherRole
 	for _, r := range old.Roles {
@@ -90,7 +91,8 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 			roles = append(roles, r)
 		}
 	}
-	// Each restore gets its own ID, so that giving up the content of one does not also give up that of the next.
+	// Each restore gets its own placeholder ID. Otherwise an operator who abandons the content lost in one restore
+	// would also abandon the content lost in the next.
 	id, err := multihash.Sum(fmt.Appendf(nil, "what %s has lost at %d", old.ID, f.Node.Started.UnixNano()), multihash.SHA2_256, -1)
 	if len(roles) == 0 || err != nil {
 		return
@@ -100,8 +102,9 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	p.keepLost(lost, now)
 }
 
-// keepLostOf adds the lost members that a pool map lists. If one of this pool's assigners wrote the map, it also adds
-// the members that left the pool file or DNS while this assigner was not running. The caller holds mu.
+// keepLostOf adds a placeholder member for each lost indexer that a pool map lists. If one of this pool's assigners
+// wrote the map, it also adds placeholders for the members that left the pool file or DNS while this assigner was not
+// running. The caller holds mu.
 func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
@@ -112,8 +115,8 @@ func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
 	}
 }
 
-// givenUpPrefix is the prefix of the replicated keys for lost members that an operator has removed. Each value is the
-// time of the removal.
+// givenUpPrefix is the prefix of the replicated keys that record which lost indexers an operator has removed. Each
+// value is the time of the removal.
 const (
 	givenUpPrefix = "given-up "
 	maxGivenUp    = 1000
@@ -121,7 +124,8 @@ const (
 
 func (p *Pool) givenUp(id peer.ID) bool { return p.cfg.Requests.Value(givenUpPrefix+id.String()) != "" }
 
-// GiveUp drops a lost member at both assigners, although no other indexer has its content.
+// GiveUp abandons the content of a lost indexer. Both assigners then drop the indexer's placeholder, even though no
+// other indexer has that content.
 func (p *Pool) GiveUp(id peer.ID) error {
 	err := p.cfg.Requests.ChangeValues(givenUpPrefix, func(values map[string]string) error {
 		oldestFirst := slices.SortedFunc(maps.Keys(values), func(a, b string) int { return strings.Compare(values[a], values[b]) })
@@ -137,7 +141,8 @@ func (p *Pool) GiveUp(id peer.ID) error {
 	return err
 }
 
-// cancelGiveUp undoes GiveUp for an indexer that has rejoined the pool as n, so that a later loss is detected.
+// cancelGiveUp undoes GiveUp for an indexer that has rejoined the pool as member n. Otherwise the pool would ignore a
+// later loss of the same indexer.
 func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
 	if !p.givenUp(id) || p.requests().Removes(n.url, id) {
 		return
@@ -151,7 +156,7 @@ func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
 	}
 }
 
-// DropLost removes the lost member with the given ID, and reports whether there was one.
+// DropLost removes the placeholder for the lost indexer with the given ID, and reports whether it existed.
 func (p *Pool) DropLost(id peer.ID, why string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -172,7 +177,8 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 	return true
 }
 
-// DropReplaced removes the lost members whose content is now on other indexers or was given up by an operator.
+// DropReplaced removes the placeholder for a lost indexer once other indexers have its content, or an operator has
+// abandoned that content.
 func (p *Pool) DropReplaced(now time.Time) {
 	members := p.Members(now)
 	for _, m := range members {
@@ -195,17 +201,19 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	return len(missingRoles(p.snapshots(now), n.facts, !n.up()))
 }
 
-// missingRoles returns the roles of a departed or departing indexer whose content clients cannot find on the other members.
-// If byBranch is true, those members must also be known to be on the indexer's branch of the chain. The pool does not
-// normally have that information while the indexer is up.
+// missingRoles returns the publisher roles of an indexer that has left or is leaving, if clients cannot find their
+// content on the other members.
+//
+// If byBranch is true, another member counts only if it is known to be on the same branch of the chain as that indexer.
+// The pool does not normally have this information while the indexer is up.
 func missingRoles(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == gone.ID })
 	unread := Unread(others)
 	for _, r := range gone.Roles {
 		if !gone.read.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
-			continue // it had no content
+			continue // the indexer had no content for this publisher
 		}
-		had := r // ignore the ads that it had not fetched yet
+		had := r // compare only what the indexer had stored, and ignore ads that it had not fetched yet
 		had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
 		readings := append(Readings(others, r.Publisher), judge.Reading{
 			Indexer:       gone.ID,
@@ -216,8 +224,8 @@ func missingRoles(members []Seen, gone *Facts, byBranch bool) (roles []admin.Pub
 		for i := 0; i < len(readings) && !byBranch; i++ {
 			readings[i].Known = nil
 		}
-		// An owner may have ingested ads after its last poll, so it is only replaced once another indexer owns the
-		// publisher.
+		// A departed owner may have ingested more ads after its last poll. Its content is therefore considered missing
+		// until another indexer owns the publisher.
 		takes := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
 		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && takes {
 			roles = append(roles, r)

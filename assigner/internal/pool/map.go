@@ -21,14 +21,17 @@ const maxMapVersion = 1 << 62
 // tens of megabytes.
 const mapReadCalls = 4
 
-// readMap reads n's pool map if it may predate this assigner's start (oldMapUnread is true), or if the other assigner has
-// since rewritten it. old and f are n's facts from the previous and the current poll. After an error, the next poll
-// retries.
+// readMap reads the pool map that member n stores, in two cases:
+//
+//   - The map may date from before this assigner started (oldMapUnread is true).
+//   - The other assigner has rewritten the map.
+//
+// The parameters old and f are the results of the previous and the current poll. After an error, the next poll retries.
 func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
 	version := f.Node.PoolMapVersion
 	p.mu.Lock()
-	// An indexer that has just joined may have a map from another pool. A map whose version changes between polls,
-	// however, comes from a running assigner.
+	// An indexer that has just joined may store a map from another pool, so a higher version alone is no reason to read
+	// the map. But if the version changes between two polls, a running assigner has written the map.
 	n.mapRewritten = old != nil && old.ID == f.ID && (n.mapRewritten || version != old.Node.PoolMapVersion)
 	rewritten := n.mapRewritten && version > p.version && version != n.mapRead && !p.readingMap
 	if rewritten {
@@ -68,8 +71,8 @@ func (p *Pool) ignoreMap(n *Member) {
 	n.oldMapUnread, n.mapRewritten = false, false
 }
 
-// adoptMap adopts the map read from n if it is the newest so far, and if it predates this assigner's start or was
-// rewritten by the other assigner.
+// adoptMap uses the pool map that was read from member n, if it is the newest map so far. The map must also date from
+// before this assigner started, or have been rewritten by the other assigner.
 func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,7 +84,8 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	if !oldMapUnread && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
-	// If the writer's clock is ahead of ours, the maintenance holds in the map may already have ended.
+	// The map says until when restarting indexers have promised to ingest nothing (HeldUntil). If the writer's clock is
+	// ahead of this assigner's clock, these promises may already have expired.
 	fromTheFuture := m.Time.After(now.Add(holdJitter))
 	for i := range m.Members {
 		until := &m.Members[i].HeldUntil
@@ -99,7 +103,8 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	wait.Wake(p.changed)
 }
 
-// mergeNewestMap merges the intents and lost members of a newly read pool map. It reports whether there was such a map.
+// mergeNewestMap merges the operator settings and the lost indexers from a newly read pool map. It reports whether
+// there was such a map.
 func (p *Pool) mergeNewestMap() bool {
 	p.mu.Lock()
 	m, tokenFile := p.unmergedMap, p.tokenFile
@@ -130,10 +135,12 @@ func (p *Pool) Restarted() {
 	p.refresh(time.Now())
 }
 
-// expected returns the time until which a never-polled member is assumed to be a restarting indexer, or zero if it is
-// not. In Kubernetes, a restarted indexer returns at a different address. The assumption is safe only for a member that
-// cannot have been given content: one that is not in the newest pool map, or that joined after this assigner started.
-// The caller holds mu.
+// expected handles a member that has never been polled, and that may be a known indexer which is restarting. In
+// Kubernetes, a restarted indexer returns at a different address. The result is the time until which the pool assumes
+// such a restart, or zero if it does not.
+//
+// The assumption is safe only if the member cannot have been given content. That is true if the member is not in the
+// newest pool map, or if it joined after this assigner started. The caller holds mu.
 func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 	if n.facts != nil || n.oldMapUnread && p.newestMap == nil {
 		return until
@@ -156,21 +163,23 @@ func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 	return until
 }
 
-// complete reports false if the intents file was lost, and an unresponsive member that is in no pool map may have the
-// only copy of the intents. It ignores members for which waited returns false. The caller holds mu.
+// complete reports whether the assigner can assume that it has all operator settings. The result is false if the
+// intents file was lost and an unresponsive member, which no pool map lists, may store the only copy of the settings.
+// Only members that satisfy the predicate are considered. The caller holds mu.
 func (p *Pool) complete(waited func(*Member) bool) bool {
 	return !p.cfg.Requests.Lost() || p.unmergedMap == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
 		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && waited(n)
 	})
 }
 
-// applyMap sets the facts of a never-polled member from the pool map. The caller holds mu.
+// applyMap fills in the state of member n from the pool map, if n has never been polled. The caller holds mu.
 func (p *Pool) applyMap(n *Member) {
 	if p.newestMap == nil || n.facts != nil && !n.fromMap {
 		return
 	}
 	for _, m := range p.newestMap.Members {
-		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n { // last case: another member already has this ID
+		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n {
+			// The last condition skips an ID that another member already has.
 			continue
 		}
 		n.facts, n.fromMap, n.moved = FactsOf(m), true, ""
@@ -179,7 +188,7 @@ func (p *Pool) applyMap(n *Member) {
 	}
 }
 
-// noteMapped records that a pool map with these members was distributed.
+// noteMapped records that a pool map which lists the given members has been sent to the indexers.
 func (p *Pool) noteMapped(members []Seen) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,9 +199,14 @@ func (p *Pool) noteMapped(members []Seen) {
 	}
 }
 
-// hasUnmappedOffChain reports whether the pool has off-chain content, such as an import, and a member
-// has started since the last pool map. A new owner learns from the map that it can copy a publisher
-// from another indexer. Without the map it would fetch the chain, and miss the off-chain content.
+// hasUnmappedOffChain reports whether the pool map must be written before an assignment. That is the case if both of
+// these are true:
+//
+//   - The pool has content that its publisher does not serve, such as an import.
+//   - A member has started since the pool map was last written.
+//
+// A new owner learns from the map that it can copy a publisher from another indexer. Without the map, it would only
+// fetch the chain from the publisher, and miss that content.
 func (p *Pool) hasUnmappedOffChain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,7 +217,7 @@ func (p *Pool) hasUnmappedOffChain() bool {
 	return slices.ContainsFunc(p.members, unmapped) && slices.ContainsFunc(p.members, hasOffChain)
 }
 
-// Version returns a counter that increases whenever the facts or the intents change.
+// Version returns a counter that increases whenever the state of a member or the operator settings change.
 func (p *Pool) Version() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

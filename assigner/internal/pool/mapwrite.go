@@ -24,33 +24,35 @@ import (
 //
 // A map takes about 300 bytes per replica. A small pool sends it to every indexer. In a large pool, the traffic would
 // grow with the product of publishers and indexers, so only mapKeepers indexers get the whole map, compressed. The
-// others get a summary with just the members. In both cases the pause after a write keeps the mean traffic below
-// mapBytesPerSecond.
+// other indexers get a summary that lists only the members. For both sizes of pool, a pause after each write keeps the
+// mean traffic below mapBytesPerSecond.
 
 const (
-	// maxPlainTraffic is the limit on the total bytes for sending the uncompressed map to every indexer.
+	// maxPlainTraffic limits the total bytes of one round of uncompressed maps. If sending the uncompressed map to
+	// every indexer would take more, the map is compressed.
 	maxPlainTraffic   = 16 << 20
 	mapKeepers        = 3
 	mapBytesPerSecond = 2 << 20
-	// maxUnpackedMap limits the size of the decompressed JSON of a packed map.
+	// maxUnpackedMap limits the size of a compressed pool map after decompression, in bytes.
 	maxUnpackedMap = 256 << 20
 
-	// mapPause is the minimum interval between writes for changed facts. The map is also rewritten after mapAge, to
-	// record the progress of publishers.
+	// mapPause is the minimum interval between writes of the pool map when the members' state changes. Even without
+	// such a change, the map is rewritten after mapAge, to record the progress of publishers.
 	mapPause = time.Second
 	mapAge   = time.Minute
 	// finalMapTimeout bounds how long the shutdown waits for the last write.
 	finalMapTimeout = 2 * time.Second
 )
 
-// mapTarget is a member to which a map is written.
+// mapTarget is a member to which the pool map is sent.
 type mapTarget struct {
 	member *Member
 	client Client
-	old    bool // it runs a release that only understands complete, uncompressed maps
+	old    bool // the member runs an older release, which accepts only complete, uncompressed maps
 }
 
-// encodedMap is one form of the pool map (plain, packed or summary) and its JSON encoding, which all recipients share.
+// encodedMap is a pool map together with its JSON encoding, which all recipients share. The map is either uncompressed,
+// compressed, or only a summary of the members.
 type encodedMap struct {
 	admin.PoolMap
 	json string
@@ -75,8 +77,9 @@ func (e *encodedMap) sendable() error {
 	return e.err
 }
 
-// formsOf returns the form of the map to send to each target. The first eligible targets become the keepers, which
-// receive the packed map.
+// formsOf returns the variant of the pool map to send to each target. A small pool sends the uncompressed map to all
+// targets. In a large pool, the first mapKeepers targets that support compression get the compressed map, and later
+// ones get only a summary.
 func formsOf(m admin.PoolMap, targets []mapTarget) []*encodedMap {
 	plain := encodeMap(m)
 	forms := slices.Repeat([]*encodedMap{plain}, len(targets))
@@ -115,7 +118,7 @@ func compress(s string) []byte {
 	return b.Bytes()
 }
 
-// unpack returns the complete map from the form that an indexer stores, or an empty map if that form is a summary.
+// unpack returns the complete pool map, decompressing m if necessary. It returns an empty map if m is only a summary.
 func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
 	if m.Summary == nil {
 		return m, nil
@@ -138,7 +141,7 @@ func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
 // distributeMaps writes the pool map whenever a write is due, and one last time when ctx is canceled.
 func (p *Pool) distributeMaps(ctx context.Context) {
 	var (
-		version uint64 // of the facts that were written last
+		version uint64 // Pool.Version at the last write
 		began   time.Time
 		elapsed time.Duration
 		sent    int
@@ -174,8 +177,8 @@ func (p *Pool) distributeMaps(ctx context.Context) {
 	}
 }
 
-// roster returns a string that identifies the current members. When it changes, the indexers need a new map
-// immediately. The caller holds mu.
+// roster returns a string that identifies the current members. When the string changes, the indexers need a new pool
+// map immediately. The caller holds mu.
 func (p *Pool) roster() string {
 	var b strings.Builder
 	for _, n := range p.members {
@@ -186,7 +189,8 @@ func (p *Pool) roster() string {
 	return b.String()
 }
 
-// mapState reports whether a responding member has not been sent the current members, and whether a write has failed.
+// mapState reports whether the pool map must be sent again. The first result is true if a responding member has not
+// been sent the current member list. The second is true if the last write to a responding member failed.
 func (p *Pool) mapState() (outdated, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,8 +207,9 @@ func (p *Pool) mapState() (outdated, failed bool) {
 // DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
 func (p *Pool) DistributeMap(ctx context.Context) { p.distributeMap(ctx, nil) }
 
-// distributeMap implements DistributeMap. It returns the number of bytes sent and whether it attempted a write. It first waits
-// for any write in progress. Then, if needed is not nil, it writes only if needed returns true.
+// distributeMap implements DistributeMap. It first waits for any write in progress. If the callback is not nil, it then
+// writes the map only if the callback returns true. It returns the number of bytes sent, and whether it attempted a
+// write.
 func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
 	select {
 	case p.writingMap <- struct{}{}:
@@ -235,8 +240,8 @@ func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int,
 	return sent, true
 }
 
-// mapsRead reports whether the maps stored at the responding members have been read and merged. Until then, no new map
-// may overwrite them.
+// mapsRead reports whether the pool maps stored at the responding members have been read and merged. Until then, the
+// assigner must not overwrite them with a new map.
 func (p *Pool) mapsRead(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -266,8 +271,9 @@ func (p *Pool) writeMap(ctx context.Context, t mapTarget, m *encodedMap) {
 	t.member.mapFailure.note(err)
 }
 
-// newMap returns a map and the members to write it to. It returns no targets while the pool is waiting for members
-// after the loss of the intents file. Members whose last write failed come last, so that they do not become keepers.
+// newMap returns a new pool map and the members to send it to. It returns no members if the intents file was lost and
+// the pool is still waiting for members that may store the operator settings. Members whose last write failed come
+// last, because in a large pool only the first few members get the complete map.
 func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -275,7 +281,8 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 		return m, nil
 	}
 	for _, n := range p.members {
-		// An indexer ignores lower versions, and its map may come from a clock that is ahead of this one.
+		// An indexer ignores a map with a lower version than the one it stores. Versions are timestamps, and the stored
+		// map may come from an assigner whose clock is ahead, so continue from the highest version.
 		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
 			p.version = max(p.version, n.facts.Node.PoolMapVersion)
 		}
@@ -325,8 +332,8 @@ func (f *failure) note(err error) {
 	f.err, f.since = err, cmp.Or(f.since, time.Now())
 }
 
-// WriteFailures names the members that respond to polls but do not store the pool map or the intents. It returns ""
-// if there are none. The failure of a member that has just died is not reported.
+// WriteFailures describes the members that respond to polls but fail to store the pool map or the operator settings. It
+// returns "" if there are none. It omits a member whose write failed only because the member has just gone down.
 func (p *Pool) WriteFailures(time.Time) string {
 	active, _ := p.cfg.Active()
 	p.mu.Lock()

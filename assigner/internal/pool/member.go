@@ -28,19 +28,19 @@ const (
 	maxPollBackoff = 4 * time.Second
 	maxStepBackoff = time.Minute
 	maxRefusal     = 5 * time.Minute
-	// unconfirmedTimeouts is how long a step that got no response is assumed to have succeeded, as a multiple of the call
-	// timeout. That is long enough for the indexer to restart and report its roles.
+	// unconfirmedTimeouts applies to a step whose call got no response. The pool assumes that the step succeeded for
+	// this many call timeouts, which is long enough for the indexer to restart and report its roles.
 	unconfirmedTimeouts = 3
 	// slowPoll is how long a poll may run before its indexer stops getting new steps. Without it, a hung indexer would
 	// be detected only after the call timeout.
 	slowPoll = time.Second
-	// joinTime is how long a new member may take to respond for the first time before that is reported as a fault. All
-	// daemons of a pool may start together, and an indexer may have to recover its store first.
+	// joinTime is how long a new member may take to send its first response before the delay is reported as a fault.
+	// All daemons of a pool may start together, and an indexer may have to recover its store first.
 	joinTime = time.Minute
 )
 
-// Member holds the pool's knowledge of one indexer and the steps in progress on it. All fields except the channels,
-// pool and url are guarded by pool.mu.
+// Member holds the pool's knowledge of one indexer, and the steps in progress on that indexer. The pool's mutex guards
+// all fields except the channels and the fields named pool and url.
 type Member struct {
 	admin.PoolMember
 	pool       *Pool
@@ -53,38 +53,42 @@ type Member struct {
 	membership context.Context // canceled when it leaves the pool
 	leave      func()
 
-	facts        *Facts    // last known state; nil if there is none yet
-	fromMap      bool      // facts came from a pool map, not from a poll
-	oldMapUnread bool      // it may store an unread pool map that predates this assigner's start
-	mapped       time.Time // the start time of its process, if a pool map with that process's roles was distributed
-	moved        peer.ID   // the ID of the indexer that was here and now responds at another member's address
+	facts        *Facts // last known state; nil if there is none yet
+	fromMap      bool   // the state above came from a pool map, not from a poll
+	oldMapUnread bool   // it may store a pool map from before this assigner started, not read yet
+	// mapped is the start time of the indexer's process as of the last write of the pool map. It differs from the
+	// current start time if the indexer has restarted since that write.
+	mapped time.Time
+	// The moved field is set if the indexer that was at this address now responds at another member's address. It holds
+	// that indexer's ID.
+	moved        peer.ID
 	err          error     // error of the last poll
 	failures     int       // consecutive failed polls
-	failing      time.Time // time of the first of those failures; zero if the last poll succeeded
+	failing      time.Time // when the polls started to fail; zero if the last poll succeeded
 	pollCount    uint64    // number of polls started, which is also the latest poll's sequence number
 	pollStart    time.Time // start of the poll in progress; zero if there is none
 	lastGoodPoll uint64    // sequence number of the last successful poll
 	lastSuccess  time.Time // end of the last successful poll
 	polled       time.Time // start of the last finished poll, successful or not
 	crashes      crashes
-	outage       State // the outage state reported in an event; empty if there is no such outage
+	outage       State // the state that an event reported for the current outage; otherwise empty
 
-	sentRoster     string // Pool.roster at the last write of the pool map
-	mapRewritten   bool   // its pool map has changed since it joined
-	mapRead        uint64 // the version of its pool map that was read last
+	sentRoster     string // the member list (Pool.roster) in the last pool map sent to it
+	mapRewritten   bool   // the pool map that it stores has changed since it joined
+	mapRead        uint64 // version of the pool map that was last read from it
 	mapFailure     failure
 	intentsFailure failure
 
 	underway     map[peer.ID]*Underway // by publisher
 	queued       int                   // calls queued or running
 	stepFailures int                   // consecutive calls without a response
-	stepsAfter   time.Time             // end of the backoff caused by stepFailures
+	stepsAfter   time.Time             // no steps are sent before this time; backoff for stepFailures
 	refused      map[peer.ID]*refusal
 	spent        map[peer.ID]struct{}
 	leaving      Leaving
 	growth       growth
 
-	pendingEvents []string     // messages that Pool.recordEvents has yet to record as events
+	pendingEvents []string     // event texts that Pool.recordEvents has not recorded yet
 	reportedState State        // the state in the most recent event
 	lastRequest   intents.Wish // the latest operator request to change its state
 
@@ -92,13 +96,13 @@ type Member struct {
 	pollNow chan struct{} // triggers an immediate poll
 }
 
-// Underway is a step that was dispatched to an indexer but is not yet reflected in its facts.
+// Underway is a step that was dispatched to an indexer, and whose effect no poll has shown yet.
 type Underway struct {
 	plan.Step
 	State    StepState
 	lastPoll uint64    // sequence number of the last poll that started before the call returned
-	source   uint64    // for a handoff, the same number for the source
-	until    time.Time // for StepUnsure, when the pool stops waiting for the outcome
+	source   uint64    // like lastPoll, but for the previous owner in a handoff
+	until    time.Time // when the pool stops waiting for the outcome of a call that got no response
 }
 
 // StepState is the progress of a dispatched step.
@@ -140,7 +144,8 @@ func (n *Member) forget() {
 	n.spent = make(map[peer.ID]struct{})
 }
 
-// awaited reports whether the pool is still waiting for n's first facts. Until they arrive, n may have any publisher.
+// awaited reports whether the pool is still waiting to learn the state of member n. Until then, n may have any
+// publisher.
 func (n *Member) awaited(now time.Time, grace time.Duration) bool {
 	return n.facts == nil && !n.isDuplicate() && n.moved == "" && now.Sub(n.since) < grace
 }
@@ -154,8 +159,8 @@ func (n *Member) joining(now time.Time, grace time.Duration) bool {
 // wasPolled reports whether a poll of n has finished, successfully or not.
 func (n *Member) wasPolled() bool { return n.lastGoodPoll > 0 || n.err != nil }
 
-// pollSoon triggers a poll of n because its facts have probably changed. It does not shorten the backoff after a failed
-// poll.
+// pollSoon triggers a poll of member n, whose state has probably changed. It does not shorten the backoff after a
+// failed poll.
 func (n *Member) pollSoon() {
 	if n.up() {
 		wait.Wake(n.pollNow)
@@ -175,8 +180,9 @@ func (n *Member) slow(now time.Time) bool {
 	return !n.pollStart.IsZero() && now.Sub(n.pollStart) >= slowPoll
 }
 
-// unconfirmed reports whether u is an assignment or handoff that got no response, and n is still unresponsive. The planner
-// does not wait for such a step if n has the roles API. If the step did succeed, a later plan closes the surplus owner.
+// unconfirmed reports whether the planner should stop waiting for the step u. That is the case if u is an assignment or
+// a handoff that got no response, and member n has the roles API and is still unresponsive. If the step did succeed, a
+// later plan closes the surplus owner.
 func (n *Member) unconfirmed(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
@@ -197,15 +203,15 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 		since = n.failing
 	}
 	if n.crashes.Looping(now) && (since.IsZero() || n.crashes.since.Before(since)) {
-		since = n.crashes.since // even if it happens to be running now
+		since = n.crashes.since // an indexer in a crash loop is considered down, even while it is running
 	}
 	if since.IsZero() {
 		return since
 	}
 	at := since.Add(grace)
 	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
-		// Wait until frontends stop relying on the frozen indexer's last report. If a publisher has restarted its
-		// chain, another owner may have less of its content.
+		// Frontends rely on the last report of a frozen indexer for some time, so do not declare the indexer lost
+		// before then. If a publisher has restarted its chain, another owner may have less of the publisher's content.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {
 				at = relied
@@ -215,21 +221,21 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	return at
 }
 
-// has reports whether announces of the publisher should go to n.
+// has reports whether member n is an owner or a holder of the publisher, and should therefore get its announces.
 func (n *Member) has(publisher peer.ID) bool {
 	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.given(publisher))
 }
 
-// given reports whether a successful step has made n the publisher's owner, although its facts may not show that yet.
+// given reports whether a successful step has made member n the publisher's owner, even if no poll has shown that yet.
 func (n *Member) given(publisher peer.ID) bool {
 	u := n.underway[publisher]
 	return u != nil && u.State == StepDone && plan.Gives(u.Kind)
 }
 
-// expire removes unconfirmed steps and refusals that have timed out.
+// expire removes two kinds of timed-out records: steps that got no response, and refusals.
 func (n *Member) expire(now time.Time) {
 	maps.DeleteFunc(n.underway, func(_ peer.ID, u *Underway) bool { return u.State == StepUnsure && !now.Before(u.until) })
-	// An expired refusal is kept for a while, so that the next one gets a longer backoff.
+	// Keep an expired refusal for a while, so that another refusal for the same publisher gets a longer backoff.
 	maps.DeleteFunc(n.refused, func(_ peer.ID, r *refusal) bool { return now.Sub(r.until) > maxRefusal })
 }
 
@@ -278,7 +284,7 @@ func (n *Member) state(now time.Time, grace time.Duration) State {
 		return StateUnknown
 	case n.lost(now, grace):
 		return StateLost
-	case !n.wasPolled(): // known only from a pool map
+	case !n.wasPolled(): // its state is known only from a pool map
 		return StateUnknown
 	case !n.up():
 		return StateDown

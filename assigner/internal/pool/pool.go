@@ -13,13 +13,13 @@
 //
 // # Design
 //
-// The indexers are the source of truth for their roles. Each [Member] has a goroutine that polls it and replaces its
-// [Facts]. An indexer without the roles API, such as storetheindex, is called "plain".
+// The indexers are the source of truth for their roles. Each [Member] has a goroutine that polls the indexer and stores
+// the reported state, called its [Facts]. An indexer without the roles API, such as storetheindex, is called "plain".
 //
-// [Pool.Run] computes a plan whenever the facts or intents change, and once per poll interval. [Pool.Dispatch] batches
-// the steps into calls, which each member's workers execute. A step stays [Underway] until a later poll shows its
-// outcome, and the planner normally leaves its publisher alone until then. A failed step is not retried directly: the
-// next plan includes it again if it is still needed.
+// [Pool.Run] computes a plan whenever the facts or the operator settings (intents) change, and once per poll interval.
+// [Pool.Dispatch] batches the steps into calls, which each member's workers execute. A step stays [Underway] until a
+// later poll shows its outcome, and the planner normally leaves its publisher alone until then. A failed step is not
+// retried directly: the next plan includes it again if it is still needed.
 //
 // The pool also stores two things at the indexers: the operators' intents (replicate.go), and the pool map, which lists
 // the roles of all members (map.go, mapwrite.go). An indexer that disappears with content that no other member has is
@@ -65,17 +65,17 @@ type Config struct {
 	ID           peer.ID // the assigner's ID; may be empty
 	Standby      bool    // this assigner is the standby for another one
 	Replication  int
-	Moves        int // maximum rebalancing moves per hour; 0 disables them
+	Moves        int // maximum number of rebalancing moves per hour; 0 disables rebalancing
 	PollInterval time.Duration
 	CallTimeout  time.Duration
 	Grace        time.Duration
 
-	Requests *intents.Store // the operators' intents
+	Requests *intents.Store // the operator settings
 	Events   *events.Log
-	// MergeMap merges the intents in a pool map. It is called without the lock, with the token file of the indexer that
-	// stored the map.
+	// MergeMap merges the operator settings that a pool map contains. tokenFile is the token file of the indexer that
+	// stored the map. MergeMap is called without the pool's lock.
 	MergeMap func(m *admin.PoolMap, tokenFile string)
-	// Pending reports whether the intents add members that have not been passed to SetMembers yet.
+	// Pending reports whether operators have added members that have not been passed to SetMembers yet.
 	Pending func() bool
 	// Shared reports whether the pool is known to have another assigner.
 	Shared func() bool
@@ -84,9 +84,14 @@ type Config struct {
 	// Active reports whether this assigner is active, and returns a channel that is closed when that changes.
 	Active func() (active bool, changed <-chan struct{})
 
-	// Announce sends an announce to the indexer at the given ingest URL. SendAnnounces delivers a member's announces
-	// until ctx is canceled. Both are called without the lock. Announced returns the publishers that have an announce.
-	// Got is called when a member gains a role for a publisher.
+	// These functions connect the pool to the delivery of announces:
+	//
+	//   - Announce sends an announce to the indexer at the given ingest URL.
+	//   - SendAnnounces delivers a member's announces until ctx is canceled.
+	//   - Announced returns the publishers that have a stored announce.
+	//   - Got is called when a member becomes an owner or a holder of a publisher.
+	//
+	// Announce and SendAnnounces are called without the pool's lock.
 	Announce      func(ctx context.Context, ingest string, an message.Announce) error
 	SendAnnounces func(ctx context.Context, m *Member)
 	Announced     func() []peer.ID
@@ -96,16 +101,17 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Pool holds the members, their facts and the steps in progress. It is safe for concurrent use.
+// Pool tracks the member indexers, the state that each last reported, and the planner's steps that are still being
+// executed. It is safe for concurrent use.
 type Pool struct {
 	cfg Config
 	// name identifies this process to the members.
 	name string
-	// changed is signalled when a new plan may differ from the last.
+	// The changed channel is signalled when a new plan may differ from the previous plan.
 	changed chan struct{}
-	// lost is signalled when a lost member is added.
+	// The lost channel is signalled when a placeholder for a lost indexer is added to the members.
 	lost chan struct{}
-	// planned is signalled after each round of Run.
+	// The planned channel is signalled after each round of Run.
 	planned chan struct{}
 	// writingMap is a semaphore that serializes writes of the pool map.
 	writingMap chan struct{}
@@ -113,33 +119,38 @@ type Pool struct {
 	firstPlan sync.WaitGroup
 	// identified ensures that the pool's identity is created at most once.
 	identified sync.Once
-	// cleaning is true while plans should release surplus replicas.
+	// cleaning is true while plans should delete surplus replicas. Clean sets it.
 	cleaning atomic.Bool
 
 	// mu guards the fields below and the members. It is not held during calls to indexers.
 	mu      sync.Mutex
 	members []*Member // in the order of the configuration
 
-	firstPlanned time.Time // members that join later are new to frontends
+	// firstPlanned is the time of the first plan. Frontends need time to discover members that join later.
+	firstPlanned time.Time
 
-	lostRoleLimit int  // limit on the roles of lost members: maxLostRoles, except in tests
-	lostOverflow  bool // a lost member was dropped because of lostRoleLimit
+	// lostRoleLimit limits the total number of roles kept for lost indexers. It is maxLostRoles, except in tests.
+	lostRoleLimit int
+	lostOverflow  bool // a lost indexer is not tracked, because lostRoleLimit was reached
 
 	departed   []*Member // the members that left most recently
 	departedAt time.Time
 	lastRead   time.Time // when the last successful poll of any member ended
-	refreshed  time.Time // plans wait for polls that began after this time
+	// refreshed is when a new poll of all members was last requested. Planning waits for those polls.
+	refreshed time.Time
 
 	addRequest  addRequest
 	newestMap   *admin.PoolMap // the newest pool map read from an indexer
-	unmergedMap *admin.PoolMap // equal to newestMap until mergeNewestMap has merged it, then nil
+	unmergedMap *admin.PoolMap // newestMap until mergeNewestMap has processed it, then nil
 	tokenFile   string         // token file of the indexer that stored newestMap
-	ownMap      bool           // that indexer stores this pool's intents, so the map is this pool's too
-	mapMerged   bool           // mergeNewestMap has run, so members that join from now on are new
-	version     uint64         // of the newest pool map
-	readingMap  bool           // a poll is reading a map of the other assigner
-	moves       *rate.Limiter  // limits rebalancing moves
-	// changes is incremented whenever the facts change.
+	// ownMap is true if newestMap belongs to this pool, because its indexer also stores this pool's operator settings.
+	ownMap bool
+	// mapMerged is true once mergeNewestMap has run. Members that join later are treated as new to the pool.
+	mapMerged  bool
+	version    uint64        // version of the newest pool map
+	readingMap bool          // a poll is reading a pool map that the other assigner wrote
+	moves      *rate.Limiter // limits rebalancing moves
+	// The changes counter is incremented whenever the known state of a member changes.
 	changes uint64
 
 	last     plan.Decision           // the last plan
@@ -162,8 +173,9 @@ type Connected struct {
 	Client Client
 }
 
-// SetMembers replaces the member list. A member whose admin URL is unchanged keeps its facts. A member that leaves is
-// forgotten, unless it had content that no other member has; it then becomes a lost member.
+// SetMembers replaces the member list. The known state of a member is kept if its admin URL is unchanged. A member that
+// leaves is normally forgotten. If it had content that no other member has, the pool keeps a placeholder for it (see
+// lostdisk.go).
 func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +197,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			p.noteJoined(n, now)
 		}
-		wait.Wake(n.pollNow) // a reload may have supplied the token that it requires
+		wait.Wake(n.pollNow) // poll now, because a reload may have supplied a missing token
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
@@ -210,7 +222,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	wait.Wake(p.changed)
 }
 
-// noteGot calls Config.Got, unless n has left the pool.
+// noteGot calls Config.Got, unless member n has left the pool.
 func (p *Pool) noteGot(n *Member, publisher peer.ID) {
 	if n.membership.Err() == nil {
 		p.cfg.Got(n, publisher)
@@ -265,8 +277,12 @@ func (p *Pool) state(n *Member, now time.Time) State {
 	return StateDraining
 }
 
-// startPoll records the start of a poll of n. It returns the poll's sequence number, the client, the facts from the
-// previous poll (or nil), and whether n may store an unread pool map.
+// startPoll records the start of a poll of member n. It returns:
+//
+//   - the poll's sequence number,
+//   - the member's client,
+//   - the result of the previous poll, or nil, and
+//   - whether the member may store a pool map that has not been read yet.
 func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *Facts, mapped bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -278,8 +294,9 @@ func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *
 	return n.pollCount, n.indexer, n.facts, n.oldMapUnread
 }
 
-// finishPoll records the result of a poll and returns the time until the next one. It ignores a member that left during
-// the poll, which would otherwise displace the lost member that represents its content.
+// finishPoll records the result of a poll and returns the time until the next poll. It ignores the result if the member
+// left the pool during the poll. Otherwise the result would remove the placeholder that tracks the departed member's
+// content.
 func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -300,7 +317,7 @@ func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.T
 		p.noteRestart(n, now)
 	}
 	if err == nil && n.pollStart.Sub(p.lastRead) > p.staleAfter() && !p.lastRead.IsZero() {
-		p.refresh(n.pollStart) // the assigner was suspended or cut off
+		p.refresh(n.pollStart) // no poll succeeded for a long time: the assigner was suspended or cut off
 	}
 	if err == nil {
 		p.lastRead = now
@@ -336,8 +353,8 @@ func (p *Pool) allPolled() bool {
 	return !slices.ContainsFunc(p.members, func(n *Member) bool { return !n.wasPolled() })
 }
 
-// updateFacts replaces n's facts and resolves its steps in progress. It reports whether the next plan may differ. The caller
-// holds mu.
+// updateFacts stores f, the result of a poll of member n, and resolves the member's steps in progress. It reports
+// whether the next plan may differ from the previous plan. The caller holds mu.
 func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool {
 	old := n.facts
 	if old != nil && old.ID != f.ID {
@@ -347,7 +364,9 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 		old = nil
 	}
 	for _, r := range f.Roles {
-		if n.fromMap || !n.has(r.Publisher) { // announces received before the pool map was read were not sent to n
+		if n.fromMap || !n.has(r.Publisher) {
+			// A role that was known only from the pool map is treated as new, because announces that arrived before the
+			// map was read were not sent to n.
 			p.noteGot(n, r.Publisher)
 		}
 	}
@@ -369,8 +388,8 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 // minReportedOutage is how long an indexer must be unresponsive before an event reports it. A restart takes less time.
 const minReportedOutage = time.Minute
 
-// noteOutage is called after a failed poll of n. It reports a new outage if that is due to a misconfiguration or has
-// lasted for minReportedOutage.
+// noteOutage is called after a failed poll of member n. It queues an event for a new outage. A misconfiguration is
+// reported immediately, and any other outage only after minReportedOutage.
 func (p *Pool) noteOutage(n *Member, now time.Time) {
 	s := stateAfter(n.err)
 	if s != n.outage && (s != StateDown || n.isDuplicate() || now.Sub(n.failing) >= minReportedOutage) {
@@ -388,9 +407,14 @@ func (p *Pool) noteRestart(n *Member, now time.Time) {
 	}
 }
 
-// resolveSteps removes the steps in progress whose outcome the given poll has shown, and reports whether it removed any. A
-// poll that started before the step's call returned cannot show that the step had no effect. A successful handoff also
-// waits for a new poll of its source, whose facts until then still list it as the owner.
+// resolveSteps stops tracking the steps on member n whose outcome is now known from the poll with sequence number seq.
+// It reports whether there were any such steps.
+//
+// A step is considered to have had no effect only if the poll started after the step's call returned. An earlier poll
+// may have read the state from before the step.
+//
+// A successful handoff is tracked until the previous owner has been polled again too. Until then, the pool's data would
+// still show that indexer as an owner.
 func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
 	resolved := false
 	for publisher, u := range n.underway {
@@ -401,7 +425,7 @@ func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
 		switch {
 		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
 		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain:
-			// The step may not have been executed, but a late execution is harmless.
+			// The call got no response, so the indexer may still execute the step later. That is harmless.
 		case u.State == StepDone && seq > u.lastPoll:
 			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
 				p.noteSpentHandoff(u.Step)
@@ -415,7 +439,8 @@ func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
 	return resolved
 }
 
-// sourceUnread reports whether u is a handoff whose source is up but has not been polled since the call returned.
+// sourceUnread reports whether the step u is a handoff that must wait for a new poll of the previous owner. That is the
+// case if the previous owner is up, but has not been polled since the handoff call returned.
 func (p *Pool) sourceUnread(u *Underway) bool {
 	if u.Kind != plan.Handoff {
 		return false
@@ -433,9 +458,9 @@ func (p *Pool) byID(id peer.ID) *Member {
 	return nil
 }
 
-// noteSpentHandoff records that a handoff had no effect. A storetheindex indexer accepts a handoff and does nothing if
-// the frozen indexer lists no provider for the publisher. The publisher is then assigned normally, and its chain is
-// ingested from the start.
+// noteSpentHandoff records that a handoff had no effect. This happens if the frozen previous owner lists no provider
+// for the publisher: a storetheindex indexer then accepts the handoff, but does nothing. The next plan uses an ordinary
+// assignment instead, and the chain is ingested from the start.
 func (p *Pool) noteSpentHandoff(s plan.Step) {
 	p.cfg.Metrics.spentHandoffs.Inc()
 	p.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",
@@ -445,8 +470,9 @@ func (p *Pool) noteSpentHandoff(s plan.Step) {
 	}
 }
 
-// claimID ensures that no two members have the peer ID in f. If another member has the ID and is up, claimID returns
-// errDuplicate. If that member is down, the indexer has moved to a new URL, and n takes over the ID.
+// claimID ensures that no two members have the same peer ID, after a poll of member n returned f. If another member has
+// the ID and is up, claimID returns errDuplicate. If the other member is down, the indexer has moved to a new URL, and
+// n takes over the ID.
 func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 	for _, other := range p.members {
 		if other == n || other.facts == nil || other.facts.ID != f.ID {
@@ -487,7 +513,7 @@ func (p *Pool) Steps() (steps []Underway) {
 	return steps
 }
 
-// Refusals returns the unexpired refusals for the publisher.
+// Refusals returns the recent rejections of steps for the publisher, if their backoff has not ended yet.
 func (p *Pool) Refusals(publisher peer.ID, now time.Time) (found []Refusal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,26 +13,28 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// checkpointsPause limits how often a plain indexer is asked for its checkpoints, which requires listing all of its
-// providers. The interval is checkpointsPause times the duration of the previous request.
+// checkpointsPause limits how often an indexer without the roles API is asked for its progress. The request is
+// expensive, because it lists all of the indexer's providers. The interval between requests is checkpointsPause times
+// the duration of the previous request.
 const checkpointsPause = 20
 
-// RefreshFacts is the maximum age of facts that change continuously: the progress and load of publishers. A change of
-// roles is read by the next poll.
+// RefreshFacts is the maximum age of the polled values that change continuously: the progress and load of publishers. A
+// change of roles is not delayed by this limit; the next poll reads it.
 const RefreshFacts = 15 * time.Second
 
-// refreshEach, multiplied by the number of publishers, replaces RefreshFacts if the product is smaller. Reading a few
-// publishers is cheap, and new providers use these facts to watch their first advertisement.
+// refreshEach shortens RefreshFacts for an indexer with few publishers: the maximum age is then refreshEach times the
+// number of publishers. Reading a few publishers is cheap, and new providers watch these values to see their first
+// advertisement being indexed.
 const refreshEach = 2 * time.Millisecond
 
-// read fetches an indexer's facts, with one call timeout for all requests. It reuses the parts of old that are still
-// current; old may be nil. Errors are wrapped by WithCause.
+// read fetches an indexer's state, with one call timeout for all requests. It reuses data from the previous poll (old)
+// that is still current; old may be nil. Errors are wrapped by WithCause.
 func (p *Pool) read(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
 	f, err := p.readFacts(ctx, ix, old)
 	if errors.Is(err, admin.ErrNotAllowed) || errors.Is(err, admin.ErrForbidden) {
-		err = fmt.Errorf("%w: %w", admin.ErrUnauthorized, err) // the assigner was rejected, not a publisher
+		err = fmt.Errorf("%w: %w", admin.ErrUnauthorized, err) // the indexer rejected the assigner's access, not a publisher
 	}
 	return f, WithCause(err)
 }
@@ -77,7 +79,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	return f, nil
 }
 
-// readPlain fetches the facts of an indexer without the roles API.
+// readPlain fetches the state of an indexer without the roles API.
 func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	st, err := ix.Status(ctx)
 	if err != nil {
@@ -103,7 +105,7 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	return f, nil
 }
 
-// keepCheckpoints copies the progress of each publisher from old.
+// keepCheckpoints copies the progress of each publisher from the previous poll's result.
 func (f *Facts) keepCheckpoints(old *Facts) {
 	f.checkpointsAt, f.checkpointsTook = old.checkpointsAt, old.checkpointsTook
 	for n := range f.Roles {
@@ -114,7 +116,8 @@ func (f *Facts) keepCheckpoints(old *Facts) {
 	}
 }
 
-// readCheckpoints fetches a plain indexer's progress for each publisher. If the request fails, the progress remains unknown.
+// readCheckpoints fetches the progress of each publisher from an indexer without the roles API. If the request fails,
+// the progress remains unknown.
 func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 	began := time.Now()
 	infos, err := ix.Providers(ctx)
@@ -126,7 +129,7 @@ func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 	for n := range f.Roles {
 		f.Roles[n].Unsure = false
 	}
-	marks := make(map[peer.ID][]string, len(infos)) // one for each provider
+	marks := make(map[peer.ID][]string, len(infos)) // for each publisher, the last ad of each of its providers
 	for _, info := range infos {
 		publisher := info.AddrInfo.ID
 		if info.Publisher != nil {
@@ -140,7 +143,7 @@ func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 			role.Addr = info.Publisher.Addrs[0].String()
 		}
 		role.Pending = max(role.Pending, info.Lag)
-		if info.LastError != "" { // ingest has stopped at its last ad
+		if info.LastError != "" { // a fetch failed, so the indexer has not caught up with the publisher
 			role.LastError, role.Pending = info.LastError, max(role.Pending, 1)
 		}
 		if info.LastAdvertisement.Defined() {
@@ -167,9 +170,11 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	f.Preferred = slices.Sorted(slices.Values(preferred))
 }
 
-// holdEnds returns the earliest end of an indexer's maintenance hold, given the status requested at the time asked. If
-// the hold has expired but the indexer is still frozen for maintenance, it returns the best estimate of when the hold
-// ended. Otherwise it returns zero.
+// holdEnds returns the earliest time at which an indexer's maintenance hold can end. During a hold, the indexer
+// promises to ingest no new content. The last parameter is the time at which the status n was requested.
+//
+// If the hold has expired but the indexer is still frozen for maintenance, holdEnds returns its best estimate of when
+// the hold ended. If the indexer has no hold, it returns zero.
 func holdEnds(n admin.NodeStatus, old *Facts, asked time.Time) (at time.Time) {
 	switch {
 	case n.Frozen && n.HeldSeconds > 0:

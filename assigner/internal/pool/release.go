@@ -10,11 +10,13 @@ import (
 // lookupTime is an upper bound on the duration of a frontend's lookup.
 const lookupTime = 6 * time.Second
 
-// dropUnsafeReleases returns steps without the releases that are not safe yet. The caller holds mu.
+// dropUnsafeReleases returns the given steps without the Release steps that are not safe yet. The caller holds mu.
 //
-// A release must have been planned continuously for lookupTime. Otherwise a lookup could query the other indexers
-// before they have the content and this one after it has deleted it, and find nothing. A release also waits while an
-// owner may be on another branch, because the releasing indexer has yet to detect that its content is off-chain.
+// A release must have been in every plan for lookupTime. Otherwise one lookup could miss the content everywhere: at the
+// other indexers before they have it, and at the releasing indexer after the deletion.
+//
+// A release also waits while an owner may be on another branch of the chain. The releasing indexer may then have the
+// only copy of an abandoned branch, and not have detected that yet.
 func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step {
 	since := make(map[plan.Step]time.Time)
 	steps = slices.DeleteFunc(slices.Clone(steps), func(s plan.Step) bool {

@@ -10,11 +10,12 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
-// This file replicates the intents through the members. On every poll, an active or passive assigner merges the
-// member's copy into its own, and sends the member the entries that it is missing. A command does the same with all
-// members before and after it changes the intents.
+// This file replicates the operator settings (intents) between assigners, by storing a copy at each member. On every
+// poll, an assigner merges the member's copy into its own, and sends the member the entries that the member is missing.
+// Passive assigners do this too. An operator's command triggers the same exchange with all members, before and after it
+// changes the settings.
 
-// stragglerWait is how long a command waits for the other members after the first one has responded.
+// stragglerWait is how long Replicate waits for the remaining members after the first member has responded.
 const stragglerWait = time.Second
 
 var (
@@ -22,16 +23,16 @@ var (
 	errForeignIntents = errors.New("it stores the intents of another pool: remove it from one of the two pools")
 )
 
-// replica is what the pool knows about a member's copy of the intents.
+// replica is what the pool knows about a member's copy of the operator settings.
 type replica struct {
-	entries poolstate.Set // the member has at least these
-	digest  string        // of entries
-	readAt  time.Time     // when the last successful read began; zero if there was none
-	err     error         // of the last exchange
+	entries poolstate.Set // entries that the member is known to store; it may have more
+	digest  string        // digest of the entries
+	readAt  time.Time     // start of the last successful read; zero if there was none
+	err     error         // error of the last exchange with the member
 }
 
-// exchange merges n's copy of the intents into the local one, and the local one into n's. It returns nil if n has
-// stored all intents.
+// exchange synchronizes the operator settings with member n, by merging in both directions. It returns nil if n has
+// stored all settings.
 func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
@@ -45,7 +46,7 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 		r.readAt, r.err = time.Now(), errNoIntentStore
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return r.err // not the member's fault
+		return r.err // the caller canceled, so do not record a failure of the member
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,14 +64,14 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	return r.err
 }
 
-// noteNoIntentStore records a successful poll of a member that cannot store intents.
+// noteNoIntentStore records a successful poll of a member that cannot store operator settings.
 func (p *Pool) noteNoIntentStore(n *Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n.replica = replica{readAt: time.Now(), err: errNoIntentStore}
 }
 
-// exchangeWith does the calls of an exchange, and records their results in r.
+// exchangeWith makes the network calls for Pool.exchange, and records their results in r.
 func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Keeper, r *replica) error {
 	began := time.Now()
 	own, digest := p.cfg.Requests.Entries()
@@ -116,13 +117,13 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 	return nil
 }
 
-// acceptable reports whether n's copy should be merged. If it returns false without an error, the copy should be
-// replaced.
+// acceptable reports whether the operator settings that member n stores should be merged into this assigner's settings.
+// If it returns false without an error, the member's copy should be overwritten instead.
 //
-// An indexer that was moved from another pool must not bring that pool's members and intents with it. However, a
-// different pool identity does not prove that: an assigner that has lost its disk and finds only empty indexers also
-// creates a new identity. A running assigner that shares one of this assigner's initial members is therefore considered
-// to belong to the same pool.
+// An indexer that was moved from another pool must not bring that pool's members and settings with it. Such a copy has
+// a different pool identity. But so does the copy from an assigner of this pool that lost its disk, found only empty
+// indexers, and created a new identity. A copy with a different identity is therefore still merged if a running
+// assigner uses it and n is one of this assigner's initial members.
 func (p *Pool) acceptable(n *Member, stored poolstate.Copy) (bool, error) {
 	if own, _ := p.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
 		return true, nil
@@ -137,8 +138,8 @@ func (p *Pool) acceptable(n *Member, stored poolstate.Copy) (bool, error) {
 	return false, nil
 }
 
-// Replicate exchanges the intents with all members that may respond, and returns how many of them have stored all
-// intents. Members that have just left are included, so that their copies record the removal.
+// Replicate exchanges the operator settings with all members that may respond, and returns how many members have stored
+// all settings. It includes members that have just left the pool, so that their copies record the removal.
 func (p *Pool) Replicate(ctx context.Context) (stored int) {
 	p.mu.Lock()
 	members := slices.Clone(p.members)
@@ -149,7 +150,9 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 		_, ok := n.indexer.(poolstate.Keeper)
 		return !ok || n.isDuplicate() || n.facts != nil && n.facts.Plain
 	})
-	awaited := make(map[*Member]bool) // healthy members; the others are awaited only until the first success
+	// Wait for all healthy members, which this map holds. Wait for unhealthy members only while no member has stored
+	// the settings.
+	awaited := make(map[*Member]bool)
 	for _, n := range members {
 		if n.up() && !n.slow(time.Now()) {
 			awaited[n] = true
@@ -188,15 +191,16 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 	return stored
 }
 
-// CanReplicate reports whether any member stores intents, or may do so when it responds.
+// CanReplicate reports whether any member supports storing operator settings. A member that has not responded yet is
+// assumed to support it.
 func (p *Pool) CanReplicate() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.isLostDisk() && !errors.Is(n.replica.err, errNoIntentStore) })
 }
 
-// NeedsMap reports whether a Signpost indexer of the pool is too old to store intents. Such an indexer only has the
-// added members and drains in the pool map.
+// NeedsMap reports whether the pool has a Signpost indexer that is too old to store operator settings. Such an indexer
+// stores only the added members and the drains, as part of the pool map.
 func (p *Pool) NeedsMap() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -205,8 +209,9 @@ func (p *Pool) NeedsMap() bool {
 	})
 }
 
-// identify creates the pool's identity once it is certain that no member already stores one. This also creates a
-// missing intents file, so that the next process does not conclude that the intents were lost.
+// identify creates the pool's random identity, once it is certain that no member already stores an identity. Saving the
+// identity also creates the intents file if it is missing, so that the assigner does not conclude after a restart that
+// the file was lost.
 func (p *Pool) identify(now time.Time) {
 	p.mu.Lock()
 	unread := func(n *Member) bool {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// planPause limits planning to a fifth of one core when the facts change constantly. After a plan that took time t,
-	// Run waits for planPause*t.
+	// planPause limits planning to a fifth of one core, even if the pool changes constantly. After a plan that took
+	// time t, Run waits for planPause*t.
 	planPause = 4
 	// firstPollWait is how long the first plan waits for every member to be polled once. Otherwise the members that
 	// respond first would get all publishers.
@@ -21,7 +21,7 @@ const (
 )
 
 // Run polls the members, and plans and dispatches steps whenever something changes, until ctx is canceled. It also
-// plans once per poll interval, because grace periods, refusals and unconfirmed steps expire without a notification.
+// plans once per poll interval, because timeouts such as grace periods and backoffs expire without a notification.
 func (p *Pool) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -50,7 +50,7 @@ func (p *Pool) Run(ctx context.Context) {
 		first = nil
 		markReady()
 		p.identify(time.Now())
-		requested := p.cfg.Requests.Changed() // subscribe before reading the intents, so that no change is missed
+		requested := p.cfg.Requests.Changed() // subscribe before reading the settings, so that no change is missed
 		p.RecordStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
@@ -159,7 +159,8 @@ func (p *Pool) executeCalls(ctx context.Context, n *Member) {
 	}
 }
 
-// readShared reads what assigners store at n: the intents and the pool map. The arguments are those of readMap.
+// readShared reads the data that assigners store at member n: the operator settings and the pool map. It takes the same
+// arguments as readMap.
 func (p *Pool) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
 	if f.Plain {
 		p.noteNoIntentStore(n)

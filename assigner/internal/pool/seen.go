@@ -14,29 +14,35 @@ import (
 // Seen is an immutable snapshot of a member.
 type Seen struct {
 	admin.PoolMember
-	At       time.Time
-	Client   Client
-	Facts    *Facts // nil if nothing is known about it
-	State    State
-	Up       bool // the last poll succeeded
-	Hinted   bool // Facts are from a pool map
-	Joins    bool // it has never been polled successfully, and may still be starting
-	Awaited  bool // the pool is waiting for its first facts, and does not assume that it is a restarting indexer
-	New      bool // frontends may not know the member yet
-	Resting  bool // it is frozen for a restart, and keeps its publishers
-	LostDisk bool // it is a placeholder for an indexer that is gone, whose content others have yet to fetch
+	At     time.Time
+	Client Client
+	Facts  *Facts // the member's last known state; nil if nothing is known
+	State  State
+	Up     bool // the last poll succeeded
+	Hinted bool // Facts came from a pool map, not from a poll
+	Joins  bool // it has never been polled successfully, and may still be starting
+	// Awaited is true while the pool is waiting to learn the member's state. It is false for a member that is assumed
+	// to be a restarting indexer (see Expected).
+	Awaited bool
+	New     bool // frontends may not know the member yet
+	Resting bool // it is frozen for a restart, and keeps its publishers
+	// LostDisk is true if the member is a placeholder for an indexer that is gone. Other indexers have not fetched all
+	// of that indexer's content yet.
+	LostDisk bool
 	// Missing is true if it is currently unavailable: down, restarting or in a crash loop.
 	Missing bool
 	Error   string    // why it is unhealthy; empty if it is healthy
 	Failing time.Time // when its polls started to fail; zero if the last one succeeded
 	ReadAt  time.Time // end of the last successful poll
 	LostAt  time.Time // when its publishers were or will be reassigned; zero if it is healthy
-	Bound   bool      // LostAt is set, and it has pinned publishers, which are not reassigned
-	Steps   int       // number of steps in progress
+	// Bound is true if the member is unhealthy and has pinned publishers. Those publishers are not reassigned.
+	Bound   bool
+	Steps   int // number of steps in progress
 	Leaving Leaving
-	// Expected is the time until which a never-polled member is assumed to be a restarting indexer.
+	// Expected is set for a member that has never been polled, and that may be a known indexer restarting at a new
+	// address. It is the time until which the pool makes that assumption.
 	Expected time.Time
-	Moved    peer.ID // the indexer that was here and now responds at another member's address
+	Moved    peer.ID // ID of the indexer that was at this address, if it has moved to another member's
 }
 
 // ID returns the indexer's peer ID, or "" if it is unknown.
@@ -63,11 +69,11 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
-// PinnedNote is the note that is shown for a member whose Bound field is true.
+// PinnedNote is the note that is shown for an unhealthy member with pinned publishers (see Seen.Bound).
 const PinnedNote = "publishers that are pinned to it stay until you unpin them with signpost pool assign"
 
-// Trouble describes the member's problem: the cause, the remedy if that is certain, and when its publishers will be
-// reassigned.
+// Trouble describes the member's problem: the cause, the remedy if one is known, and when the member's publishers will
+// be reassigned.
 func (s Seen) Trouble() string {
 	msg := s.Admin
 	if s.State != StateStandalone && s.State != StateRefusing {
@@ -96,7 +102,7 @@ func (p *Pool) Members(now time.Time) []Seen {
 	return p.snapshots(now)
 }
 
-// snapshots is Members for a caller that holds mu.
+// snapshots is like Members, but the caller must hold mu.
 func (p *Pool) snapshots(now time.Time) []Seen {
 	all := make([]Seen, len(p.members))
 	for i, n := range p.members {

@@ -36,7 +36,7 @@ func (m *Seen) Reading(r *admin.PublisherRole) judge.Reading {
 	}
 }
 
-// Unread returns the number of members without facts.
+// Unread returns the number of members whose state is unknown.
 func Unread(members []Seen) (n int) {
 	for i := range members {
 		if members[i].Facts == nil {

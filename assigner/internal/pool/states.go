@@ -17,12 +17,12 @@ const (
 	StateFrozen   State = "frozen"   // keeps its content, but ingests no new content
 	StateResting  State = "resting"  // frozen for a restart; keeps its publishers
 	StateStandby  State = "standby"  // accepts publishers only when no other indexer can
-	StateDown     State = "down"     // known from an earlier poll or a pool map, but the last poll failed
-	StateCrashing State = "crashing" // in a crash loop; gets no steps
+	StateDown     State = "down"     // the last poll failed; its state is known from an earlier poll or a pool map
+	StateCrashing State = "crashing" // in a crash loop; the assigner sends it no steps
 	StateUnknown  State = "unknown"  // never polled successfully: joining or unreachable
 	StateLost     State = "lost"     // down or crashing beyond the grace period; its publishers are reassigned
 	StateDraining State = "draining" // its publishers and content are moving to other indexers
-	StateDrained  State = "drained"  // has no roles and no content
+	StateDrained  State = "drained"  // the drain is complete: it has no publishers and no content
 	// StateStandalone means that the indexer was started without --assigned-only, so it accepts no publishers from an
 	// assigner. StateRefusing means that it responds with 401 or 403. In both states its publishers are reassigned
 	// after the grace period, as if it were down.
@@ -47,13 +47,13 @@ const (
 // attributionWindow is how long after an operator's request a state change is attributed to that request.
 const attributionWindow = time.Minute
 
-// event returns an event about n.
+// event returns a new event about member n, with the given text.
 func (n *Member) event(text string) events.Event {
 	return events.Event{Kind: EventMember, Indexer: Seen{Facts: n.facts}.ID(), Text: text}
 }
 
-// noteJoined records an event for a new member. The member enters StateJoining, unless the event log shows that it was
-// already in the pool, as after a restart of the assigner.
+// noteJoined records an event for a new member, and puts the member into StateJoining. It keeps the last recorded state
+// instead if the event log shows that the member was already in the pool, for example after a restart of the assigner.
 func (p *Pool) noteJoined(n *Member, now time.Time) {
 	e := n.event("indexer at " + n.Admin + " joins the pool")
 	n.reportedState = p.cfg.Events.LastState(n.Admin)
@@ -71,7 +71,8 @@ func (p *Pool) noteLeft(n *Member, now time.Time) {
 	p.note(p.enterState(n, StateRemoved, n.event("indexer at "+n.Admin+" leaves the pool"), now))
 }
 
-// RecordStates records events for state changes that no poll caused, such as those due to a timeout or an intent.
+// RecordStates records events for state changes that were not caused by a poll, but for example by a timeout or an
+// operator's command.
 func (p *Pool) RecordStates(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,8 +81,8 @@ func (p *Pool) RecordStates(now time.Time) {
 	}
 }
 
-// recordEvents records an event for each message in n.pendingEvents. If n's state has changed, the last event carries
-// the new state. The caller holds mu.
+// recordEvents records an event for each message in n.pendingEvents. If the member's state has changed, the last of
+// these events carries the new state. The caller holds mu.
 func (p *Pool) recordEvents(n *Member, now time.Time) {
 	s := p.historyState(n, now)
 	if s != n.reportedState && len(n.pendingEvents) == 0 {
@@ -97,7 +98,8 @@ func (p *Pool) recordEvents(n *Member, now time.Time) {
 	n.pendingEvents = nil
 }
 
-// historyState returns n's state for the event history, which ignores outages that are too short for an event.
+// historyState returns the state of member n for the event history. During an outage that is still too short to be
+// reported, it returns the previously recorded state.
 func (p *Pool) historyState(n *Member, now time.Time) State {
 	s := p.state(n, now)
 	switch {
@@ -125,7 +127,8 @@ func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 	return string(s)
 }
 
-// enterState records that n has entered state s. It returns e with the state, and with the operator who requested it.
+// enterState records that member n has entered state s. It returns the event e, completed with the state and with the
+// operator who requested that state.
 func (p *Pool) enterState(n *Member, s State, e events.Event, now time.Time) events.Event {
 	why := p.requestFor(n, s, now)
 	n.reportedState, n.lastRequest = s, intents.Wish{}
@@ -154,8 +157,8 @@ type addRequest struct {
 	intents.Wish
 }
 
-// Asked records that an operator has requested a state change or a new member, so that the resulting event can name the
-// operator. The member is identified by its peer ID or admin URL.
+// Asked records that an operator has requested a new member, or a change of a member's state. The resulting event can
+// then name the operator. The member is identified by its peer ID or admin URL.
 func (p *Pool) Asked(id peer.ID, adminURL string, why intents.Wish) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

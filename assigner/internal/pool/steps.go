@@ -31,7 +31,9 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	}
 	open := make(map[group]*call)
 	var calls []*call
-	taken := make(map[peer.ID]plan.Kind) // one step per publisher, except that assignments and handoffs may be combined
+	// Dispatch only one step per publisher. The exception is that a publisher may get several assignments and handoffs.
+	// This map holds the kind of step that each publisher got.
+	taken := make(map[peer.ID]plan.Kind)
 	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
 		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.underway) >= maxUnderway {
@@ -65,7 +67,8 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	p.noteOutcome(d, now)
 }
 
-// newCall returns an empty call for steps like s. from is the source of a handoff.
+// newCall returns an empty batch for steps of the same kind as s. For a handoff, the second parameter is the previous
+// owner.
 func newCall(s plan.Step, from *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
@@ -77,8 +80,9 @@ func newCall(s plan.Step, from *Member) *call {
 	return c
 }
 
-// startCall returns the steps of a queued call that should still be executed, and drops the others for a later plan. It
-// drops all steps if the indexer has failed since they were queued, or if the assigner has become passive.
+// startCall returns the steps of a queued call that should still be executed. It drops the other steps, which a later
+// plan can repeat. It drops all steps if the indexer has failed since the call was queued, or if the assigner has
+// become passive.
 func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Client, steps []plan.Step) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -87,7 +91,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 		u := n.underway[s.Publisher]
 		switch {
 		case u == nil || u.Step != s:
-			// The member was reset by forget after the step was queued.
+			// Member.forget reset the member after the step was queued.
 		case good && n.facts.ID == s.Indexer:
 			steps = append(steps, s)
 		default:
@@ -110,7 +114,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	failed := err != nil
 	var fromSource *sourceError
 	switch result := resultOf(err); {
-	case errors.As(err, &fromSource): // n was not called
+	case errors.As(err, &fromSource): // the handoff failed at the previous owner, so member n was not called
 	case result == notSent, result == noAnswer && t.Kind != plan.Handoff:
 		p.suspendSteps(n, err, now)
 	case result != noAnswer:
@@ -153,8 +157,8 @@ func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	case noAnswer:
 		u.State, u.until = StepUnsure, now.Add(unconfirmedTimeouts*p.cfg.CallTimeout)
 		if s.Kind == plan.Handoff {
-			// The target may have been waiting for an unresponsive source. Back off for this publisher only, because
-			// the target may be healthy.
+			// The new owner may be healthy, and may only have been waiting for an unresponsive previous owner. Back off
+			// for this publisher only, not for all of the new owner's steps.
 			p.refuse(n, s, err, now)
 		}
 		p.noteStep(s, err)
@@ -175,8 +179,9 @@ func (p *Pool) noteStep(s plan.Step, err error) {
 	p.note(e)
 }
 
-// refuse excludes n from steps for the publisher for a backoff period. If the source of a handoff failed, the source is
-// excluded instead. If the source had nothing to hand off, neither is.
+// refuse starts a backoff period in which member n gets no steps for the publisher of s. There are two exceptions for
+// handoffs. If the previous owner failed, the backoff applies to the previous owner instead. If the previous owner had
+// nothing to hand off, there is no backoff.
 func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	if s.Kind == plan.Handoff && errors.Is(err, admin.ErrNotFound) {
 		p.noteSpentHandoff(s)

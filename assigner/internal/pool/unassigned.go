@@ -7,11 +7,11 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// unassignedNamed is the number of peers that a description of unassigned content names.
+// unassignedNamed limits the number of peer IDs in each list in the result of Seen.UnassignedContent.
 const unassignedNamed = 3
 
-// UnassignedContent describes the content of a running member that the pool cannot move, and what the
-// operator can do about it. It returns "" if there is none.
+// UnassignedContent describes content that a running member stores outside its assigned publishers, and that the pool
+// therefore cannot move. The text includes the remedy. It is empty if there is no such content.
 func (s Seen) UnassignedContent() string {
 	if !s.Up || s.Facts.Unassigned == nil {
 		return ""

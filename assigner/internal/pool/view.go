@@ -33,11 +33,13 @@ func (p *Pool) view(now time.Time) plan.View {
 func (p *Pool) viewNow(now time.Time) plan.View {
 	requests := p.requests()
 	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
-	mayTake := false // a regular indexer is slow but may soon accept publishers, so standby indexers get none
+	// mayTake becomes true if an indexer that is not on standby is slow to respond, but may soon accept publishers.
+	// Standby indexers then get no new publishers.
+	mayTake := false
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
-			if n.awaited(now, p.cfg.Grace) { // false if n is a duplicate or its grace period has ended
+			if n.awaited(now, p.cfg.Grace) { // false if n duplicates another member, or its grace period has ended
 				v.Unread++
 			}
 			continue
@@ -65,7 +67,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 
 func (p *Pool) requests() intents.Requests { return p.cfg.Requests.Current() }
 
-// addPublisherRequests adds the intents about publishers to a view: replica counts, pins and the policy.
+// addPublisherRequests adds the operator settings for publishers to the view v: replica counts, pins and the policy.
 func addPublisherRequests(v *plan.View, in intents.Requests) {
 	v.Copies = make(map[peer.ID]int, len(in.Copies))
 	for _, c := range in.Copies {
@@ -98,11 +100,12 @@ func addPublisherRequests(v *plan.View, in intents.Requests) {
 }
 
 // maxUnproven limits the number of assigned publishers that have never served an advertisement. Forged announces can
-// exhaust this quota for an hour, after which those publishers are released. They cannot displace publishers that the
-// pool already knows.
+// exhaust this quota for an hour, after which the forged publishers are unassigned. Forged announces cannot displace
+// publishers that the pool already knows.
 const maxUnproven = 10_000
 
-// Peek returns the planner's input without side effects. It allows unlimited moves, unless rebalancing is disabled.
+// Peek returns the planner's input without changing the pool. The view allows any number of rebalancing moves, unless
+// rebalancing is disabled.
 func (p *Pool) Peek(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,7 +122,7 @@ func (p *Pool) Clean() {
 	wait.Wake(p.changed)
 }
 
-// addSurplus adds the steps that release surplus replicas to a plan, if Clean was called.
+// addSurplus adds steps that delete surplus replicas to the plan d, if Clean was called.
 func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 	if !p.cleaning.Load() {
 		return
@@ -138,8 +141,8 @@ func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 	}
 }
 
-// Refusal records that an indexer rejected a step for a publisher. The assigner does not retry at that indexer before
-// Until.
+// Refusal records that an indexer rejected a step for a publisher. The assigner sends that indexer no further step for
+// the publisher before the time Until.
 type Refusal struct {
 	Indexer peer.ID
 	Until   time.Time
