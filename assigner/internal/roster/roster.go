@@ -1,4 +1,4 @@
-// Package roster maintains the list of a pool's members, from the pool file, DNS and the operators' intents.
+// Package roster maintains the list of a pool's members, from the pool file, DNS, and operators' commands.
 package roster
 
 import (
@@ -24,16 +24,16 @@ const fileEvery = 2 * time.Second
 
 // Config holds the settings and dependencies of a Roster.
 type Config struct {
-	File     string // the pool file; if empty, the lines come from SetLines
+	File     string // path of the pool file; if empty, SetLines supplies the members
 	Ask      members.Resolver
-	Requests *intents.Store // the operators' intents
+	Requests *intents.Store // the operator settings, which add and remove members
 	// Apply installs a new member list. It is never called concurrently.
 	Apply func([]admin.PoolMember) error
-	// Known returns the peer ID of the member with the given admin URL, or "" if it is unknown. waited is true if the
-	// pool is still waiting for the member's first successful poll.
+	// Known returns the peer ID of the member with the given admin URL, or "" if the ID is unknown. The second result
+	// is true if the pool is still waiting for the member's first successful poll.
 	Known func(adminURL string) (id peer.ID, waited bool)
-	// Left is called for a member whose address has disappeared from DNS, and reports whether the pool can drop it
-	// without losing content. If so, it also ends the member's drain, because the indexer may return.
+	// Left is called for a member whose address has disappeared from DNS. It reports whether the pool can drop the
+	// member without losing content. If so, Left also ends the member's drain, because the indexer may return.
 	Left func(adminURL string) bool
 	// NoteFile and NoteName receive messages about the pool file and about DNS names.
 	NoteFile, NoteName func(text string, err error)
@@ -41,24 +41,25 @@ type Config struct {
 	Logger             *slog.Logger
 }
 
-// Roster computes the member list from the configured lines and the lines that operators have added, without the
-// members that operators have removed. It is safe for concurrent use.
+// Roster computes the member list: the configured members, plus those that operators have added, minus those that
+// operators have removed. It is safe for concurrent use.
 //
-// An address that disappears from DNS remains a member, like an indexer that is down. It is dropped when the pool
-// neither knows nor expects an indexer there, or when the pool no longer needs that indexer's content.
+// An address that disappears from DNS remains a member, like an indexer that is down. The address is dropped in two
+// cases: the pool neither knows nor expects an indexer there, or the pool no longer needs that indexer's content.
 type Roster struct {
 	cfg    Config
 	names  *members.Names
 	file   *members.File // nil without a pool file
 	lines  atomic.Pointer[[]admin.PoolLine]
 	absent atomic.Pointer[absence]
-	added  atomic.Pointer[[]admin.PoolLine] // the added lines that are in effect
+	added  atomic.Pointer[[]admin.PoolLine] // the operators' additions that are in effect
 
 	applying sync.Mutex         // serializes computing and applying the member list
 	applied  []admin.PoolMember // guarded by applying
 }
 
-// absence records how many DNS names have never resolved, and since when there have been any.
+// absence records the number of DNS names that have never resolved, and the time since which that number has been above
+// zero.
 type absence struct {
 	names int
 	since time.Time
@@ -94,7 +95,8 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 	return r, err
 }
 
-// SetLines replaces the configured lines and applies the resulting members. After an error, the pool is unchanged.
+// SetLines replaces the configured pool lines, each of which describes a member or a DNS name, and applies the
+// resulting member list. After an error, the pool is unchanged.
 func (r *Roster) SetLines(lines []admin.PoolLine) error {
 	old := r.lines.Swap(&lines)
 	err := r.update(true)
@@ -104,13 +106,14 @@ func (r *Roster) SetLines(lines []admin.PoolLine) error {
 	return err
 }
 
-// Lines returns the lines from the pool file or SetLines.
+// Lines returns the configured pool lines, which come from the pool file or from SetLines.
 func (r *Roster) Lines() []admin.PoolLine { return slices.Clone(*r.lines.Load()) }
 
-// all returns the configured lines and those that operators have added.
+// all returns the configured pool lines, followed by the lines that operators have added.
 func (r *Roster) all() []admin.PoolLine { return append(r.Lines(), r.cfg.Requests.Current().Added...) }
 
-// Elsewhere reports whether a configured line or an added DNS name yields a member with the given admin URL.
+// Elsewhere reports whether the member with the given admin URL comes from the configuration, or from a DNS name that
+// an operator has added.
 func (r *Roster) Elsewhere(adminURL string) bool {
 	lines := r.Lines()
 	for _, l := range r.cfg.Requests.Current().Added {
@@ -127,9 +130,11 @@ func (r *Roster) MembersOf(name string) []admin.PoolMember {
 		func(l admin.PoolLine) bool { return l.Name() != name }))
 }
 
-// Absent returns the number of unresolved DNS names. New publishers must wait for them, because each may yield indexers
-// that already have any publisher. As for a never-polled member, the wait ends after the grace period. If all names
-// have resolved but added members are not in effect yet, Absent returns 1.
+// Absent returns the number of unresolved DNS names. The assignment of new publishers must wait for these names,
+// because each may resolve to indexers that already have those publishers. The wait ends after the grace period, and
+// Absent then returns 0.
+//
+// If all names have resolved but members that an operator added are not in the pool yet, Absent returns 1.
 func (r *Roster) Absent(now time.Time, grace time.Duration) int {
 	a := r.absent.Load()
 	if now.Sub(a.since) >= grace {
@@ -144,7 +149,8 @@ func (r *Roster) Absent(now time.Time, grace time.Duration) int {
 // Update recomputes the member list, and applies it if it has changed.
 func (r *Roster) Update() error { return r.update(false) }
 
-// update implements Update. With force, it applies even an unchanged list, because the tokens may have changed.
+// update implements Update. If force is true, it applies the member list even if the list is unchanged, because the
+// members' tokens may have changed.
 func (r *Roster) update(force bool) error {
 	r.applying.Lock()
 	defer r.applying.Unlock()
@@ -171,8 +177,8 @@ func (r *Roster) update(force bool) error {
 	return nil
 }
 
-// Pending reports whether the pool lacks members that an operator has added: the change has not been applied yet, it
-// cannot be applied, or a name has not been resolved.
+// Pending reports whether any member that an operator has added is not in the pool yet. The change may not have been
+// applied yet, it may have failed, or a DNS name may still be unresolved.
 func (r *Roster) Pending() bool {
 	inEffect := make(map[string]bool)
 	for _, l := range *r.added.Load() {
@@ -192,10 +198,10 @@ func (r *Roster) Reload() error {
 // Stale returns the reason why the pool file is not in effect, or "" if it is.
 func (r *Roster) Stale(time.Time) string { return r.file.Stale() }
 
-// Run applies changes to the pool file, DNS and the intents until ctx is canceled.
+// Run updates the member list whenever the pool file, DNS or the operator settings change, until ctx is canceled.
 func (r *Roster) Run(ctx context.Context) error {
 	tick, lookedUp, refused := time.Tick(fileEvery), time.Time{}, ""
-	// The intents may have changed since Open, so the first round starts immediately.
+	// If the operator settings have changed since Open, start the first round immediately.
 	first := make(chan struct{})
 	close(first)
 	changed := r.cfg.Requests.Changed()
@@ -207,7 +213,7 @@ func (r *Roster) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			changed, lookedUp = r.cfg.Requests.Changed(), time.Time{} // there may be new names
+			changed, lookedUp = r.cfg.Requests.Changed(), time.Time{} // an operator may have added DNS names
 		case <-tick:
 			if r.file != nil {
 				r.file.Look(false)
