@@ -13,10 +13,11 @@ type Daemon struct {
 	// The remaining fields are the measurements of a frontend that is up.
 	Lookups, LookupSeconds    float64 // the rate per second, and the p99 latency
 	FailedShare, PartialShare float64 // from 0 to 1
-	Cause                     string  // the indexers that fail at this frontend
+	Cause                     string  // names the indexers whose lookups fail at this frontend
 }
 
-// Measured holds the measurements of an indexer from the frontend that reports the worst results for it.
+// Measured holds one frontend's measurements of an indexer. They come from the frontend that reports the worst results
+// for that indexer.
 type Measured struct {
 	Frontend    string  // host and port; empty if no frontend has a measurement
 	State       string  // "ok", "failing" or "unreachable"

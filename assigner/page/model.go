@@ -16,8 +16,12 @@ type Pool struct {
 	At      time.Time
 	ID      peer.ID // the assigner's ID, if it has one
 	Passive bool    // the assigner is a passive standby
-	// These fields count publishers. Publishers counts those that are assigned, Unplaced those that no indexer ingests,
-	// Lagging those whose content is not completely findable, and Failing those that cannot be fetched from.
+	// These fields count publishers:
+	//
+	//   - Publishers: assigned to an indexer.
+	//   - Unplaced: not ingested by any indexer.
+	//   - Lagging: with content that is not completely findable.
+	//   - Failing: with failing fetches.
 	Publishers, Unplaced, Lagging, Failing int
 	// Standings counts the publishers by state. Unread is the number of indexers that have not responded yet.
 	Standings map[judge.State]int
@@ -32,7 +36,8 @@ type Pool struct {
 	Steps     []Steps
 	MoreSteps int // number of steps omitted from Steps
 	Vitals
-	// Next lists what a plan would do now, if Planned is true. MoreNext is the number of steps omitted from it.
+	// Next lists the steps that a plan would take now. It is valid only if Planned is true. MoreNext is the number of
+	// steps omitted from Next.
 	Planned  bool
 	Next     []Steps
 	MoreNext int
@@ -43,7 +48,7 @@ type Pool struct {
 	// Proposals lists the commands that await a second operator. Spare is an indexer that could be removed, or nil.
 	Proposals []Proposal
 	Spare     *Spare
-	// Names has the host and port of each known indexer. Called has the display names of publishers.
+	// Names maps each known indexer to its host and port. Called maps publishers to their display names.
 	Names, Called map[peer.ID]string
 	// Deprecated: use Nodes.
 	Loads []Load
@@ -59,21 +64,23 @@ type Vitals struct {
 	// indexer, SlowIndexer.
 	Lookups, LookupSeconds float64
 	SlowIndexer            peer.ID `json:",omitempty"`
-	// NoAnswer names the unresponsive indexers. Lookups of their content wait for them, and then fail.
+	// NoAnswer names the unresponsive indexers. Lookups of content on these indexers wait for a response, and then
+	// fail.
 	NoAnswer string `json:",omitempty"`
-	// Asked and AskedSeconds are the lookups per second and the p99 latency that frontends report, or 0 without
-	// reports. Any client can send such a report, so only operators see them.
+	// Asked is the number of lookups per second that frontends report, and AskedSeconds is their p99 latency. Both are
+	// 0 without reports. Any client can forge such a report, so only operators see these fields.
 	Asked, AskedSeconds float64
-	// FailedShare and PartialShare are the shares of lookups at frontends in the last 15 seconds that failed or were
-	// partial, from 0 to 1. FailureCause names the responsible indexers. Only operators see them.
+	// FailedShare and PartialShare are the fractions of frontend lookups, from 0 to 1, that failed or returned partial
+	// results in the last 15 seconds. FailureCause names the responsible indexers. Only operators see these fields.
 	FailedShare, PartialShare float64 `json:",omitzero"`
 	FailureCause              string  `json:",omitempty"`
 	// AskedSlowest is the indexer with the highest p99 latency as frontends measure it, and AskedSlowestSeconds is that
 	// latency. Only operators see them.
 	AskedSlowest        string  `json:",omitempty"`
 	AskedSlowestSeconds float64 `json:",omitzero"`
-	// IndexSeconds is the median time across publishers from an announce until its content is findable. LongestIndex is
-	// that time for the slowest publisher, SlowPublisher. If StillWaits is true, it is the time elapsed so far.
+	// IndexSeconds is the median indexing delay across publishers: the time from an announce until its content is
+	// findable. LongestIndex is the delay of the slowest publisher, SlowPublisher. If StillWaits is true, that
+	// publisher's content is not findable yet, and LongestIndex is the time elapsed so far.
 	IndexSeconds, LongestIndex float64
 	SlowPublisher              peer.ID `json:",omitempty"`
 	StillWaits                 bool    `json:",omitzero"`
@@ -81,8 +88,8 @@ type Vitals struct {
 	// or 0 if no indexer is growing.
 	FirstFull   peer.ID `json:",omitempty"`
 	FirstFullIn time.Duration
-	// AllFullIn is the time until all ingesting indexers are full, assuming that the others take over the publishers of
-	// each full one. It is 0 if no indexer is growing, and is capped at a year.
+	// AllFullIn is the time until all ingesting indexers are full. It assumes that the publishers of a full indexer
+	// move to the other indexers. It is 0 if no indexer is growing, and is capped at a year.
 	AllFullIn time.Duration `json:",omitzero"`
 	// FullNow is the number of indexers that are full. PoolFull is true if, in addition, no other indexer can ingest
 	// content.
@@ -118,8 +125,8 @@ type Problem struct {
 // Trouble describes a Problem in one component.
 type Trouble struct {
 	Name, Text string
-	// Missing is the number of publishers that are unfindable while the indexer is unresponsive. Moves is when its
-	// publishers will be reassigned, or zero if they will not.
+	// Missing is the number of publishers that are unfindable while the indexer is unresponsive. Moves is the time at
+	// which the indexer's publishers will be reassigned, or zero if no reassignment is due.
 	Missing int
 	Moves   time.Time
 	Actions []Action
@@ -133,35 +140,38 @@ type Node struct {
 	State string
 	Why   string // the reason for State
 	Error string // error of the last poll
-	// Moves is when the publishers of a failed indexer are reassigned, or zero if they are not.
+	// Moves is the time at which the publishers of a failed indexer are reassigned, or zero if no reassignment is due.
 	Moves time.Time
 	// Usage is the percentage in use of the disk or the quota, whichever is fuller, or -1 if unknown. UsageOf is "disk"
-	// or "quota" accordingly. FreezeAt is the usage at which it freezes, or 0 if it does not freeze automatically.
-	Usage, FreezeAt        float64
-	UsageOf                string
-	DiskUsage              float64       // percentage in use of the disk with the least room
-	FreeBytes              int64         // on that disk, -1 if unknown
-	FullIn                 time.Duration // time until it freezes at its current growth rate; 0 if it is not growing
-	NearFull               bool          // it will freeze soon
-	Full                   bool          // it has reached its limit
-	ReserveBytes           int64         // the disk reserve, if the disk reaches it before FreezeAt; otherwise 0
-	ReserveAt              float64       // the DiskUsage at which that reserve is reached
-	QuotaUsage             float64       // percent
-	StoredBytes, RoomBytes int64         // bytes stored, and bytes left until it freezes (-1 if unknown)
+	// or "quota" accordingly. FreezeAt is the usage at which the indexer freezes, or 0 if the indexer does not freeze
+	// automatically.
+	Usage, FreezeAt float64
+	UsageOf         string
+	DiskUsage       float64       // percentage in use of the disk with the least room
+	FreeBytes       int64         // free space on the disk with the least room; -1 if unknown
+	FullIn          time.Duration // time until it freezes at its current growth rate; 0 if it is not growing
+	NearFull        bool          // it will freeze soon
+	Full            bool          // it has reached its storage limit
+	// ReserveBytes is the minimum free disk space, if that limit would freeze the indexer before FreezeAt. Otherwise it
+	// is 0.
+	ReserveBytes           int64
+	ReserveAt              float64 // the DiskUsage at which only ReserveBytes are free
+	QuotaUsage             float64 // percentage of the storage quota in use
+	StoredBytes, RoomBytes int64   // bytes stored, and bytes left until it freezes (-1 if unknown)
 	Version                string
 	QuotaBytes             int64 // storage quota; 0 for none
 	Owned, Held            int
 	Rate                   float64   // multihashes per second
 	Lag                    int       // ads that are known but not processed
-	Lookups                float64   // per second; negative if unknown
+	Lookups                float64   // lookups per second; negative if unknown
 	LookupSeconds          float64   // p99 latency
-	Measured               Measured  // by frontends
+	Measured               Measured  // lookup latency and failures, as frontends measure them
 	Plain                  bool      // not a Signpost indexer, so Rate and Lag are unknown
-	Old                    bool      // it is unresponsive, so the figures date from Seen
+	Old                    bool      // the indexer is unresponsive, so its figures are from the last successful poll
 	Filling                int       // number of publishers that it is backfilling
 	Seen                   time.Time // time of the last successful poll
 	Actions                []Action
-	Keep                   string // why it cannot be removed now; empty if removal may be possible
+	Keep                   string // why the indexer cannot be removed now; empty if removal may be possible
 }
 
 // Load describes an indexer's share of the pool's load.
@@ -178,7 +188,8 @@ type Load struct {
 // Deprecated: use Chart.
 type Charts struct{ Ingest, Lag, Disk []float64 }
 
-// Chart is a time series that spans the duration Over and ends now. Values are ordered oldest first, with NaN for gaps.
+// Chart is a time series that ends at the current time. The field Over is the duration that it spans. Values are
+// ordered oldest first, with NaN for gaps.
 type Chart struct {
 	Over   time.Duration
 	Values []float64
@@ -187,7 +198,7 @@ type Chart struct {
 // Task is an operation, such as an upgrade, that works on one indexer at a time.
 type Task struct {
 	ID, State, Why string
-	Done, Total    int // finished indexers, including skipped ones, and all indexers
+	Done, Total    int // number of finished or skipped indexers, and of all indexers
 	// Node is the current indexer, Step is the state of its step, and Text is what the step is waiting for.
 	Node       peer.ID
 	Step, Text string
@@ -197,21 +208,22 @@ type Task struct {
 // Leaving is the progress of moving publishers off a frozen or draining indexer.
 type Leaving struct {
 	Node    peer.ID
-	Drained bool // its stored content must move too, not only new ingest
+	Drained bool // the indexer is draining, so its stored content must move too
 	Since   time.Time
 	Why     string
-	// Owned and Held count the remaining publishers that it owns and for which it has any role. The totals are the
-	// counts from when the move started, or from when this assigner first observed it.
+	// Owned is the number of publishers that the indexer still owns. Held also includes the publishers for which it
+	// only keeps older content. OwnedTotal and HeldTotal are the same counts from when the move started, or from when
+	// this assigner first observed the move.
 	Owned, OwnedTotal, Held, HeldTotal int
 }
 
 // OwnedDone returns the number of publishers that the indexer no longer owns.
 func (l Leaving) OwnedDone() int { return max(l.OwnedTotal-l.Owned, 0) }
 
-// HeldDone returns the number of publishers for which the indexer no longer has a role.
+// HeldDone returns the number of publishers that have left the indexer completely.
 func (l Leaving) HeldDone() int { return max(l.HeldTotal-l.Held, 0) }
 
-// Steps is a group of steps with the same kind, reason, indexer and source.
+// Steps is a group of planner steps with the same kind, reason, indexer and previous owner.
 type Steps struct {
 	Kind, Why string
 	On, From  peer.ID
@@ -222,7 +234,7 @@ type Steps struct {
 	Last time.Time
 }
 
-// Publisher is the state of a publisher. Node is the indexer that the state refers to.
+// Publisher describes the state of a publisher. Node is the indexer that causes that state, or else an owner.
 type Publisher struct {
 	ID        peer.ID
 	Node      peer.ID `json:",omitempty"`
@@ -253,7 +265,7 @@ func (p Publisher) Indexers() []peer.ID {
 	return ids
 }
 
-// Proposal is a command that awaits a second operator's approval. It expires at Until.
+// Proposal is a command that awaits a second operator's approval. Until is the time at which it expires.
 type Proposal struct {
 	ID, Text, By, Reason string
 	Since, Until         time.Time
@@ -283,9 +295,9 @@ type Detail struct {
 	ID       peer.ID
 	Places   []Place
 	Standing judge.Judgement
-	// Explained is true if the planner's fields, which follow, are set.
+	// Explained is true if the planner was consulted. Only then are its results set in the fields below.
 	Explained     bool
-	Wished, Whole int // desired and complete replicas; Whole is -1 if unknown
+	Wished, Whole int // desired and actual number of complete replicas; Whole is -1 if unknown
 	Bound         []peer.ID
 	Waiting       string
 	Next          []Steps // what a plan would do now
@@ -315,7 +327,8 @@ type Action struct {
 	Do string
 	// Ask is the confirmation prompt.
 	Ask string
-	// Field names an input that the operator is prompted for: a query parameter, or "body". FieldLabel is its label.
+	// Field is set if the action prompts the operator for a value. It names the query parameter for that value, or is
+	// "body" if the value is the request body. FieldLabel is the label of the input field.
 	Field, FieldLabel string
 	// Apart marks an irreversible action. The page displays it separately, and performs a dry run first.
 	Apart bool

@@ -37,7 +37,8 @@ import (
 	"github.com/signpost-index/signpost/internal/webui"
 )
 
-// Limits of the page: the indexers per page, the concurrent renderings, and how long a request waits to be rendered.
+// These constants limit the number of indexers per page, the number of concurrent renderings, and how long a request
+// waits to be rendered.
 const (
 	NodesShown      = 50
 	maxRenders      = 4
@@ -66,9 +67,14 @@ type Config struct {
 	Pool func() *Pool
 	// Publisher returns the details of a publisher, or nil if it is unknown.
 	Publisher func(peer.ID) *Detail
-	// Find returns the publishers whose name, or whose indexer's name, contains part, and reports whether there are
-	// more. Events returns the events about the matching indexers or publishers. Chart returns the named chart; the
-	// names of an indexer's charts start with its admin URL. Each function may be nil.
+	// Find, Events and Chart each may be nil.
+	//
+	// Find searches for publishers by a substring of their own name or of their indexer's name. Its second result is
+	// true if there are more matches than it returns.
+	//
+	// Events returns the events about the indexers or publishers that match a search text.
+	//
+	// Chart returns the named chart. The names of an indexer's charts start with its admin URL.
 	Find   func(part string) (found []Publisher, more bool)
 	Events func(about string) []Event
 	Chart  func(name string) Chart
@@ -92,12 +98,12 @@ var (
 		webui.Link{URL: "#moves", Text: "Moves"}, webui.Link{URL: "#events", Text: "Events"})
 )
 
-// shown is the data passed to the templates.
+// The shown type holds the data that is passed to the templates.
 type shown struct {
 	cfg    Config
 	Access Access
 	Pool   *Pool
-	Nodes  []Node // all indexers, those that need attention first
+	Nodes  []Node // all indexers, with those that need attention first
 	Shown  []Node // the indexers on this page
 	Page   int    // starts at 1
 	Pages  int
@@ -147,7 +153,7 @@ func Handler(cfg Config) http.Handler {
 		s, status := templateData(cfg, q)
 		name := "page"
 		if q.Get("part") == "live" {
-			name, status = "live", http.StatusOK // otherwise the browser would log an error at every refresh
+			name, status = "live", http.StatusOK // with an error status, the browser would log an error at every refresh
 		}
 		var body bytes.Buffer
 		// This cannot fail: the template has been parsed, the data has known types, and the output is in memory.
@@ -215,16 +221,16 @@ func (s *shown) search() (status int) {
 	return http.StatusOK
 }
 
-// part is the data for one section's template.
+// The part type holds the data for the template of one section of the page.
 type part struct {
 	*shown
 	It any
 }
 
-// With combines it with the page's data, for passing to a section's template.
+// With pairs its argument with the page's data, so that both can be passed to a section's template.
 func (s *shown) With(it any) part { return part{s, it} }
 
-// Line draws the named chart. what is its description, and unit is "s", "%", or "" for plain numbers.
+// Line draws the named chart. The second argument describes the chart. The unit is "s", "%", or "" for plain numbers.
 func (s *shown) Line(name, what, unit string) template.HTML {
 	if s.cfg.Chart == nil {
 		return ""

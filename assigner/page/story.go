@@ -31,10 +31,12 @@ func (p *Pool) plain(s string) string {
 		}
 		return text.Short(id)
 	})
-	return cut(daemonURL.ReplaceAllString(s, "$1$2")) // last, so that no ID is cut in the middle
+	// Truncate only after the IDs have been replaced, so that no ID is cut in the middle.
+	return cut(daemonURL.ReplaceAllString(s, "$1$2"))
 }
 
-// stepTemplates holds two templates for each kind of step: one for a planned or running step, and one for a finished step.
+// stepTemplates holds two text templates for each kind of step. The first is for a planned or running step, and the
+// second is for a finished step.
 var stepTemplates = map[string][2]string{
 	"assign":   {"PUBLISHERS to ON", "assigned to ON"},
 	"handoff":  {"PUBLISHERS from FROM to ON", "moved from FROM to ON"},
@@ -43,8 +45,8 @@ var stepTemplates = map[string][2]string{
 	"release":  {"PUBLISHERS removed from ON", "removed from ON"},
 }
 
-// step describes a planned or running step for the given publishers. If publishers is empty, it describes a finished
-// step.
+// step describes a planned or running step. The first argument is the text that names the step's publishers. If that
+// text is empty, the result describes a finished step instead.
 func (p *Pool) step(publishers, kind string, on, from peer.ID) string {
 	text := stepTemplates[kind][0]
 	if publishers == "" {
@@ -53,7 +55,8 @@ func (p *Pool) step(publishers, kind string, on, from peer.ID) string {
 	return strings.NewReplacer("PUBLISHERS", publishers, "FROM", p.name(from), "ON", p.name(on)).Replace(text)
 }
 
-// Line is one event, or several that differ only by time and publisher.
+// Line is one line in the page's event list. It represents one event, or several events that differ only by time and
+// publisher.
 type Line struct {
 	Last, First time.Time
 	Times       int
@@ -62,15 +65,15 @@ type Line struct {
 	Text, Error string
 }
 
-// Tell formats events, which are ordered newest first, and merges similar ones into one line. It returns no more lines
-// than the argument most.
+// Tell formats events, which are ordered newest first, and merges similar events into one line. The last argument is
+// the maximum number of lines.
 func (p *Pool) Tell(events []Event, most int) []*Line {
 	var lines []*Line
 	known := make(map[Event]*Line) // keyed by the fields that the merged events share
 	seen := make(map[*Line]map[peer.ID]bool)
 	for _, e := range events {
 		if strings.Contains(e.Text, e.Publisher.String()) {
-			e.Publisher = "" // the text names it
+			e.Publisher = "" // the event's text already names the publisher
 		}
 		k := e
 		k.Time = (time.Time{})

@@ -61,7 +61,8 @@ var templateFuncs = template.FuncMap{
 	"figure":      figure,
 }
 
-// state is the display style of an indexer's state. Indexers are sorted by ascending need.
+// state is the display style of an indexer's state. The need field is the sort key: indexers with a lower value need
+// more attention, and are listed first.
 type state struct {
 	need  int
 	Class string // a class in webui.css
@@ -104,7 +105,8 @@ type severityStyle struct{ Class, Word string }
 
 var severities = map[string]severityStyle{"critical": {"bad", "Critical"}, "warning": {"warn", "Warning"}, "info": {"calm", "Note"}}
 
-// Doubt returns the reason why the pool is not fully healthy even if it has no problems, or "" if there is none.
+// Doubt returns the reason why the pool should not be shown as fully healthy, even if it has no reported problems. It
+// returns "" if there is no such reason.
 func (p *Pool) Doubt() string {
 	switch {
 	case p.Unread > 0:
@@ -141,10 +143,11 @@ func headline(p *Pool) severityStyle {
 	return severityStyle{"ok", "All is well"}
 }
 
-// cut reduces an external string to one line of at most maxText characters.
+// cut reduces a string from an untrusted source to one line of at most maxText characters.
 func cut(s string) string { return api.PlainText(s[:min(len(s), utf8.UTFMax*maxText)], maxText) }
 
-// breaks matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are never split.
+// The breaks pattern matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are
+// never split.
 var breaks = regexp.MustCompile(`([./]+)([^./ 0-9])`)
 
 // soft escapes an external string, and allows line breaks after its dots and slashes.
@@ -176,7 +179,7 @@ func ago(t, now time.Time) string {
 	return span(d) + " ago"
 }
 
-// clock formats t in UTC, and includes the date if it differs from that of now.
+// clock formats t in UTC. It includes the date only if t is not on the current day.
 func clock(t, now time.Time) string {
 	t, now = t.UTC(), now.UTC()
 	if t.Format(time.DateOnly) == now.Format(time.DateOnly) {
@@ -190,8 +193,8 @@ func forecasts(nodes []Node) bool {
 	return slices.ContainsFunc(nodes, func(n Node) bool { return n.ID != "" && !n.Plain && !n.Old })
 }
 
-// unusable returns the state of an indexer that ingests nothing because it is frozen or has failed, and "" for any
-// other.
+// unusable returns the state label of the given indexer if the indexer is frozen or has failed, and so ingests nothing.
+// Otherwise it returns "".
 func unusable(p *Pool, id peer.ID) string {
 	for _, n := range p.Nodes {
 		if n.ID == id && (n.Old || n.State == "frozen" || stateOf(n).need == 0) {
@@ -201,7 +204,8 @@ func unusable(p *Pool, id peer.ID) string {
 	return ""
 }
 
-// buttons returns the actions that can resolve a problem. Those for one indexer name it if the problem has several.
+// buttons returns the actions that can resolve a problem. If the problem affects several indexers, the indexer's name
+// is appended to the label of each indexer-specific action.
 func buttons(p *Pool, problem Problem) []Action {
 	var all []Action
 	for _, place := range problem.Places {
@@ -229,7 +233,8 @@ type gauge struct {
 	Usage, Limit string
 }
 
-// gauges returns the bars for an indexer's disk and quota. Each marks the limit that really applies to it.
+// gauges returns the usage bars for an indexer's disk and quota. Each bar shows the limit at which that resource makes
+// the indexer freeze.
 func gauges(n Node) []gauge {
 	if n.Usage < 0 {
 		return nil
