@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	bytesPerMultihash = 8.41           // for a compacted index of 1e9; see doc/reference/benchmarks.md
+	bytesPerMultihash = 8.41           // for a compacted index of 1e9 multihashes; see doc/reference/benchmarks.md
 	freezeAt          = 0.95           // fraction of the disk at which a node freezes
-	fade              = 12 * time.Hour // time constant of load measurements, as in package indexer
+	fade              = 12 * time.Hour // time constant of the moving average of load, as in package indexer
 	adEvery           = time.Minute    // interval between the ads of a publisher
 )
 
@@ -25,20 +25,20 @@ type publisher struct {
 	id          peer.ID
 	rate        float64       // multihashes per second
 	born        time.Duration // time of its first announce
-	before      uint64        // length of its chain at that time
+	before      uint64        // length of its chain at the time of its first announce
 	roles       []*role
-	hadLostNode bool // a node with a role for it was lost
-	// owned is the last time at which the publisher had an owner, and few the last time at which it had no surplus
-	// owner.
+	hadLostNode bool // a node that had this publisher was lost
+	// The owned field is the last time at which the publisher had an owner. The few field is the last time at which the
+	// publisher had no surplus owner.
 	owned, few time.Duration
 }
 
-// ads returns the length of the chain at time now.
+// ads returns the length of the publisher's chain at the given time.
 func (p *publisher) ads(now time.Duration) uint64 {
 	return p.before + uint64(max(now-p.born, 0)/adEvery)
 }
 
-// at returns the role of n for the publisher, or nil if it has none.
+// The at method returns the role of node n for the publisher, or nil if the node has no such role.
 func (p *publisher) at(n *node) *role {
 	if i := slices.IndexFunc(p.roles, func(r *role) bool { return r.n == n }); i >= 0 {
 		return p.roles[i]
@@ -46,9 +46,11 @@ func (p *publisher) at(n *node) *role {
 	return nil
 }
 
-// AddPublishers adds count publishers, whose first announces are spread evenly from now until now+over. Their rates
-// follow a Zipf distribution with exponent s, in random order, and sum to total multihashes per second. Each chain
-// starts with the ads of a period of length history.
+// AddPublishers adds count publishers. Their rates follow a Zipf distribution with exponent s, in random order, and the
+// parameter total is the sum of the rates, in multihashes per second.
+//
+// The history parameter is how long each publisher has already been publishing when it first announces. The last
+// parameter is the period, starting now, over which the first announces are spread evenly.
 func (w *World) AddPublishers(count int, s, total float64, history, over time.Duration) {
 	rates, sum := make([]float64, count), 0.0
 	for k := range rates {
@@ -84,14 +86,14 @@ type role struct {
 	n         *node
 	owner     bool
 	continued peer.ID
-	ranges    []admin.Range // copy-on-write; ads are named by their height
+	ranges    []admin.Range // parts of the chain that the node stores; copy-on-write; an ad's ID is its height
 	height    uint64        // height of the newest ad that the node has
 	stored    uint64        // number of ads stored
 	weight    float64       // fraction of the averaging window in which load was measured
 	filled    time.Duration // time at which the backfill ends; 0 if there is none
 }
 
-// name returns the name of the ad at the given height.
+// name returns the simulated ID of the ad at the given height.
 func name(height uint64) string {
 	if height == 0 {
 		return ""
@@ -111,7 +113,7 @@ func (r *role) held(p *publisher) assigner.Held {
 	return h
 }
 
-// stop ends the last range at the newest ad.
+// stop records that the node stops ingesting: its last range of the chain now ends at the newest ad that it has.
 func (r *role) stop() {
 	r.filled = 0
 	if last := len(r.ranges) - 1; last >= 0 && r.ranges[last].To == "" {
@@ -169,7 +171,8 @@ func (w *World) freeze(n *node) {
 	}
 }
 
-// thaw multiplies the node's disk size by times and unfreezes it. It resumes the publishers that it still owns.
+// thaw multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes ingesting the
+// publishers that it still owns.
 func (w *World) thaw(n *node, times float64) {
 	n.disk *= times
 	n.frozen = false
@@ -182,8 +185,8 @@ func (w *World) thaw(n *node, times float64) {
 
 func (w *World) crash(n *node) { n.up, n.down = false, w.now }
 
-// do executes a step and reports whether it succeeded. A step fails if a node that it needs is down or in the wrong
-// state.
+// The do method executes a step and reports whether it succeeded. A step fails if one of the nodes involved is down or
+// in the wrong state.
 func (w *World) do(s assigner.Step) bool {
 	node := func(id peer.ID) *node {
 		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })

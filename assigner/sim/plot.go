@@ -118,7 +118,7 @@ func (p Plot) SVG() []byte {
 	return b.Bytes()
 }
 
-// curve returns a Curve that plots the given function for each sample.
+// curve returns a Curve with one point per sample. The given function computes each point's value.
 func (w *World) curve(name string, of func(sample) float64) Curve {
 	c := Curve{Name: name}
 	for _, s := range w.samples {

@@ -15,13 +15,14 @@ type watch struct {
 	planning                         []time.Duration // real time that each plan took
 	moves                            int             // number of balancing moves
 	longestOwnerless, longestSurplus time.Duration
-	unexplained                      int // number of unexplained losses; see World.chains
+	unexplained                      int // number of publishers with an unexplained loss of content; see World.chains
 }
 
 // sample is a snapshot of the pool. Loads are in multihashes per second.
 type sample struct {
-	at                         time.Duration
-	noOwner, oneOwner, surplus int // publishers with no owner, 1 to Replication owners, and more
+	at time.Duration
+	// These fields count the publishers with no owner, with 1 to Replication owners, and with more owners.
+	noOwner, oneOwner, surplus int
 	loads                      []float64
 	largest                    float64 // load of the largest publisher
 	maxToMean                  float64
@@ -29,8 +30,9 @@ type sample struct {
 
 func (w *watch) last() sample { return w.samples[len(w.samples)-1] }
 
-// goal returns the bound on maxToMean that balancing promises: 1.05 times the ratio for an even load, or for the
-// largest publisher alone if that is greater.
+// goal returns the upper bound that balancing guarantees for maxToMean, the ratio of the highest load to the mean load.
+// The bound is normally 1.05. If the largest publisher alone exceeds the mean load, the bound is 1.05 times the ratio
+// of that publisher's load to the mean.
 func (s sample) goal() float64 { return 1.05 * max(s.largest*s.maxToMean/slices.Max(s.loads), 1) }
 
 // measure records a sample of the pool's actual state, which may differ from the assigners' views.
@@ -75,8 +77,9 @@ func (w *World) measure() {
 	w.samples = append(w.samples, s)
 }
 
-// chains adds to w.unexplained the publishers that were ingested but have no complete replica, although none of their
-// nodes was lost. It is too expensive to run for every sample.
+// chains checks that no content was lost without a cause. It increments w.unexplained for each publisher that was
+// ingested but has no complete replica, even though none of its nodes was lost. The check is too expensive to run for
+// every sample.
 func (w *World) chains() {
 	for _, p := range w.publishers {
 		var parts []holdings.Part
@@ -85,7 +88,8 @@ func (w *World) chains() {
 			parts = append(parts, holdings.Part{Ranges: r.ranges})
 			top = max(top, r.height)
 		}
-		// A replica ends either in an open range or at the newest ad that any node has ingested.
+		// A replica is complete if its last node is still ingesting, or if it ends at the newest ad that any node has
+		// ingested.
 		replicas := holdings.Copies(parts, admin.Range{}, 0, 1) + holdings.Copies(parts, admin.Range{To: name(top)}, 0, 1)
 		if top > 0 && !p.hadLostNode && replicas == 0 {
 			w.unexplained++
@@ -93,20 +97,22 @@ func (w *World) chains() {
 	}
 }
 
-// even reports whether the load in the last sample is as even as Plan promises.
+// The even method reports whether the load in the last sample is as well balanced as Plan guarantees.
 func (w *World) even() bool { return w.last().maxToMean <= w.last().goal() }
 
 // allOwned reports whether every publisher had an active owner in the last sample.
 func (w *World) allOwned() bool { return len(w.samples) > 0 && w.last().noOwner == 0 }
 
-// lowShare and highShare are the bounds, relative to an indexer's share, within which the planner brings its load.
+// The planner keeps an indexer's load between lowShare and highShare times its target load.
 const lowShare, highShare = 0.8, 1.045
 
-// fewestMoves returns a lower bound on the number of moves needed to bring all loads near the mean.
+// fewestMoves returns a lower bound on the number of moves needed to bring all loads near the mean. The bound is
+// computed in this way:
 //
-// Each overloaded node first gives up its largest publishers that fit on another node. Then the largest of the
-// remaining publishers fill the underloaded nodes. One move fills at most the deficit of the least loaded node. A
-// publisher that is larger than the mean is assumed to have a node to itself.
+//   - Each overloaded node gives up its largest publishers that fit on another node.
+//   - The largest of the remaining publishers then fill the underloaded nodes. One move contributes at most the load
+//     that the least loaded node is missing.
+//   - A publisher that is larger than the mean load is assumed to have a node to itself.
 func (w *World) fewestMoves() (moves int) {
 	loads, total, nodes := make([][]float64, len(w.nodes)), 0.0, 0.0
 	var all []float64
@@ -157,8 +163,8 @@ func (w *World) fewestMoves() (moves int) {
 	return moves + most(more, lacking)
 }
 
-// most sorts rates in descending order, and returns how many of the largest are needed to reach sum. It returns
-// len(rates) if their total is less than sum.
+// The most function sorts the rates in descending order, and returns how many of the largest rates are needed to add up
+// to the given sum. It returns len(rates) if all rates together are less than that sum.
 func most(rates []float64, sum float64) (n int) {
 	slices.SortFunc(rates, func(a, b float64) int { return cmp.Compare(b, a) })
 	for ; n < len(rates) && sum > 0; n++ {

@@ -27,7 +27,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// Config configures a World. Zero values select the assigner's defaults, where it has any.
+// Config configures a World. A zero field selects the real assigner's default for that setting, if there is one.
 type Config struct {
 	Seed        uint64
 	Nodes       int
@@ -145,7 +145,7 @@ type Assigner struct {
 	w     *World
 	began time.Duration
 	seen  assigner.View // the pool at the end of the previous tick
-	moved float64       // token bucket of balancing moves that it may make
+	moved float64       // token bucket: the number of balancing moves that it may still make
 }
 
 // act makes a plan and executes it. Steps that do not reach their node are planned again in a later tick.
@@ -167,8 +167,9 @@ func (a *Assigner) act() {
 	a.seen = a.view()
 }
 
-// view returns the assigner's view of the pool. A node that has been down since before the assigner started is
-// reported as lost, and also contributes to View.Unread until the grace period ends.
+// view returns the assigner's view of the pool. The assigner knows nothing about a node that has been down since before
+// the assigner started. Such a node is reported as lost, and is also counted in View.Unread until the grace period
+// ends.
 func (a *Assigner) view() assigner.View {
 	w := a.w
 	v := assigner.View{Replication: w.cfg.Replication, Indexers: make([]assigner.Indexer, len(w.nodes))}
