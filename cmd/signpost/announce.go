@@ -123,7 +123,8 @@ func announcedHead(c *cli.Context, client *ipnisync.Client, info peer.AddrInfo) 
 	return head.Head, nil
 }
 
-// publisherClient returns a client that can fetch from any address, including private ones. done closes it.
+// publisherClient returns a client that can fetch from any address, including private ones. The returned function
+// closes the client.
 func publisherClient() (client *ipnisync.Client, done func(), err error) {
 	streams, err := ipnisync.OpenStreams(true)
 	if err != nil {
@@ -136,7 +137,7 @@ func publisherClient() (client *ipnisync.Client, done func(), err error) {
 	}, nil
 }
 
-// notAnnounced adds a remedy to the error of an announce that was sent to the URL to.
+// notAnnounced adds a suggested remedy to the error from sending an announce to the given URL.
 func notAnnounced(to string, err error) error {
 	var status *message.StatusError
 	switch {
@@ -183,7 +184,7 @@ func sendProbe(ctx context.Context, sender *message.Sender, to string, a message
 	return v, nil
 }
 
-// seen is a probe result together with its origin: a receiver or this machine.
+// seen is a probe result together with the machine that ran the probe: a receiver of the announce, or this machine.
 type seen struct {
 	From string
 	*ipnisync.Verdict

@@ -25,8 +25,8 @@ const (
 	defaultAdminURL      = "http://127.0.0.1:3002"
 	defaultAssignerAdmin = "http://localhost:3004"
 
-	// forIndexer and forPool start the description of a command that calls an indexer or an assigner. The command
-	// appends its example.
+	// forIndexer and forPool are the first words of the help text of commands that call an indexer or an assigner. Each
+	// command appends its own example.
 	forIndexer = "For operators of an indexer. Example:\n  signpost "
 	forPool    = "For operators of a pool. Example:\n  signpost pool "
 )
@@ -35,8 +35,8 @@ func tokenFlag() cli.Flag {
 	return stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API")
 }
 
-// asking returns an action that connects to the server at --admin and calls ask. role names the kind of server in error
-// messages.
+// asking returns a command action that connects to the server at --admin and passes the client to the function ask. The
+// parameter role names the kind of server in error messages.
 func asking[C any](
 	role string, connect func(url string, hc *http.Client, token string) (C, error), ask func(*cli.Context, C) error,
 ) cli.ActionFunc {
@@ -78,7 +78,8 @@ func poolNames(ctx context.Context, client *assigner.Client) (names map[string]s
 	return names, err
 }
 
-// tellIndexer is like askIndexer, for a command that changes something. It prints the description that do returns.
+// tellIndexer is like askIndexer, but for a command that changes something. The callback returns a description of the
+// change, which tellIndexer prints.
 func tellIndexer(do func(*cli.Context, *admin.Client) (said string, err error)) cli.ActionFunc {
 	return askIndexer(func(c *cli.Context, client *admin.Client) error {
 		said, err := do(c, client)
@@ -113,7 +114,8 @@ func readToken(file string) (string, error) {
 	return token, nil
 }
 
-// asked adds a hint to err if no server responds at --admin, or if it is the wrong kind of server.
+// asked adds a hint to the error of an admin request if no server responds at --admin, or if the server is of the wrong
+// kind.
 func asked(c *cli.Context, role string, err error) error {
 	var status *api.StatusError
 	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
@@ -124,7 +126,8 @@ func asked(c *cli.Context, role string, err error) error {
 	return err
 }
 
-// show prints a result to stdout, formatted by text or, with --json, as JSON.
+// show prints a result to stdout. It uses the given function to format the result as text, or prints JSON if --json is
+// set.
 func show(c *cli.Context, answer any, text func(screen.Layout) string) error {
 	if c.Bool(flagJSON) {
 		return json.NewEncoder(c.App.Writer).Encode(answer)
@@ -150,13 +153,15 @@ func tell(c *cli.Context, d assigner.Done) error {
 	return nil
 }
 
-// nodeCommand returns a command that calls an indexer. example is appended to forIndexer.
+// nodeCommand returns a command that calls an indexer's admin API. The command's help text is forIndexer followed by
+// the given example.
 func nodeCommand(name, usage, args, example string, ask cli.ActionFunc, flags ...cli.Flag) *cli.Command {
 	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAdminURL, "admin `URL` of the indexer"), tokenFlag()}, flags...)
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forIndexer + example, Flags: flags, Action: ask}
 }
 
-// showing returns a function that calls get and prints the result with show.
+// showing returns a command action that fetches a result with the first function, and prints it as text with the
+// second. With --json, the action prints JSON instead.
 func showing[C, A any](get func(C, context.Context) (A, error), text func(screen.Layout, A) string) func(*cli.Context, C) error {
 	return func(c *cli.Context, client C) error {
 		answer, err := get(client, c.Context)
@@ -173,7 +178,7 @@ const silentFor = 3 * time.Second
 // askingClient returns an HTTP client for commands that call the daemons of a pool.
 func askingClient(c *cli.Context) *http.Client { return patient(c, api.NewHTTPClient()) }
 
-// outsideClient is like askingClient, for commands that may call any server.
+// outsideClient is like askingClient, but for commands that may call servers outside the pool.
 func outsideClient(c *cli.Context) *http.Client { return patient(c, httpclients.Outside()) }
 
 // patient modifies hc to print a notice to stderr the first time that a server is slow to respond.

@@ -144,7 +144,7 @@ func runAssigner(s *service) error {
 	cfg.Logger, cfg.Registerer = s.log, reg
 	a, ready, err := s.openAssigner(cfg)
 	switch {
-	case errors.Is(err, admin.ErrNotFound): // neither the pool file nor the intents have a member
+	case errors.Is(err, admin.ErrNotFound): // neither the pool file nor signpost pool add has named an indexer
 		return misused("--%s: %v", flagPool, err)
 	case err != nil:
 		return err
@@ -198,7 +198,7 @@ func checkPool(c *cli.Context) error {
 		return misused("--%s is required: a file with one line per indexer: find=URL ingest=URL admin=URL", flagPool)
 	}
 	_, err := admin.ReadPoolLines(file)
-	if err == nil || errors.Is(err, admin.ErrNotFound) { // an empty file is valid if the intents add members
+	if err == nil || errors.Is(err, admin.ErrNotFound) { // an empty file is valid; signpost pool add can add indexers
 		return nil
 	}
 	return misused("--%s: %v", flagPool, err)

@@ -27,7 +27,7 @@ const (
 	flagManifest = "manifest"
 
 	maxManifest = 64 << 20
-	// defaultPublisherSample is the number of multihashes to take from a publisher without --sample.
+	// defaultPublisherSample is the number of multihashes to sample from a publisher if --sample is not set.
 	defaultPublisherSample = 1000
 	// sampledAds is the maximum number of advertisements to sample.
 	sampledAds = 100
@@ -131,7 +131,7 @@ func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, erro
 	return keys, nil
 }
 
-// thin returns at most n evenly spaced keys.
+// thin returns an evenly spaced sample of at most n of the given multihashes.
 func thin(keys []multihash.Multihash, n int) []multihash.Multihash {
 	if len(keys) <= n {
 		return keys
@@ -199,8 +199,8 @@ func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 	return keys, nil
 }
 
-// sampleChain returns up to limit multihashes from an advertisement and its predecessors. After an error, it also
-// returns those that it has collected.
+// sampleChain samples multihashes from an advertisement and its predecessors, up to the given limit. If an error
+// occurs, it returns the multihashes collected so far together with the error.
 func sampleChain(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid, limit int) (keys []multihash.Multihash, err error) {
 	for n := 0; at.Defined() && n < sampledAds && len(keys) < limit; n++ {
 		ad, chunk, err := firstChunk(ctx, pub, at)

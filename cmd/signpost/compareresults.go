@@ -24,13 +24,14 @@ const (
 	compareBatchSize = 200
 	// maxProviderRequests limits concurrent requests for single providers.
 	maxProviderRequests = 32
-	// maxExamples limits the differing keys that a comparison names.
+	// maxExamples limits the number of multihashes that a comparison lists as examples of differences.
 	maxExamples = 5
 	// answerTooLarge is the name in Batch.Missing that marks results which did not fit into the response.
 	answerTooLarge = "too-many-results"
 )
 
-// comparison is what compare prints with --json. Lists with one element per index are in the order of URLs.
+// comparison is the result that signpost compare prints with --json. A list with one element per index has the same
+// order as the field URLs.
 type comparison struct {
 	URLs      []string
 	Asked     int   // multihashes that were looked up
@@ -47,16 +48,19 @@ type comparison struct {
 // comparedProvider describes how the indexes differ for one provider.
 type comparedProvider struct {
 	ID peer.ID
-	// Lacks counts, for each index, the multihashes for which only other indexes return the provider.
+	// Lacks has one count per index: the number of multihashes for which this provider is missing from that index's
+	// results, although another index returns the provider.
 	Lacks []int
-	// Unlisted reports, for each index, whether its list of providers lacks the provider.
+	// Unlisted has one element per index. The element is true if the provider is missing from that index's list of
+	// providers.
 	Unlisted []bool
-	// These count the multihashes for which the indexes that return the provider disagree. Contexts covers
-	// the context IDs and the number of results. Each multihash is counted in the first field that applies.
+	// Contexts, Metadata and Addresses count the multihashes for which several indexes return this provider, but with
+	// different results. Contexts counts differences in the context IDs or in the number of results. Each multihash is
+	// counted only in the first field that applies.
 	Contexts, Metadata, Addresses int
 }
 
-// total returns the number of differences, by which providers are sorted.
+// total returns the provider's number of differences. The output is sorted by this number.
 func (p comparedProvider) total() int {
 	return slices.Max(p.Lacks) + p.Contexts + p.Metadata + p.Addresses
 }
@@ -118,7 +122,7 @@ func compareIndexes(c *cli.Context, indexes []*find.Client, keys []multihash.Mul
 	return r, nil
 }
 
-// provider returns the entry for a provider that differs, and creates it if necessary.
+// provider returns the record of differences for a provider, and creates the record if necessary.
 func (cr *comparer) provider(id peer.ID) *comparedProvider {
 	if cr.providers[id] == nil {
 		cr.providers[id] = &comparedProvider{ID: id, Lacks: make([]int, len(cr.indexes)), Unlisted: make([]bool, len(cr.indexes))}
@@ -142,7 +146,8 @@ func (cr *comparer) compareProviderLists(ctx context.Context) error {
 			listedBy[id][n] = true
 		}
 	}
-	// indexstar's list is incomplete shortly after it starts, so confirm each absence with a direct request.
+	// The provider list of indexstar, storetheindex's frontend, is incomplete shortly after it starts. If a provider is
+	// missing from a list, confirm that with a direct request for the provider.
 	var g errgroup.Group
 	g.SetLimit(maxProviderRequests)
 	for id, listed := range listedBy {
@@ -273,7 +278,8 @@ func (cr *comparer) compareProvider(id peer.ID, byIndex [][]find.ProviderResult)
 	return noDifference
 }
 
-// agree reports whether all lists contain the same results, ignoring their order and whatever describe omits.
+// agree reports whether all lists contain the same results, in any order. Results are compared by the strings that the
+// function describe returns for them.
 func agree(lists [][]find.ProviderResult, describe func(find.ProviderResult) string) bool {
 	var first []string
 	for n, list := range lists {
@@ -297,7 +303,8 @@ func contextAndMetadataOf(r find.ProviderResult) string {
 	return fmt.Sprintf("%x %x", r.ContextID, r.Metadata)
 }
 
-// wholeResultOf treats the addresses as a set.
+// wholeResultOf returns a string for comparing entire results. It ignores the order of addresses, and duplicate
+// addresses.
 func wholeResultOf(r find.ProviderResult) string {
 	addrs := text.All(r.Provider.Addrs)
 	slices.Sort(addrs)

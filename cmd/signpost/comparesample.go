@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// sampledPublishers is the number of publishers to sample. Many listed publishers are dead, so up to triedPublishers
-	// are tried, each for at most samplePatience.
+	// sampledPublishers is the number of publishers to sample. Many listed publishers are unreachable, so more may have
+	// to be tried. triedPublishers limits the number of publishers tried, and samplePatience is the timeout for each.
 	sampledPublishers = 20
 	triedPublishers   = 100
 	samplePatience    = 20 * time.Second
@@ -84,7 +84,8 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 	return thin(keys, c.Int(flagSample)), nil
 }
 
-// sampleCandidates returns one provider for each of up to triedPublishers random publishers.
+// sampleCandidates picks up to triedPublishers publishers at random. For each publisher, it returns the record of one
+// of its providers.
 func sampleCandidates(infos []find.ProviderInfo) []find.ProviderInfo {
 	rand.Shuffle(len(infos), func(i, j int) { infos[i], infos[j] = infos[j], infos[i] })
 	seen := make(map[peer.ID]bool)

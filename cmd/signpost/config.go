@@ -26,8 +26,8 @@ const (
 	formatJSON = "json"
 )
 
-// configurable returns the command for a role, which reads its settings from flags, the environment and a file. Its
-// errors name the source of an invalid value.
+// configurable returns the command with the given name, such as indexer or frontend. The command reads its settings
+// from flags, the environment and a file. Its errors name the source of an invalid value.
 func configurable(name string) *cli.Command {
 	r, _ := roles().Named(name)
 	cmd := r.Make()
@@ -51,7 +51,8 @@ func configurable(name string) *cli.Command {
 	return cmd
 }
 
-// loadSettings resolves the settings of a role for the command of c.
+// loadSettings resolves the settings of the role r, such as indexer, from the current command's arguments, the
+// environment and the settings file.
 func loadSettings(c *cli.Context, r settings.Role, extra ...cli.Flag) (*settings.Settings, error) {
 	file, err := namedFile(c)
 	if err != nil {
@@ -68,8 +69,8 @@ func namedFile(c *cli.Context) (*settings.File, error) {
 	return nil, nil
 }
 
-// argsAfter returns the raw arguments after the name of c's command. It takes them from the parent context, whose
-// arguments start with that name.
+// argsAfter returns the raw arguments that follow the name of the current command. It takes them from the parent
+// context, whose first argument is that name.
 func argsAfter(c *cli.Context) []string { return c.Lineage()[1].Args().Tail() }
 
 func configCommand() *cli.Command {
@@ -90,8 +91,9 @@ func configCommand() *cli.Command {
 	}
 }
 
-// configRoles returns a config subcommand. It applies to all roles in the settings file or, if a role is named, to that
-// role only. In the latter case it also accepts the role's flags.
+// configRoles returns a subcommand of signpost config. By default, the subcommand applies to every role (indexer,
+// assigner and so on) in the settings file. If the user names a role, it applies only to that role, and also accepts
+// the role's flags.
 func configRoles(name, usage string, do func(*cli.Context, []*settings.Settings) error, extra ...cli.Flag) *cli.Command {
 	cmd := &cli.Command{
 		Name: name, Usage: usage, ArgsUsage: "[ROLE [FLAGS OF THE ROLE...]]",
@@ -175,11 +177,11 @@ func runConfigCheck(c *cli.Context, all []*settings.Settings) error {
 // checkedRole summarizes a role whose settings are valid.
 type checkedRole struct {
 	Role            string
-	Given, Settings int // how many differ from the defaults, and how many there are
+	Given, Settings int // numbers of settings that are set explicitly, and of all settings
 }
 
-// strayVariables returns a note for each environment variable that has the settings prefix but matches no setting. They
-// are not errors, because they may belong to another program.
+// strayVariables returns a note for each environment variable that starts with SIGNPOST_ but matches no setting. Such
+// variables are not errors, because they may belong to another program.
 func strayVariables(app *cli.App) (notes []string) {
 	var known []string
 	var walk func([]*cli.Command)
@@ -274,8 +276,9 @@ func roles() settings.Roles {
 	}
 }
 
-// checked returns the validation function of a role. It detects the errors that would prevent startup, except those
-// that appear only when something is created or opened. values parses the role's own flags.
+// checked returns the validation function of a role such as indexer. Its argument is the function that parses the
+// role's own flags. The validation detects the errors that would prevent startup, except errors that appear only when
+// something is created or opened.
 func checked[T any](values func(*cli.Context) (T, error)) func(*cli.Context) error {
 	return func(c *cli.Context) error {
 		_, err := values(c)
@@ -316,7 +319,7 @@ func checkFlag(c *cli.Context, name string) (err error) {
 				"note: --%s %s: rules that an index cannot apply: %s; all other rules are in effect\n", name, value, list.Left())
 		}
 	default:
-		free := value == "" && c.Command.Name == "dev" // dev then picks a free port
+		free := value == "" && c.Command.Name == "dev" // signpost dev picks a free port for an empty address
 		if strings.HasPrefix(name, flagListen) && !free && (value != none || needed(name)) {
 			err = checkListen(c, name)
 		}

@@ -29,7 +29,7 @@ type conversion struct {
 	role     string
 	settings map[string]any // by flag name; lists are []string
 	pool     []string       // lines of the pool file
-	notes    []string       // what is not carried over
+	notes    []string       // settings that could not be converted
 	todos    []string       // what the operator must do before using the settings
 }
 
@@ -69,7 +69,7 @@ func (conv *conversion) convertIndexer() {
 	conv.indexerPolicy()
 
 	freezeAt := cfg.Indexer.FreezeAtPercent
-	if freezeAt < 0 || freezeAt > 100 { // Both mean never.
+	if freezeAt < 0 || freezeAt > 100 { // storetheindex never freezes with such a value
 		freezeAt = -1
 	}
 	conv.settings[flagFreezeAt] = freezeAt
@@ -98,7 +98,8 @@ func (conv *conversion) listen(flag, setting, addr string) {
 	}
 }
 
-// restrictAdmin moves an admin listener to loopback if other machines could reach it, because it has no token.
+// restrictAdmin moves the admin listener to loopback if other machines could reach it. The converted settings have no
+// admin token, so the listener would otherwise be unprotected.
 func (conv *conversion) restrictAdmin() {
 	addr, _ := conv.settings[flagListenAdmin].(string)
 	_, port, err := net.SplitHostPort(addr)
@@ -111,7 +112,8 @@ func (conv *conversion) restrictAdmin() {
 		flagListenAdmin, addr, flagAdminToken, flagInsecureAdmin)
 }
 
-// gossip converts the libp2p listener and its peers. Without a listener, storetheindex dials no peers either.
+// gossip converts the libp2p listen address and the gossip peers. If libp2p has no listener, the peers are omitted too,
+// because storetheindex does not dial them in that case.
 func (conv *conversion) gossip(setting, addr string) {
 	conv.listen(flagListenP2P, setting, addr)
 	if addr == none {
@@ -154,7 +156,8 @@ func (conv *conversion) logLevel() {
 	conv.settings[flagLogLevel] = level
 }
 
-// indexerPolicy reports the policy, which Signpost keeps in the store and not in the settings file.
+// indexerPolicy tells the operator how to carry over the indexer's policy. The policy cannot be converted to a setting,
+// because Signpost keeps it in the store.
 func (conv *conversion) indexerPolicy() {
 	policy := conv.from.Discovery.Policy
 	rules := storedRules(policy)
@@ -170,8 +173,9 @@ func (conv *conversion) indexerPolicy() {
 		"send PUT /signpost/v1/policy to the admin port before any announces arrive, with the body %s", encoded)
 }
 
-// fetchTimeout converts a timeout that the operator has chosen. storetheindex's default is not converted:
-// Signpost's setting is the limit for retries, and at 10 s slow publishers would never be indexed.
+// fetchTimeout converts storetheindex's HTTP sync timeout, unless it has the default value of 10 s. Signpost's setting
+// is the upper limit of a timeout that grows with each retry. With a limit of 10 s, slow publishers would never be
+// indexed.
 func (conv *conversion) fetchTimeout() {
 	timeout := conv.from.Ingest.HTTPSyncTimeout
 	if timeout == storetheindex.DefaultSyncTimeout || timeout < 0 {
@@ -181,8 +185,9 @@ func (conv *conversion) fetchTimeout() {
 	conv.settings[flagFetchTimeout] = max(time.Duration(timeout), time.Second).String()
 }
 
-// mirror sets the mirror to read from. That may be the one that storetheindex writes, but Signpost never
-// writes to it, because two writers would overwrite each other's heads.
+// mirror converts the mirror settings to --mirror-from, the mirror that Signpost reads. This may be the mirror that
+// storetheindex writes. The conversion never makes Signpost write to that mirror, because two writers would overwrite
+// each other's head files.
 func (conv *conversion) mirror() {
 	const setting = "Ingest.AdvertisementMirror"
 	m := conv.from.Ingest.AdvertisementMirror
@@ -223,7 +228,8 @@ func (conv *conversion) mirror() {
 	}
 }
 
-// mirrorURL returns the value of --mirror-from for a store, or "" if there is none.
+// mirrorURL returns the value of --mirror-from for a storetheindex file store, or "" if the store has no usable
+// location.
 func mirrorURL(s storetheindex.FileStore) string {
 	switch {
 	case s.Type == "local":
@@ -247,7 +253,7 @@ func (conv *conversion) convertAssigner() {
 	conv.role = "assigner"
 	cfg := conv.from
 	conv.settings[flagTopic] = cfg.Assignment.PubSubTopic
-	conv.settings[flagIntents] = "intents.txt" // Without it, the policy would be lost at each restart.
+	conv.settings[flagIntents] = "intents.txt" // without this file, each restart would lose the policy
 	conv.listen(flagListen, "Daemon.HTTPAddr", cfg.Daemon.HTTPAddr)
 	if cfg.Daemon.HTTPAddr == none {
 		conv.settings[flagListen] = "127.0.0.1:3001"
@@ -314,7 +320,7 @@ func (conv *conversion) forwarding() {
 	if len(urls) > 0 {
 		conv.settings[flagForwardAnnounce] = urls
 	}
-	if a.ResendPubsub && conv.from.Daemon.P2PAddr != none { // Without libp2p it has no effect.
+	if a.ResendPubsub && conv.from.Daemon.P2PAddr != none { // ResendPubsub has no effect without libp2p
 		conv.settings[flagForwardGossip] = true
 	}
 	if !a.ResendHTTP {
@@ -322,7 +328,8 @@ func (conv *conversion) forwarding() {
 	}
 }
 
-// assignerPolicy reports the commands that set the policy, which Signpost keeps in the intents file.
+// assignerPolicy tells the operator which signpost pool commands recreate the assigner's policy. The policy cannot be
+// converted to a setting, because Signpost keeps it in the file of operator requests (--intents).
 func (conv *conversion) assignerPolicy() {
 	policy := conv.from.Assignment.Policy
 	var commands []string

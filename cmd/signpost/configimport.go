@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// poolLinePrefix marks the comments in the output that hold the lines of the pool file.
+// poolLinePrefix starts each YAML comment in the output that holds one line of the pool file.
 const poolLinePrefix = "# " + importedPoolFile + ": "
 
 func configImportCommand() *cli.Command {
@@ -40,7 +40,7 @@ func configImportCommand() *cli.Command {
 type importedConfig struct {
 	Settings map[string]map[string]any // by role and name
 	Pool     []string                  `json:",omitempty"` // lines of the pool file
-	Notes    []string                  `json:",omitempty"` // what is not carried over
+	Notes    []string                  `json:",omitempty"` // settings that could not be converted
 	ToDo     []string                  `json:",omitempty"` // what the operator must add or correct
 }
 
@@ -102,8 +102,8 @@ func convertFile(name string) (*conversion, error) {
 	return conv, nil
 }
 
-// check runs the role's part of config check on the settings. The pool file does not exist yet, so an empty
-// file takes its place.
+// check validates the converted settings as signpost config check would. The pool file does not exist yet, so an empty
+// file is used instead.
 func (conv *conversion) check(c *cli.Context) error {
 	var args []string
 	for flag, value := range conv.settings {
@@ -126,8 +126,9 @@ func (conv *conversion) check(c *cli.Context) error {
 	return s.Explain(role.Check(s.Ctx))
 }
 
-// avoidPortsInUse replaces ports that are in use on this machine, most likely by the daemon that is being
-// replaced. Two daemons could otherwise share the gossip port, and each would get some of the connections.
+// avoidPortsInUse changes listen ports that are in use on this machine, most likely by the storetheindex daemon that is
+// being replaced. The old and the new daemon could otherwise share the gossip port, and each would get only some of the
+// connections.
 func (conv *conversion) avoidPortsInUse() {
 	role, _ := roles().Named(conv.role)
 	for _, f := range role.Make().Flags {

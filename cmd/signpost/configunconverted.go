@@ -11,7 +11,8 @@ import (
 // A setting is named by its path in the JSON file, and the name of a section stands for everything in it.
 // TestTheReferenceListsEverySetting keeps doc/reference/storetheindex.md in line with both lists.
 
-// convertedSettings are handled in configconvert.go, which also reports values that it cannot convert.
+// convertedSettings lists the storetheindex settings that configconvert.go converts. That file also reports any value
+// that it cannot convert.
 var convertedSettings = []string{
 	"Addresses.Admin", "Addresses.Finder", "Addresses.Ingest", "Addresses.P2PAddr",
 	"Bootstrap.Peers", "Bootstrap.MinimumPeers", "Peering.Peers",
@@ -23,11 +24,12 @@ var convertedSettings = []string{
 	"Assignment.ForwardAnnounceURLs", "Assignment.ResendPubsub", "Assignment.ResendHttp",
 }
 
-// mirrorSettings are the keys of Ingest.AdvertisementMirror that need no report. Signpost reads both
-// compressed and uncompressed files.
+// mirrorSettings lists the keys of Ingest.AdvertisementMirror that are not reported as unconverted. Compress is among
+// them because Signpost reads both compressed and uncompressed files.
 var mirrorSettings = []string{"Read", "Write", "Compress", "Retrieval", "Storage", "LocalMode", "Local", "External"}
 
-// reportedSettings have no counterpart with the same meaning. They are reported unless their value is empty.
+// reportedSettings lists the storetheindex settings that have no equivalent in Signpost. Each is reported to the
+// operator with its advice, unless its value is empty.
 var reportedSettings = []struct {
 	names  []string
 	advice string
@@ -87,7 +89,8 @@ var reportedSettings = []struct {
 
 const unknownAdvice = "neither Signpost nor storetheindex v0.12.1 has such a setting"
 
-// unconvertedNotes returns one note for each group of settings in a configuration that are not converted.
+// unconvertedNotes returns notes about the settings in a configuration that are not converted. Settings with the same
+// advice share one note.
 func unconvertedNotes(config map[string]any) (notes []string) {
 	byAdvice := make(map[string][]string)
 	var walk func(prefix string, section map[string]any)
@@ -135,7 +138,7 @@ func knownSettings() []string {
 	return names
 }
 
-// isKnownSection reports whether name is a top-level section of either configuration.
+// isKnownSection reports whether name is a top-level section in the configuration of storetheindex or of its assigner.
 func isKnownSection(name string) bool {
 	return slices.ContainsFunc(knownSettings(), func(path string) bool {
 		section, _, _ := strings.Cut(path, ".")
@@ -148,7 +151,7 @@ func containsFold(names []string, name string) bool {
 	return slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) })
 }
 
-// isEmpty reports whether a JSON value is null, zero, or a container without any other values.
+// isEmpty reports whether a JSON value is null, a zero value, an empty array, or an object whose members are all empty.
 func isEmpty(value any) bool {
 	switch v := value.(type) {
 	case nil:

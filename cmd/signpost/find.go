@@ -169,8 +169,9 @@ func parseAd(text string) (cid.Cid, error) {
 	return ad, err
 }
 
-// lookup looks up keys, and merges and orders the results for each. It applies the selection.BatchQuery of ctx even if
-// the server ignores it. It requests a single key with GET, because a frontend may have cached that response.
+// lookup looks up the given multihashes, and merges and orders the results for each. It applies the
+// selection.BatchQuery in ctx itself, in case the server ignores the query. For a single multihash it uses GET instead
+// of a batch request, because a frontend may have cached the GET response.
 func lookup(ctx context.Context, client *find.Client, keys ...multihash.Multihash) (find.Batch, error) {
 	var f find.Finder = client
 	if len(keys) == 1 {
@@ -209,7 +210,8 @@ type denied struct {
 	Reason string
 }
 
-// printFound prints the results. asked maps each multihash to the argument that named it.
+// printFound prints the results of a lookup. The map gives, for each multihash, the command-line argument that named
+// it.
 func printFound(c *cli.Context, b find.Batch, asked map[string]string) error {
 	out := struct {
 		MultihashResults []find.MultihashResult `json:",omitzero"`

@@ -145,7 +145,7 @@ func checkListen(c *cli.Context, flag string) error {
 // baseURL returns the URL at which this machine reaches a listener.
 func baseURL(ln net.Listener) string { return urlAt(ln, net.IPv4(127, 0, 0, 1)) }
 
-// urlAt returns the URL of a listener, using ip if it listens on all addresses.
+// urlAt returns the URL of a listener. If the listener is bound to all addresses, the URL uses the given IP address.
 func urlAt(ln net.Listener, ip net.IP) string {
 	if ln == nil { // the listener is disabled
 		return ""
@@ -179,7 +179,8 @@ func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip
 	}
 	addr := c.String(flagListenP2P)
 	if addr != none {
-		// libp2p would share the port with another daemon, and each would receive only some of the connections.
+		// Check that the port is free, because libp2p would not fail if it is in use. It would share the port with the
+		// other daemon, and each would receive only some of the connections.
 		if key != nil && !isFree(addr) {
 			if c.IsSet(flagListenP2P) {
 				return nil, fmt.Errorf(
@@ -275,8 +276,8 @@ func drainFlag(drain time.Duration, what string) cli.Flag {
 		"a second SIGTERM stops the daemon immediately")
 }
 
-// clientConfig parses the flags of clientFlags. draining is closed when the drain period begins, and is nil if there is
-// no drain period.
+// clientConfig parses the flags that clientFlags defines. The returned channel is closed when the drain period after
+// SIGTERM starts. It is nil if there is no drain period.
 func clientConfig(c *cli.Context) (limit api.LimitConfig, draining <-chan struct{}, err error) {
 	limit.Rate = c.Float64(flagClientRate)
 	if limit.Rate < 0 || limit.Rate > maxClientRate || math.IsNaN(limit.Rate) {
@@ -315,7 +316,7 @@ func denylistFlag() cli.Flag {
 		"denylist `FILE`: lookups of the listed content and providers return 410 (doc/manual/policy.md); reloaded when it changes")
 }
 
-// openDenylist opens the list that --denylist names, or returns nil if the flag is not set. taken, if not nil, is
+// openDenylist opens the list that --denylist names, or returns nil if the flag is not set. The optional callback is
 // called after each successful reload.
 func openDenylist(c *cli.Context, log *slog.Logger, taken func()) (*deny.List, error) {
 	file := c.String(flagDenylist)

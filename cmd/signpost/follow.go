@@ -39,7 +39,7 @@ func followConfig(c *cli.Context) (urls []string, interval time.Duration, err er
 	return urls, interval, nil
 }
 
-// followingText describes the progress with each followed index.
+// followingText describes the sync progress for each index that --follow names.
 func followingText(s screen.Layout, all []admin.Followed) string {
 	var t screen.Text
 	for _, f := range all {

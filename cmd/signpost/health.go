@@ -180,7 +180,7 @@ func problemLines(s screen.Layout, found []health.Problem) string {
 const (
 	// localWithin is the timeout for querying a local daemon.
 	localWithin = 5 * time.Second
-	// maxProbe limits the size of a response that only shows that a daemon is running.
+	// maxProbe limits the response size of requests that only check whether a daemon is running.
 	maxProbe = 1 << 20
 )
 
@@ -213,8 +213,8 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 	return daemons, nil
 }
 
-// ask fetches the daemon's health. It queries all listeners concurrently, because only one serves the health report and
-// another may accept a connection and never respond.
+// ask fetches the daemon's health report. Only one of the daemon's listeners serves the report, and the others may
+// accept a connection and never respond. It therefore queries all listeners concurrently.
 func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 	d.Error = "none of its listeners serves a health report"
 	if len(d.listeners) == 0 {
@@ -226,14 +226,14 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 		url string
 		health.Report
 		err   error
-		plain bool // a frontend's /health for load balancers responded
+		plain bool // the listener served only a frontend's /health for load balancers
 	}
 	answers := make(chan answer, len(d.listeners))
 	for _, at := range d.listeners {
 		go func() {
 			u := "http://" + at
 			r, err := health.Ask(ctx, hc, u, token)
-			if err == nil && d.Role == "dev" { // in dev, only the assigner reports on all components
+			if err == nil && d.Role == "dev" { // in signpost dev, only the assigner's report is complete
 				err = reaches(ctx, hc, u, assigner.PoolPath)
 			}
 			answers <- answer{u, r, err, err != nil && d.Role == "frontend" && reaches(ctx, hc, u, "/health") == nil}
@@ -260,7 +260,7 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 	}
 }
 
-// reaches requests path from the daemon at u, and returns an error if that fails.
+// reaches requests the given path from the daemon at the base URL u, and returns an error if the request fails.
 func reaches(ctx context.Context, hc *http.Client, u, path string) error {
 	s, err := fetch.At(u, hc, "")
 	if err == nil {
@@ -269,7 +269,7 @@ func reaches(ctx context.Context, hc *http.Client, u, path string) error {
 	return err
 }
 
-// localDaemons finds the signpost processes that serve a health report, which are all daemons except publishers.
+// localDaemons finds the signpost daemons on this machine. It omits signpost publish, which serves no health report.
 func localDaemons(ctx context.Context) ([]daemon, error) {
 	procs, err := process.ProcessesWithContext(ctx)
 	if err != nil {

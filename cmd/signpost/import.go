@@ -56,7 +56,7 @@ type imported struct {
 	Providers, Publishers int
 	Records               uint64   // (provider, context ID) pairs
 	Multihashes           uint64   // counted once per record
-	Sampled, Equal        int      // multihashes looked up in both indexes, and those with equal results
+	Sampled, Equal        int      // multihashes looked up in both indexes; how many had equal results
 	Seconds               float64  // duration of the last run
 	AnyPublisher          bool     // the indexer needs --any-publisher
 	Flags                 []string // further arguments that make the indexer behave like storetheindex
@@ -101,7 +101,7 @@ func runImport(c *cli.Context) error {
 				return err
 			}
 			return printImported(c, data, im.Done)
-		case <-c.Context.Done(): // exit without cleanup; the import tolerates a crash
+		case <-c.Context.Done(): // exit without cleanup; the import can resume, as after a crash
 			return errors.New("the import was interrupted: run the same command again to resume it")
 		case <-time.After(time.Second):
 			if text := im.progress(); !screen.Progress(c.App.ErrWriter, text) && seconds%60 == 0 {
@@ -132,13 +132,13 @@ type begunImport struct {
 	Done        *imported
 }
 
-// The paths of an import in --data. The store is built in work and renamed to place at the end, so that an indexer
-// never starts with an incomplete index.
+// The following methods return the paths that an import uses below --data. The store is built in the directory
+// "importing" and renamed to "store" at the end, so that an indexer never starts with an incomplete index.
 func (im *indexImport) file() string  { return filepath.Join(im.data, "import.json") }
 func (im *indexImport) work() string  { return filepath.Join(im.data, "importing") }
 func (im *indexImport) place() string { return filepath.Join(im.data, "store") }
 
-// begin loads the state of an earlier run, or records the start of a new import. whole reports whether the import is
+// begin loads the state of an earlier run, or records the start of a new import. It returns true if the import is
 // already complete.
 func (im *indexImport) begin() (whole bool, err error) {
 	stamp, err := im.from.Stamp()

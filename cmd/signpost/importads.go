@@ -9,8 +9,8 @@ import (
 // importAdsBatch is the number of advertisements that one transaction records.
 const importAdsBatch = 1024
 
-// advertisements records which advertisements storetheindex has processed, so that the new indexer can
-// report their status. It must run after the marks are set.
+// advertisements records which advertisements storetheindex has processed, so that the new indexer can report their
+// status. It must run after indexImport.register has set each publisher's checkpoint.
 func (im *indexImport) advertisements(*imported) error {
 	inventory := bulk.InventoryOf(im.to)
 	var batch []cid.Cid

@@ -33,14 +33,15 @@ const (
 	importBatch   = 1 << 16 // records or postings per batch
 	importSample  = 1000    // multihashes to look up in both indexes
 	importShrinks = 3       // minimum ratio of the old index's size to the new one's
-	importPlace   = 21      // bytes of each reader's key in the cursor; a resumed import rereads a few keys
+	importPlace   = 21      // bytes of each key stored in the checkpoint; a resumed import rereads a few keys
 	mostFound     = 16_384  // maximum records that the store returns for a multihash
-	// importedAt is the position of the advertisement at which an imported chain resumes. It leaves room for older
-	// advertisements.
+	// importedAt is the position that the store gives to the last imported advertisement of a chain. Positions increase
+	// along a chain, so the large value leaves room to add older advertisements later.
 	importedAt = store.Position(1) << 32
 )
 
-// importPart selects part n of the publishers, which are partitioned by a hash of their ID.
+// importPart is the value of --part, such as 2/3. The publishers are divided into parts by a hash of their ID, and only
+// one part is imported.
 type importPart struct{ n, of int }
 
 func (p importPart) String() string { return fmt.Sprintf("%d/%d", p.n, p.of) }
@@ -63,17 +64,17 @@ type indexImport struct {
 
 	to        *store.Store
 	loader    bulk.Loader
-	publisher map[peer.ID]peer.ID // by provider, for the providers in this part
-	// ids maps each old record ID to its ID in the new store. The keys are hashed to save memory, because there can be
-	// hundreds of millions.
+	publisher map[peer.ID]peer.ID // each provider's publisher; only for the providers that are imported
+	// ids maps each old record ID to the record's ID in the new store. The old IDs are hashed to save memory, because
+	// there can be hundreds of millions of records.
 	ids  map[uint64]uint64
 	seed maphash.Seed
 
 	mu      sync.Mutex          // guards loader.Put and the fields below
-	at      []storetheindex.Key // where each reader resumes
-	put     int                 // postings loaded in this run
+	at      []storetheindex.Key // the next key to read in each key range
+	put     int                 // (multihash, record) pairs loaded in this run
 	reading time.Time           // when this run started to read multihashes
-	before  uint64              // bytes that remained to be read at that time
+	before  uint64              // bytes that remained to be read when this run started reading
 }
 
 // run creates the new store or resumes filling it, and then renames it to its final path.
@@ -114,7 +115,7 @@ func (im *indexImport) fill() (err error) {
 			return err
 		}
 	}
-	im.ids = nil // free memory for End
+	im.ids = nil // free this memory for loader.End
 	if err := im.loader.End(); err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ func (im *indexImport) register(r *imported) error {
 			continue
 		}
 		err := im.to.RegisterProvider(p)
-		if errors.Is(err, store.ErrInvalid) { // the next advertisement restores the omitted fields
+		if errors.Is(err, store.ErrInvalid) { // retry with fewer fields; the next ad restores the others
 			err = im.to.RegisterProvider(store.Provider{ID: p.ID, Publisher: p.Publisher, PublisherAddrs: p.PublisherAddrs})
 		}
 		if err == nil {
@@ -162,7 +163,9 @@ func (im *indexImport) register(r *imported) error {
 	whole, silent := 0, 0
 	for id, p := range known.Publishers {
 		r.AnyPublisher = r.AnyPublisher || !p.Last
-		if p.Last && !im.part.has(id) { // other publishers go into every part: they may remove any provider's content
+		// Only the current publishers of providers are divided among the parts. Any other publisher is imported into
+		// every part, because it may remove the content of any provider.
+		if p.Last && !im.part.has(id) {
 			continue
 		}
 		r.Publishers++
@@ -178,7 +181,8 @@ func (im *indexImport) register(r *imported) error {
 		if !p.At.Defined() {
 			whole++
 		}
-		// A state without a contact time makes the indexer poll the publisher at startup.
+		// Create an empty state for the publisher. The state has no time of last contact, so the indexer polls the
+		// publisher at startup.
 		if _, err := im.to.UpdatePublisherState(id, func(*store.PublisherState) {}); err != nil && !errors.Is(err, store.ErrInvalid) {
 			return err
 		}
@@ -218,7 +222,7 @@ func (im *indexImport) records(*imported) error {
 	err := im.from.Records(func(r storetheindex.Record) error {
 		publisher := im.publisher[r.Provider]
 		if publisher == "" || len(r.ContextID) > store.MaxContextIDBytes || len(r.Metadata) > store.MaxMetadataBytes {
-			return nil // storetheindex also omits unregistered providers from lookups
+			return nil // skip the record; storetheindex does not return unregistered providers either
 		}
 		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider,
 			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})

@@ -32,8 +32,8 @@ func pollSettings(d storetheindex.Discovery) []pollSetting {
 	}
 }
 
-// carrySettings handles the settings of storetheindex that decide which content is accepted, shown and kept.
-// Each is stored, becomes a flag of the start command, or is reported in a note.
+// carrySettings carries over the settings of storetheindex that decide which content is accepted, shown and kept. Each
+// setting is written to the store, added as a flag to the printed start command, or reported in a note.
 func (im *indexImport) carrySettings(r *imported, known storetheindex.Registry) error {
 	cfg := im.from.Config
 	if cfg.Discovery.UseAssigner {
@@ -76,9 +76,9 @@ func isPrivateAddr(addr string) bool {
 
 // storedRules returns the policy that a Signpost indexer should store in place of storetheindex's.
 //
-// By default storetheindex lets anyone publish for any provider, which includes removing its content. That
-// default is left to --any-publisher, so that the operator can decide. If the rule has exceptions it must be
-// stored, because the flag cannot express them.
+// By default, storetheindex lets anyone publish for any provider, and therefore also remove that provider's content.
+// This default is not stored, so that the operator can decide whether to enable it with --any-publisher. If the rule
+// has exceptions, it is stored, because the flag cannot express exceptions.
 func storedRules(policy storetheindex.Policy) admin.Policy {
 	rules := policy.Rules()
 	rules.Publish = rules.Publish && len(rules.PublishExcept) > 0
@@ -118,8 +118,9 @@ func (im *indexImport) carryPolicy(r *imported) error {
 	return im.to.SetPolicy(encoded)
 }
 
-// carryPollOverrides applies each provider's polling interval to its publisher, because Signpost polls publishers.
-// If several providers share a publisher, the shortest times win.
+// carryPollOverrides carries over the polling times that storetheindex has for individual providers. Signpost polls
+// publishers, so the times are applied to each provider's publisher. If several providers share a publisher, the
+// shortest times are used.
 func (im *indexImport) carryPollOverrides(r *imported, known storetheindex.Registry) error {
 	discovery := im.from.Config.Discovery
 	overrides := make(map[peer.ID]storetheindex.PollOverride)
@@ -154,7 +155,7 @@ func (im *indexImport) carryPollOverrides(r *imported, known storetheindex.Regis
 	return nil
 }
 
-// shortestSet returns the shorter duration. A current value of zero means that none is set.
+// shortestSet returns the shorter of two durations. If the first is zero, which means unset, it returns the second.
 func shortestSet(current, next time.Duration) time.Duration {
 	if current == 0 {
 		return next

@@ -44,14 +44,14 @@ const (
 	flagListenMirror  = "listen-mirror"
 	flagAwayFor       = "away-for"
 
-	// leavesWithin is the time that an indexer in a pool gets to tell frontends that it is stopping. It is less than
-	// the 10 s after which docker stop kills the process.
+	// leavesWithin is how long an indexer in a pool may take to tell frontends that it is stopping. It is less than the
+	// 10 s after which docker stop kills the process.
 	leavesWithin = 7 * time.Second
 
 	defaultStoreMemory  = "1GiB"
 	defaultIngestMemory = "512MiB"
-	// runtimeMemoryBytes is the memory that the process needs in addition to the store and ingest, such as HTTP and
-	// libp2p buffers. It includes codeBytes for the binary itself, which the Go runtime does not manage.
+	// runtimeMemoryBytes is the memory that the process needs in addition to the store and ingest, for example for HTTP
+	// and libp2p buffers. Of this amount, codeBytes is for the binary itself, which the Go runtime does not manage.
 	runtimeMemoryBytes = 128 << 20
 	codeBytes          = 64 << 20
 )
@@ -277,8 +277,8 @@ func (s *service) indexerFiles(cfg *indexer.Config) (err error) {
 	return err
 }
 
-// goMemory returns the memory limit for the Go runtime: the configured memory without the off-heap parts. Near that
-// limit, the garbage collector runs more often, which keeps the process within its budget.
+// goMemory returns the memory limit for the Go runtime: the configured memory, minus the memory outside the Go heap.
+// Near the limit, the garbage collector runs more often, which keeps the process within its budget.
 func goMemory(cfg indexer.Config) int64 {
 	return cfg.StoreMemory + cfg.IngestMemory - cfg.OffHeapBytes() + runtimeMemoryBytes - codeBytes + 2*cfg.Denylist.MemoryBytes()
 }
@@ -297,7 +297,7 @@ func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyL
 		Find: baseURL(cfg.Find), Ingest: baseURL(cfg.Ingest), Admin: baseURL(cfg.Admin), Metrics: baseURL(cfg.Metrics),
 	}
 	if cfg.Relay != nil {
-		r.Relay = baseURL(cfg.Relay) + relay.Path // storetheindex's RelayX.ServerAddr, without a password
+		r.Relay = baseURL(cfg.Relay) + relay.Path // the value for storetheindex's RelayX.ServerAddr, without a password
 	}
 	if cfg.Mirror != nil {
 		r.Mirror = baseURL(cfg.Mirror) + indexer.MirrorPath
@@ -334,8 +334,9 @@ const (
 	flagRelayToken  = "relay-token-file"
 )
 
-// relayToken returns a function that yields the relay's current token, or nil if there is no token. It rejects a relay
-// that unauthenticated clients on other machines could write to, and a relay on a pool member.
+// relayToken returns a function that yields the current token for --listen-relay, or nil if there is no token. It
+// returns an error if the relay has no token although other machines can reach it, or if the indexer is a member of a
+// pool.
 func relayToken(c *cli.Context, log *slog.Logger) (func() string, error) {
 	addr, file := c.String(flagListenRelay), c.String(flagRelayToken)
 	if addr == none {

@@ -1,9 +1,12 @@
 // Command signpost runs and queries a content index for the decentralised web.
 //
-// The daemons are indexer, assigner and frontend, and dev runs a whole pool in one process. publish, announce, find and
-// status are command-line tools built on the same packages. This package implements the interface of the process: flags
-// and their environment variables, signals, exit codes, the ready line and the identity key file. Files are named after
-// the subcommands that they implement.
+// The daemons are the subcommands "indexer", "assigner" and "frontend". The subcommand "dev" runs a whole pool in one
+// process. The subcommands "publish", "announce", "find" and "status" are command-line tools built on the same
+// packages.
+//
+// This package implements the interface of the process: flags and their environment variables, signals, exit codes, the
+// line that a daemon prints when it is ready, and the identity key file. Files are named after the subcommands that
+// they implement.
 //
 // The exit code is 0 for success, 1 for failure and 2 for a usage error. The commands check, compare and health define
 // their own exit codes in their help texts.
@@ -55,7 +58,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	stdout, stderr = screen.Open(stdout), screen.Open(stderr)
 	app := newApp(stdout, stderr)
 	if args[len(args)-1] == "--generate-bash-completion" {
-		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" }) // with "--", cli would run the command
+		// Remove "--", because it would make package cli run the command instead of completing it.
+		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" })
 	} else {
 		if err := checkPublishArgs(app, args); err != nil {
 			return exitCode(err, stderr)
@@ -79,8 +83,8 @@ func exitCode(err error, stderr io.Writer) int {
 	return exitFailed
 }
 
-// errorText formats err for users. If a server sent a self-contained message, it omits the request and the status. It
-// adds hints for common TLS and permission errors.
+// errorText formats err for users. If the error contains a self-contained message from a server, errorText omits the
+// request and the HTTP status. It adds hints for common TLS and permission errors.
 func errorText(err error) string {
 	said := err.Error()
 	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
@@ -110,7 +114,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 		Writer:               stdout,
 		ErrWriter:            stderr,
 		EnableBashCompletion: true,
-		ExitErrHandler:       func(*cli.Context, error) {}, // run handles errors
+		ExitErrHandler:       func(*cli.Context, error) {}, // the function run handles errors
 		OnUsageError:         settings.UsageError,
 		Description: "Start here:\n" +
 			"  signpost dev --demo .\n\n" +
@@ -141,7 +145,7 @@ func noArgs(c *cli.Context) error {
 	for _, s := range c.Command.Subcommands {
 		below = append(below, s.Name)
 	}
-	if len(below) > 1 { // cli adds a help subcommand to every command
+	if len(below) > 1 { // more than one, because package cli adds help to every command
 		above := strings.TrimPrefix(c.Command.HelpName+" ", "signpost ")
 		return misused(
 			"unknown command %q; did you mean %s%s? %s --help lists all commands",
@@ -170,7 +174,8 @@ func completed(commands ...*cli.Command) []*cli.Command {
 			cmd.Flags = append(cmd.Flags, settings.JSONFlag())
 		}
 		cmd.BashComplete = func(c *cli.Context) {
-			if strings.HasPrefix(os.Args[len(os.Args)-2], "-") || len(cmd.Subcommands) > 1 { // cli adds a help subcommand to every command
+			// Every command has at least one subcommand, because package cli adds help.
+			if strings.HasPrefix(os.Args[len(os.Args)-2], "-") || len(cmd.Subcommands) > 1 {
 				cli.DefaultCompleteWithFlags(cmd)(c)
 			}
 		}
@@ -192,8 +197,8 @@ func completed(commands ...*cli.Command) []*cli.Command {
 	return commands
 }
 
-// checkArgs checks the number of arguments against the command's ArgsUsage, which has one word per argument. Words from
-// the first "[" on are optional. If ArgsUsage contains "..." or is "LINE", there is no maximum.
+// checkArgs checks the number of arguments against the command's ArgsUsage, which has one word per argument. The first
+// "[" starts the optional arguments. If ArgsUsage contains "..." or is "LINE", there is no maximum.
 func checkArgs(c *cli.Context) error {
 	usage := c.Command.ArgsUsage
 	if usage == "" {
@@ -241,13 +246,13 @@ func flagsFirst(app *cli.App, args []string) []string {
 		}
 		rest = rest[n:]
 	}
-	if len(rest) > 0 { // the parser would treat a "--" after the first argument as an argument
+	if len(rest) > 0 { // move "--" before the first argument, or the parser would treat it as an argument
 		flags, rest = append(flags, "--"), rest[1:]
 	}
 	return slices.Concat(args[:1], names, flags, others, rest)
 }
 
-// completions are scripts for shells, which ask this program what may follow.
+// completions holds the shell completion scripts. They call this program to get the possible completions.
 //
 //go:embed completion
 var completions embed.FS
@@ -271,7 +276,8 @@ func completionCommand() *cli.Command {
 	}
 }
 
-// version is set by the linker, with -X main.version=v1.2.3. Otherwise main derives it with builtFrom.
+// version is set by the linker, with -X main.version=v1.2.3. Otherwise the function main derives it from the Go module
+// version.
 var version = unstamped
 
 const unstamped = "dev"

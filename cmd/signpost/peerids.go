@@ -20,8 +20,8 @@ import (
 // shortID matches an abbreviated peer ID as shown in tables, such as 12D3…aB3xY9.
 var shortID = regexp.MustCompile(`^([0-9A-Za-z]+)(?:…|\.\.\.)([0-9A-Za-z]+)$`)
 
-// wholeID expands an abbreviated peer ID, and returns any other argument unchanged. known returns the candidates, and
-// is called only for an abbreviated ID.
+// wholeID expands an abbreviated peer ID, and returns any other argument unchanged. The callback returns the peer IDs
+// that the abbreviation may stand for. It is called only if the argument is abbreviated.
 func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
 	ends := shortID.FindStringSubmatch(arg)
 	if ends == nil {
@@ -46,7 +46,7 @@ func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
 	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
 }
 
-// wholeIDs applies wholeID to each argument. It calls known at most once.
+// wholeIDs expands the abbreviated peer IDs among args, like wholeID. It calls the callback at most once.
 func wholeIDs(args []string, known func() ([]peer.ID, error)) (whole []string, err error) {
 	known = sync.OnceValues(known)
 	for _, arg := range args {
@@ -72,7 +72,8 @@ func peerOf(given string, known func() ([]peer.ID, error)) (peer.ID, error) {
 	return id, nil
 }
 
-// poolPeers returns a function that lists a pool's indexers and publishers, and the peers in its intents.
+// poolPeers returns a function that lists a pool's indexers and publishers, and the peers that are named in operators'
+// requests (intents).
 func poolPeers(ctx context.Context, client *assigner.Client) func() ([]peer.ID, error) {
 	return func() ([]peer.ID, error) {
 		pool, err := client.Pool(ctx)
@@ -130,7 +131,8 @@ func nodePeers(ctx context.Context, client *admin.Client) func() ([]peer.ID, err
 	}
 }
 
-// peersIn returns all peer IDs that appear in the JSON encoding of answers. It passes err through.
+// peersIn returns all peer IDs that appear in the JSON encoding of the given responses. It also returns the given
+// error, for the caller's convenience.
 func peersIn(err error, answers ...any) (ids []peer.ID, _ error) {
 	b, jsonErr := json.Marshal(answers)
 	text.ReplaceIDs(string(b), func(found string) string {

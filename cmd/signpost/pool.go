@@ -124,7 +124,7 @@ func reasonFlag() cli.Flag {
 	return stringFlag(flagReason, "", "`TEXT` that gives the reason, shown by signpost pool events")
 }
 
-// wish is the context of a command that asks the assigner for a change.
+// wish holds the arguments and the client of a signpost pool command that requests a change from the assigner.
 type wish struct {
 	*cli.Context
 	ctx    context.Context
@@ -133,7 +133,8 @@ type wish struct {
 	args   []string
 }
 
-// askCommand returns a command that calls the assigner. example is appended to forPool.
+// askCommand returns a command that calls the assigner's admin API. The command's help text is forPool followed by the
+// given example.
 func askCommand(name, usage, args, example string, ask func(*cli.Context, *assigner.Client) error, flags ...cli.Flag) *cli.Command {
 	flags = append([]cli.Flag{stringFlag(flagAdmin, defaultAssignerAdmin, "admin `URL` of the assigner"), tokenFlag(), wideFlag()},
 		flags...)
@@ -164,12 +165,14 @@ func whyOf(c *cli.Context) assigner.Wish {
 	return why
 }
 
-// about returns an action that passes the first argument, an indexer or a request ID, to call.
+// about returns a command action that calls the given client method with the command's first argument, which names an
+// indexer or a request.
 func about(call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error)) func(*wish) (assigner.Done, error) {
 	return func(w *wish) (assigner.Done, error) { return call(w.client, w.ctx, w.args[0], w.why) }
 }
 
-// aboutPublisher returns an action that resolves the first argument to a publisher and passes it to do.
+// aboutPublisher returns a command action that resolves the command's first argument to a publisher's peer ID, and
+// passes that ID to the callback.
 func aboutPublisher(do func(*wish, peer.ID) (assigner.Done, error)) func(*wish) (assigner.Done, error) {
 	return func(w *wish) (assigner.Done, error) {
 		id, err := poolPeer(w.Context, w.client, w.args[0])
@@ -242,7 +245,7 @@ func planText(_ screen.Layout, p assigner.PlanPage) string {
 	return t.String()
 }
 
-// stepText formats a step and its reason as one line.
+// stepText formats a step of the assigner's plan, with its reason, as one line.
 func stepText(s assigner.PlannedStep) string {
 	from := ""
 	if s.From != "" {

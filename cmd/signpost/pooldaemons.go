@@ -9,7 +9,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// daemonTable lists the assigners and frontends. It is empty if the only one is the assigner that was asked.
+// daemonTable formats a table of the pool's assigners and frontends. It returns "" if the only such daemon is the
+// assigner that was queried.
 func daemonTable(s screen.Layout, p assigner.PoolPage) string {
 	if len(p.Assigners)+len(p.Frontends) <= 1 {
 		return ""
@@ -44,7 +45,8 @@ func latency(seconds float64) string {
 	return text.Seconds(seconds)
 }
 
-// measuredTable lists the worst measurement that a frontend has of each indexer. It is empty if there are none.
+// measuredTable formats a table of lookup latency and failures for each indexer, as frontends measure them. For each
+// indexer it shows the worst measurement. It returns "" if there are no measurements.
 func measuredTable(s screen.Layout, p assigner.PoolPage) string {
 	var rows [][]any
 	for _, m := range p.Members {

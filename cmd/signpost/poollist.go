@@ -93,8 +93,8 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		daemonTable(s, p) + measuredTable(s, p) + worstTable(s, p.Worst)
 }
 
-// diskCells returns an indexer's free space, the limit that it reaches first, and the time until then. They are empty
-// while the indexer does not respond.
+// diskCells returns three table cells for an indexer: its free disk space, the disk limit that it will reach first, and
+// the time until it reaches that limit. The cells are empty while the indexer does not respond.
 func diskCells(m assigner.Member) (free, limit, left string) {
 	if !m.AsOf.IsZero() {
 		return "", "", ""
@@ -188,7 +188,8 @@ func indexerName(s screen.Layout, id peer.ID, admin string) string {
 	return cmp.Or(id.String(), "(not read yet)")
 }
 
-// fullIn formats a forecast in seconds. It returns "" if there is none, or if it exceeds ten years.
+// fullIn formats the forecast time until a disk is full, given in seconds. It returns "" if there is no forecast, or if
+// the time exceeds ten years.
 func fullIn(seconds *float64) string {
 	if seconds == nil || *seconds > 10*365*24*3600 {
 		return ""
@@ -209,7 +210,7 @@ func copyLines(copies []admin.Copy) (lines string) {
 	return lines
 }
 
-// wishLines formats one line for each intent.
+// wishLines formats one line for each change that operators have requested (each intent).
 func wishLines(p assigner.IntentsPage, now time.Time) string {
 	var t screen.Text
 	in := p.Intents
@@ -272,7 +273,8 @@ func whyText(w assigner.Wish, now time.Time) string {
 	return why
 }
 
-// askEvents returns an action that prints events. If states is set, it prints only the state changes of indexers.
+// askEvents returns a command action that prints the assigner's events. If the parameter states is true, the action
+// prints only the state changes of indexers.
 func askEvents(states bool, text func(screen.Layout, []assigner.Event) string) func(*cli.Context, *assigner.Client) error {
 	return func(c *cli.Context, client *assigner.Client) (err error) {
 		q := assigner.EventQuery{States: states, Since: c.Uint64(flagSince), Limit: c.Int(flagLimit)}
@@ -296,7 +298,7 @@ func askEvents(states bool, text func(screen.Layout, []assigner.Event) string) f
 }
 
 // eventLines formats events as the pool page does, oldest first. On a terminal, events that differ only in time and
-// publisher are collapsed into the line of the last one.
+// publisher share one line, which has the time of the last event.
 func eventLines(s screen.Layout, events []assigner.Event) string {
 	whole := page.Pool{Called: make(map[peer.ID]string)} // full IDs; the layout replaces them with names
 	var all []page.Event
@@ -338,13 +340,13 @@ func eventLines(s screen.Layout, events []assigner.Event) string {
 	return s.Table(nil, rows)
 }
 
-// historyTable formats one row for each state, oldest first.
+// historyTable formats the state changes of indexers as a table, oldest first.
 func historyTable(s screen.Layout, states []assigner.Event) string {
 	if len(states) == 0 {
 		return "the assigner has recorded no states for this indexer\n"
 	}
 	var rows [][]any
-	ended := make(map[string]time.Time) // start of the following state, by admin URL
+	ended := make(map[string]time.Time) // by admin URL: when the indexer's next state started
 	for _, e := range slices.Backward(states) {
 		end, over := ended[e.Admin]
 		if !over {

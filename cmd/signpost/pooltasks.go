@@ -76,7 +76,7 @@ const taskEvery = 500 * time.Millisecond
 type follower struct {
 	c      *cli.Context
 	client *assigner.Client
-	kind   assigner.TaskKind // also the name of the subcommand that starts it
+	kind   assigner.TaskKind // also the name of the subcommand that starts the task
 	id     string
 	out    io.Writer
 	said   map[peer.ID]assigner.StepState
@@ -86,8 +86,8 @@ type follower struct {
 	ran   map[peer.ID]bool // indexers for which this process ran the command
 }
 
-// followTask starts a task for the indexers in the arguments or, with --resume, resumes the latest one. It then follows
-// the task.
+// followTask starts a task for the indexers that the command's arguments name. With --resume, it resumes the latest
+// task instead. It then reports the task's progress until the task ends.
 func followTask(
 	c *cli.Context, client *assigner.Client, kind assigner.TaskKind, words []string, begin func(indexers []string) (assigner.Done, error),
 ) error {
@@ -122,7 +122,8 @@ func (f *follower) say(format string, args ...any) {
 	fmt.Fprintln(f.out, layoutFor(f.c, f.out).Lines(api.PlainText(fmt.Sprintf(format, args...), 0)))
 }
 
-// newest fetches the followed task. The first call selects the most recently started task of f.kind.
+// newest fetches the current state of the task. On the first call, it selects the most recently started task of the
+// kind f.kind.
 func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) {
 	page, err := f.client.Tasks(ctx)
 	if err != nil {
@@ -140,7 +141,8 @@ func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) 
 	return found, nil
 }
 
-// resume resumes the latest task if it is paused, or retries it if it has failed, and then follows it.
+// resume resumes the latest task if the task is paused, or retries it if it has failed. It then reports the task's
+// progress until the task ends.
 func (f *follower) resume(c *cli.Context) error {
 	if c.Args().Present() {
 		return misused("--%s takes no indexers: it continues with those that were given originally", flagResume)
@@ -188,8 +190,8 @@ func (f *follower) follow(ctx context.Context) error {
 	return err
 }
 
-// look prints the steps whose state has changed, and runs the restart command if an indexer is ready for it. over
-// reports whether the task has ended or failed.
+// look prints the task's steps whose state has changed, and runs the restart command if an indexer is ready to restart.
+// It returns true if the task has ended or failed.
 func (f *follower) look(ctx context.Context, t assigner.Task) (over bool, err error) {
 	for _, s := range t.Steps {
 		if f.said[s.Indexer] != s.State && s.State != assigner.StepPending {
@@ -303,9 +305,9 @@ func (f *follower) command(ctx context.Context, t assigner.Task) {
 	}
 	s := t.Steps[n]
 	f.ran[s.Indexer] = true
-	if failed := f.run(ctx, t, s); failed != nil { // includes interruption
+	if failed := f.run(ctx, t, s); failed != nil { // the command failed or was interrupted
 		err := f.client.Command(context.WithoutCancel(ctx), t.ID, s.Indexer.String(), assigner.CommandFailed, failed.Error())
-		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // rerun if the assigner missed the report
+		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // run it again if the failure could not be reported
 	}
 }
 
@@ -334,7 +336,7 @@ func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep
 	cmd.Env = env
 	cmd.WaitDelay = time.Second // a process that the command left running may hold the output open
 	var said bytes.Buffer
-	both := io.MultiWriter(f.out, &said) // a shared writer makes exec serialize the writes
+	both := io.MultiWriter(f.out, &said) // with one writer for both streams, exec serializes the writes
 	cmd.Stdout, cmd.Stderr = both, both
 	err = cmd.Run()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {

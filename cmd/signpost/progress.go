@@ -102,7 +102,7 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 		if err != nil {
 			return asked(c, "indexer", err)
 		}
-		story := progressStory(p, begin) // a fixed time, so that aging is not a change
+		story := progressStory(p, begin) // a fixed time, so that only real changes differ from the last output
 		if story == shown {
 			return nil
 		}
@@ -110,7 +110,8 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 		if c.Bool(flagJSON) {
 			return show(c, p, nil)
 		}
-		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now())) // CIDs stay complete, for signpost ad
+		// Write the text directly, so that CIDs are not abbreviated: signpost ad needs complete CIDs.
+		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now()))
 		return err
 	})
 }

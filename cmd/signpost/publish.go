@@ -101,7 +101,8 @@ func homeDir(name string) string {
 }
 
 // publishing is the state of a signpost publish process. The process that holds the lock on the data directory serves
-// the publisher. It executes its own order, and the orders that other runs of the command hand over to it.
+// the chain and the content. It carries out its own command line (an order), and also the orders that other runs of the
+// command forward to it.
 type publishing struct {
 	*service
 	pub     *publish.Publisher
@@ -111,7 +112,7 @@ type publishing struct {
 	say     *teller
 	g       *gossip.Node
 	streams net.Listener // libp2p listener on g's host; nil if the host does not listen
-	answers sync.Map     // by receiver: the last head that it accepted, or the text of a later error
+	answers sync.Map     // by receiver: the last head that the receiver accepted, or the text of a later error
 }
 
 func runPublish(s *service) error {
@@ -121,7 +122,7 @@ func runPublish(s *service) error {
 	if err != nil {
 		return err
 	}
-	handed := p.own // unset flags take the serving process's values
+	handed := p.own // the order to forward; for unset flags, the serving process uses its own values
 	if !c.IsSet(flagAnnounce) {
 		handed.Announce = nil
 	}
@@ -137,7 +138,7 @@ func runPublish(s *service) error {
 		switch {
 		case ended:
 			return true, cli.Exit("", code)
-		case reached: // the other process is exiting, now or after its own order
+		case reached: // the other process is exiting, or will exit when its own work is done
 			begin = time.Now()
 			if !told {
 				told = true
@@ -167,7 +168,8 @@ func runPublish(s *service) error {
 	return s.run(ctx, settings.Live{})
 }
 
-// startPatience is how long to wait for the process that holds the directory to start accepting orders.
+// startPatience is how long to wait for another signpost publish process, which has locked the data directory, to start
+// accepting requests.
 const startPatience = 20 * time.Second
 
 // configure reads and checks the flags and arguments.
@@ -194,7 +196,8 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	return cfg, err
 }
 
-// listen opens the HTTP listener, the socket for orders and the gossip node, and adds the tasks that serve them.
+// listen opens the HTTP listener, the gossip node, and the Unix socket at which other runs of the command submit
+// changes. It adds the tasks that serve them.
 func (p *publishing) listen(cfg publish.Config) (err error) {
 	ln := p.service.listen(flagListen)
 	if p.err != nil {
@@ -219,10 +222,10 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	if err != nil {
 		return err
 	}
-	_ = os.Remove(addr.Name) // left by a killed process
+	_ = os.Remove(addr.Name) // a killed process may have left the socket behind
 	orders, err := net.ListenUnix("unix", addr)
 	if err == nil {
-		err = os.Chmod(addr.Name, 0o600) // only this user and root may send orders, regardless of the umask
+		err = os.Chmod(addr.Name, 0o600) // only this user and root may connect, regardless of the umask
 	}
 	if err != nil {
 		p.log.Warn("other runs of this command cannot pass changes to this one", "err", err)
@@ -237,8 +240,8 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	return p.useGossip()
 }
 
-// useGossip runs the gossip node to keep it in the mesh, and ignores other peers' announces. If the host listens, it
-// also serves the chain over libp2p.
+// useGossip adds a task that runs the gossip node, so that the node stays in the gossip mesh. Announces from other
+// peers are ignored. If the libp2p host has a listener, useGossip also serves the chain over libp2p.
 func (p *publishing) useGossip() (err error) {
 	p.own.Announce = append(p.own.Announce, toGossip)
 	p.tasks = append(p.tasks, func(ctx context.Context) error {
@@ -310,8 +313,8 @@ func metadataFlag(c *cli.Context, flag string) ([]byte, error) {
 	return md, nil
 }
 
-// localIPFacing returns this machine's source address for the first usable URL, or loopback if there is none. It sends
-// no packet, because connecting a UDP socket only looks up the route.
+// localIPFacing returns the local IP address from which this machine would connect to the first usable URL, or loopback
+// if no URL is usable. It sends no packet, because connecting a UDP socket only looks up the route.
 func localIPFacing(urls []string) net.IP {
 	for _, text := range urls {
 		u, err := api.ParseBaseURL(text)
@@ -328,7 +331,8 @@ func localIPFacing(urls []string) net.IP {
 	return net.IPv4(127, 0, 0, 1)
 }
 
-// work executes this process's own order, and tells the user whether the process continues to serve.
+// work makes the changes that this process's own command line requests. It then tells the user whether the process
+// continues to serve.
 func (p *publishing) work(ctx context.Context) error {
 	serving := map[string]any{"id": p.pub.ID().String(), "addrs": text.All(p.addrs)}
 	if p.streams != nil {

@@ -29,8 +29,8 @@ func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 	return out, nil
 }
 
-// parseAddr parses a multiaddr or a URL. The multiaddr for a URL always includes the port, because Kubo and gateways
-// with boxo before v0.38 skip addresses without one.
+// parseAddr parses a multiaddr or a URL. A URL is converted to a multiaddr that always includes the port. Clients built
+// with boxo before v0.38, such as Kubo and gateways, skip addresses without a port.
 func parseAddr(text string) (multiaddr.Multiaddr, error) {
 	if strings.HasPrefix(text, "/") {
 		return multiaddr.NewMultiaddr(text)
@@ -45,8 +45,8 @@ func parseAddr(text string) (multiaddr.Multiaddr, error) {
 	return ipnisync.FromURL(u)
 }
 
-// publisherAddrs returns the addresses from which indexers fetch the chain. They are those of --publisher-addr or, by
-// default, the listener's address on the interface that faces the receivers.
+// publisherAddrs returns the addresses from which indexers fetch the chain. They come from --publisher-addr. The
+// default is the listener's address on the network interface that is used to send announces.
 func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
 	addrs, err := addrFlag(p.c, flagPublisherAddr)
 	if err != nil || len(addrs) > 0 {

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// toGossip denotes the gossip topic in a list of receivers.
+// toGossip stands for the gossip topic in a list of announce receivers, whose other elements are URLs.
 const toGossip = "gossip"
 
 // gossipPatience is how long an announce waits for a gossip peer.
@@ -30,9 +30,12 @@ func passes(err error) bool {
 	return errors.As(err, &request) && request.Op != "parse"
 }
 
-// announceFor announces the head to all receivers of an order, even those that have already accepted it. It returns an
-// error only if all of them fail, and either --wait is set or one of the failures is permanent. Otherwise it reports
-// the failures and leaves the retries to keepAnnouncing.
+// announceFor announces the head to every receiver in o.Announce, even if a receiver has already accepted that head.
+// Normally it only reports failures, and leaves the retries to keepAnnouncing.
+//
+// It returns an error in two cases:
+//   - All receivers fail, and --wait is set.
+//   - All receivers fail, and at least one failure is permanent.
 func (p *publishing) announceFor(ctx context.Context, o order, say *teller) error {
 	for _, to := range o.Announce {
 		p.answers.Delete(to)
@@ -68,8 +71,9 @@ func (p *publishing) keepAnnouncing(ctx context.Context) error {
 	return nil
 }
 
-// announce sends the newest head to the receivers that have not accepted it yet, and returns their errors. refused is
-// true if any error is permanent. It reports each success to say and, if troubles is set, each new error as well.
+// announce sends the newest head to the receivers that have not accepted it yet. It returns their errors, and whether
+// any of the errors is permanent. It reports each success to the user. If the parameter troubles is true, it also
+// reports each new error.
 func (p *publishing) announce(ctx context.Context, to []string, say *teller, troubles bool) (errs []error, refused bool) {
 	head, err := p.pub.Head(ctx)
 	if err != nil { // nothing is published

@@ -16,8 +16,8 @@ import (
 // Every argument of signpost publish that no flag consumes is a PATH, and is published. Publishing cannot be undone
 // completely, so a command line is rejected if an argument was probably meant for the flag before it.
 
-// checkPublishArgs checks the command line of signpost publish, and ignores other commands. It needs args in their
-// original order, before flagsFirst.
+// checkPublishArgs checks the command line of signpost publish, and ignores other commands. It needs the arguments in
+// their original order, so it must run before flagsFirst reorders them.
 func checkPublishArgs(app *cli.App, args []string) error {
 	if len(args) < 2 || args[1] != "publish" {
 		return nil
@@ -47,7 +47,7 @@ func checkPublishArgs(app *cli.App, args []string) error {
 		_, value, hasValue := strings.Cut(arg, "=")
 		switch {
 		case isBool || hasValue:
-		case len(rest) == 0 && name == flagRemove && paths == 1: // PATH --remove
+		case len(rest) == 0 && name == flagRemove && paths == 1: // "PATH --remove" is valid, and removes PATH
 		case len(rest) == 0 || rest[0] == "--" || lookup(rest[0]) != nil:
 			return misused("--%s needs a value directly after it", name)
 		default:
@@ -68,7 +68,8 @@ func checkPublishArgs(app *cli.App, args []string) error {
 
 func isFlag(arg string) bool { return len(arg) > 1 && arg[0] == '-' }
 
-// checkArgAfterFlag returns an error if arg, which directly follows a flag and its value, may be meant for that flag.
+// checkArgAfterFlag checks an argument that directly follows a flag and the flag's value. It returns an error if the
+// user may have meant the argument as another value for that flag.
 func checkArgAfterFlag(flag string, isBool bool, value, arg string) error {
 	if flag == flagRemove {
 		return misused("%q follows --remove, which takes one value; nothing was changed. To withdraw several paths, repeat --remove, "+
@@ -97,7 +98,7 @@ func isListItem(flag, arg string) bool {
 		_, err := metadata.ParseNames(arg)
 		return err == nil
 	case flagAnnounce, flagFind, flagPublisherAddr, flagProviderAddr, flagGossipPeer:
-		// A bare host name cannot be told from the name of a missing file.
+		// Require a slash or a colon, because a bare host name is indistinguishable from the name of a missing file.
 		_, err := parseAddr(arg)
 		return err == nil && (strings.HasPrefix(arg, "/") || strings.Contains(arg, ":"))
 	}

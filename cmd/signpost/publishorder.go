@@ -24,15 +24,16 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// order is the work that one run of signpost publish requests. If the data directory is in use, the run hands its order
-// over to the serving process. In such an order, nil and "" select that process's own settings.
+// order is the work that one run of signpost publish requests. If another process is serving the data directory, the
+// run forwards its order to that process. In a forwarded order, a nil or empty field means that the serving process
+// uses its own setting.
 type order struct {
 	Dir         string // base of relative paths
 	Add, Remove []string
 	publish.Options
 	Update   []byte   // new metadata for all published content
 	Addrs    []string // where clients fetch the content
-	Announce []string // receivers
+	Announce []string // the URLs to announce to
 	Find     string
 	List     bool
 	Wait     bool
@@ -42,12 +43,13 @@ type order struct {
 	stays bool // the requesting process continues to serve afterwards
 }
 
-// maxOrder is the maximum size of an encoded order, enough for several hundred thousand paths.
+// maxOrder is the maximum size of an encoded request from another run of signpost publish. It is enough for several
+// hundred thousand paths.
 const maxOrder = 64 << 20
 
-// socketIn returns the address of the Unix socket at which the process that serves dir accepts orders. Socket addresses
-// must be short, so a long path is reached through a file descriptor for the directory. The caller must call done when
-// it no longer needs the address.
+// socketIn returns the address of the Unix socket in dir, at which the serving process accepts requests from other runs
+// of the command. Socket addresses must be short, so for a long path the address goes through a file descriptor of the
+// directory. The caller must call the returned function when it no longer needs the address.
 func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	addr = &net.UnixAddr{Name: filepath.Join(dir, "socket"), Net: "unix"}
 	if len(addr.Name) < 100 {
@@ -60,9 +62,11 @@ func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	return addr, func() { _ = d.Close() }, err
 }
 
-// handOver sends an order to the process that serves dir, and returns the order's exit code. It also passes this
-// process's stdout and stderr, to which the other process writes. reached is false if no process accepts orders. ended
-// is false if the other process closed the connection before it completed the order.
+// handOver forwards the requested work to the process that serves dir, and returns the exit code of that work. It also
+// passes this process's stdout and stderr, so that the other process can write to them.
+//
+// The result reached is false if no process accepted the connection. The result ended is false if the other process
+// closed the connection before it completed the work.
 func (p *publishing) handOver(dir string, o order) (code int, reached, ended bool) {
 	addr, done, err := socketIn(dir)
 	if err != nil {
@@ -94,7 +98,7 @@ func (p *publishing) handOver(dir string, o order) (code int, reached, ended boo
 	return int(status[0]), true, err == nil
 }
 
-// takeOrders accepts and executes orders from other runs of the command until ctx is done.
+// takeOrders accepts and executes requests from other runs of signpost publish until ctx is done.
 func (p *publishing) takeOrders(ctx context.Context, ln *net.UnixListener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	for {
@@ -110,7 +114,8 @@ func (p *publishing) takeOrders(ctx context.Context, ln *net.UnixListener) error
 	}
 }
 
-// take executes one order and replies with its exit code. It cancels the order if the sender exits.
+// take executes one request from another run of signpost publish, and replies with the exit code. It cancels the work
+// if the sender exits.
 func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	defer conn.Close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -157,7 +162,8 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	_, _ = conn.Write([]byte{byte(exitCode(err, say.err))})
 }
 
-// carryOut executes an order. A path that fails does not prevent the others from being published.
+// carryOut executes the work that one run of signpost publish has requested. A path that fails does not prevent the
+// other paths from being published.
 func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	watches, err := newIndexWatches(o.Find, p.hc, say)
 	if err != nil {
@@ -204,8 +210,8 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	return errors.Join(failed, err)
 }
 
-// change applies the changes of an order: addresses, removals, metadata and additions, each as one batch. failed
-// describes content that was skipped, and err is an error that aborts the whole order.
+// change applies the requested changes in this order, each as one batch: addresses, removals, metadata, additions. The
+// first result describes content that was skipped. The second is an error that aborts the whole request.
 func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, err error) {
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr
@@ -233,7 +239,8 @@ func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, 
 	return p.add(ctx, o, say)
 }
 
-// remove withdraws the contents of an order, and says which ones stay published from other paths.
+// remove withdraws the content that o.Remove names. It tells the user if some content stays published because other
+// paths have it too.
 func (p *publishing) remove(ctx context.Context, o order, say *teller) error {
 	names, err := userinput.Published(p.pub, o.Dir, o.Remove)
 	if err != nil {
@@ -261,10 +268,11 @@ func (p *publishing) remove(ctx context.Context, o order, say *teller) error {
 	return nil
 }
 
-// add publishes the paths of an order. Its results have the same meaning as those of change.
+// add publishes the paths in o.Add. The first result describes content that was skipped. The second is an error that
+// aborts the whole request.
 func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err error) {
 	paths := make([]string, len(o.Add))
-	given := make(map[string]string) // the user's spelling, by absolute path
+	given := make(map[string]string) // maps each absolute path to the path as the user typed it
 	for n, path := range o.Add {
 		paths[n] = path
 		if !filepath.IsAbs(path) {
@@ -281,7 +289,7 @@ func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err
 		}
 	}
 	var bad []string
-	var onlyErr error // the error, if the order has only one path
+	var onlyErr error // the error of the only path, if there is just one
 	err = p.pub.AddAll(ctx, paths, o.Options, progress, func(r publish.AddResult) {
 		say.progress("")
 		path := given[r.Path]

@@ -28,11 +28,12 @@ const (
 	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the
 	// polls.
 	longPollFor = 2 * time.Second
-	// stillAfter is how long to wait for indexing before requesting a probe to find the cause of the delay. stillEvery
-	// is the interval between further probes.
+	// stillAfter is how long the command waits for indexing before it asks the pool to probe this publisher, to find
+	// the cause of the delay. stillEvery is the interval between further probes.
 	stillAfter = 5 * time.Second
 	stillEvery = 30 * time.Second
-	// silentLimit is how long --find may be unresponsive, for example while a frontend restarts.
+	// silentLimit is how long the command tolerates an unresponsive --find server, for example while a frontend
+	// restarts.
 	silentLimit = 20 * time.Second
 )
 
@@ -64,7 +65,7 @@ func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWat
 	return all, nil
 }
 
-// waitIndexed waits until each index has everything up to head, and reports each result.
+// waitIndexed waits until each index has indexed the chain up to the given head, and reports the result for each index.
 func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexWatch, head cid.Cid) error {
 	if o.Limit > 0 {
 		var cancel context.CancelFunc
@@ -104,8 +105,8 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// compare warns if the index knows an advertisement that the publisher lacks. It must be called before any change,
-// because the index then follows the new head.
+// compare warns if the index knows a newer advertisement than the publisher has, for example after a backup was
+// restored. It must be called before any change is published, because the index would then report the new head instead.
 func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	ctx, cancel := context.WithTimeout(ctx, stillAfter)
 	defer cancel()
@@ -120,11 +121,11 @@ func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	}
 }
 
-// until waits until head and all advertisements before it are indexed. If that takes long, it calls why, which reports
-// what is wrong with the publisher, if anything. It returns an error if the index stops responding or ctx is done.
+// until waits until the head and all advertisements before it are indexed. If that takes long, it calls the function
+// why, which reports any problem with the publisher. It returns an error if the index stops responding or ctx is done.
 //
-// Between its checks, until waits in a long poll on head. It checks every watchInterval instead once a long poll has
-// shown that it cannot help, or while the index does not respond.
+// Between checks, it waits in a long poll for the head. If long polls turn out to be of no use, or while the index does
+// not respond, it checks every watchInterval instead.
 func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, why func(context.Context) error) error {
 	defer w.say.progress("")
 	shown, ask, heard := "", time.Now().Add(stillAfter), time.Now()
@@ -160,9 +161,9 @@ func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, 
 	return ctx.Err()
 }
 
-// longPoll waits up to longPollFor until the index reports head as findable or refused. It reports whether another long
-// poll is useful, which is only the case if the index held this one for the whole time and has heard from all its
-// indexers. An index without long polls responds immediately, or with an error.
+// longPoll waits up to longPollFor until the index reports the head as findable or refused. It reports whether another
+// long poll is useful. That is the case only if this poll lasted its full duration and all indexers contributed to the
+// response. An index that does not support long polls responds immediately, or with an error.
 func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	d := longPollFor
 	if deadline, ok := ctx.Deadline(); ok {
@@ -183,14 +184,15 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	return err == nil && header.Get(find.HeaderPartial) == "" && time.Since(start) >= d
 }
 
-// look asks the index once, and records its progress in w.text. answers is false if the index does not respond.
+// look queries the index once, and records the progress in w.text. It reports whether the head is indexed, and whether
+// the index responded.
 func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
 	info, ads, err := w.ask(ctx, provider, head, []cid.Cid{head})
 	if errors.Is(err, errNoAdStatus) {
-		err = nil // the provider's record shows when the index has caught up
+		err = nil // fall back to the provider's record, which shows when the index has caught up
 	}
 	if info == nil && err != nil {
-		if !w.heard || ctx.Err() == nil { // a request that --wait-limit cuts off says nothing about the index
+		if !w.heard || ctx.Err() == nil { // ignore the error if --wait-limit cut off the request
 			w.text = err.Error()
 		}
 		return false, false, err
@@ -200,7 +202,7 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	case info == nil:
 		return false, true, nil
 	case len(ads) == 0: // the index does not report on advertisements
-	case ads[0].Complete: // the index may know a newer head, as after a backup was restored
+	case ads[0].Complete: // the head is indexed, even if the index knows a newer one
 		return true, true, nil
 	case ads[0].Frozen:
 		w.text = "the indexer that fetched it ingests no new content because its disk is nearly full: another indexer must take over"
@@ -219,12 +221,12 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 	return false, true, err
 }
 
-// errNoAdStatus is the error for an index that reports on providers but not on advertisements, as storetheindex does on
-// its find port.
+// errNoAdStatus is the error for an index that reports the status of providers, but not of individual advertisements.
+// The find port of storetheindex behaves like this.
 var errNoAdStatus = errors.New("has not caught up with the newest advertisement, and did not report which older ones it has indexed")
 
-// ask returns the index's record of the provider, or nil if it has none, and the status of each advertisement. An index
-// that has everything up to head is not asked about individual advertisements.
+// ask returns the index's record of the provider, or nil if there is none, and the status of each advertisement. If the
+// record shows that everything up to the head is indexed, the advertisements are not queried individually.
 func (w *indexWatch) ask(
 	ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid,
 ) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
@@ -232,14 +234,15 @@ func (w *indexWatch) ask(
 	if info == nil {
 		return nil, nil, err
 	}
-	// A frozen indexer advances to newer advertisements without storing their content.
+	// A matching head is not enough if the indexer is frozen: it advances to newer advertisements without storing their
+	// content.
 	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) {
 		return info, slices.Repeat([]adstatus.Ad{{Indexed: true, Complete: true}}, len(ads)), nil
 	}
 	for some := range slices.Chunk(ads, adsAtOnce) {
 		told, err := w.ads.Ads(ctx, some)
 		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.client.String()) {
-			err = fmt.Errorf("%s %w", w.client, errNoAdStatus) // it is not unresponsive: it has just returned info
+			err = fmt.Errorf("%s %w", w.client, errNoAdStatus) // the index is reachable, but has no ad status API
 		}
 		if err != nil {
 			return info, known, err

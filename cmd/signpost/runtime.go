@@ -13,8 +13,8 @@ import (
 )
 
 // moreThreads doubles GOMAXPROCS, unless the environment sets it, and returns the original value. The Go scheduler
-// polls the network promptly only when a thread is idle. Without spare threads, a lookup could wait up to 10 ms to be
-// noticed while ingest or the loading of filters keeps all CPUs busy.
+// polls the network promptly only when a thread is idle. Ingest, or a frontend's loading of filters, can keep all CPUs
+// busy. Without spare threads, an incoming lookup could then go unnoticed for up to 10 ms.
 var moreThreads = sync.OnceValue(func() (processors int) {
 	processors = runtime.GOMAXPROCS(0)
 	if os.Getenv("GOMAXPROCS") == "" {
@@ -23,8 +23,9 @@ var moreThreads = sync.OnceValue(func() (processors int) {
 	return processors
 })
 
-// gcPercent reduces garbage collections under lookup load from about thirty per second to a few, while the heap is
-// small. With a large heap, the memory limit determines their frequency.
+// gcPercent is the GOGC value that limitMemory sets. With a small heap under lookup load, it reduces garbage
+// collections from about thirty per second to a few. With a large heap, the memory limit determines their frequency
+// instead.
 const gcPercent = 400
 
 // limitMemory sets the Go runtime's soft memory limit and gcPercent. The variables GOGC and GOMEMLIMIT take precedence.
@@ -38,14 +39,16 @@ func limitMemory(bytes int64) {
 }
 
 const (
-	// leastHeap is the lowest memory limit. At this size, the collector runs a few times per second under lookup load.
+	// leastHeap is the lowest memory limit that boundGarbage sets. At this limit, the garbage collector runs a few
+	// times per second under lookup load.
 	leastHeap = 128 << 20
-	// mostGarbage is the maximum headroom above a large live heap, which consists mostly of filters.
+	// mostGarbage is the maximum amount by which the memory limit exceeds the live heap. It matters for a frontend with
+	// a large heap, which consists mostly of filters.
 	mostGarbage = 512 << 20
 )
 
-// boundGarbage adjusts the memory limit every second to keep the garbage smaller than the live heap. Otherwise, an
-// endless response from an indexer would use several times its size in memory.
+// boundGarbage adjusts the Go memory limit every second, so that the garbage stays smaller than the live heap. Without
+// the limit, reading a very long response from an indexer would use several times the response's size in memory.
 func boundGarbage(ctx context.Context) error {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for range wait.Ticks(ctx, time.Second) {

@@ -21,7 +21,7 @@ const (
 	flagAuditLog = "audit-log"
 )
 
-// tlsFlags returns the TLS flags. purpose describes the certificate in the help text.
+// tlsFlags returns the TLS flags. Its argument describes the certificate in the help text.
 func tlsFlags(purpose string) []cli.Flag {
 	return []cli.Flag{
 		stringFlag(flagTLSCert, "", "PEM `FILE` with a "+purpose),
@@ -76,8 +76,8 @@ func (s *service) access() (a admin.Access, err error) {
 	return a, nil
 }
 
-// adminCallers loads the callers of the admin API. A listener that other machines can reach must have callers, unless
-// --insecure-admin is set.
+// adminCallers loads the list of clients that may call the admin API, with their credentials. The list is required if
+// other machines can reach the admin listener, unless --insecure-admin is set.
 func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err error) {
 	if file := c.String(flagAdminToken); file != "" {
 		if callers, err = admin.OpenCallers(file, log); err != nil {

@@ -41,12 +41,15 @@ type service struct {
 	reloads  []func()       // called on SIGHUP, after the settings are reloaded
 	closers  []func() error // called in reverse order
 	err      error          // the first error from opening a listener
-	leaves   time.Duration  // how long tasks may outlive the context, unless one calls end
-	end      func()         // cancels the tasks' context; set before they start
-	hangups  chan os.Signal
+	// leaves is how long the tasks keep running after SIGTERM, so that an indexer can tell frontends that it is
+	// stopping. A call of service.end stops the tasks earlier.
+	leaves  time.Duration
+	end     func() // cancels the tasks' context; set before the tasks start
+	hangups chan os.Signal
 }
 
-// asService returns the action of a daemon's command. serve must block until the daemon has stopped.
+// asService returns the action of a daemon's command. The given function runs the daemon, and must block until the
+// daemon has stopped.
 func asService(serve func(*service) error) cli.ActionFunc {
 	return func(c *cli.Context) (err error) {
 		s := &service{c: c, settings: c.App.Metadata[metaSettings].(*settings.Settings),
@@ -90,7 +93,7 @@ func (s *service) listen(flag string) net.Listener {
 	return s.tls.Listen(ln, flag == flagListenAdmin) // only the admin listener uses client certificates
 }
 
-// closeAfter closes ln at shutdown, in case no server has closed it.
+// closeAfter arranges for ln to be closed at shutdown, in case no server has closed it by then.
 func (s *service) closeAfter(ln net.Listener) {
 	s.closers = append(s.closers, func() error { _ = ln.Close(); return nil })
 }
@@ -116,8 +119,8 @@ func (s *service) gossip(key crypto.PrivKey, reg prometheus.Registerer) (*gossip
 	return g, err
 }
 
-// denylist opens the list that --denylist names and watches its file. It returns nil if the flag is not set. taken, if
-// not nil, is called after each successful reload.
+// denylist opens the list that --denylist names and watches its file. It returns nil if the flag is not set. The
+// optional callback is called after each successful reload.
 func (s *service) denylist(taken func()) (*deny.List, error) {
 	list, err := openDenylist(s.c, s.log, taken)
 	if list != nil {
@@ -140,7 +143,8 @@ func (s *service) traces(instance string) (*tracing.Provider, error) {
 	return p, nil
 }
 
-// reload registers read to be called on SIGHUP. If read fails, the previous state remains in effect.
+// reload registers a function that reloads something on SIGHUP. If the function fails, the previous version remains in
+// effect.
 func (s *service) reload(what string, read func() error) {
 	s.reloads = append(s.reloads, func() {
 		if err := read(); err != nil {
@@ -151,7 +155,8 @@ func (s *service) reload(what string, read func() error) {
 	})
 }
 
-// serve prints the ready line, and runs the tasks until the context is done and the drain period has passed.
+// serve prints the line that reports that the daemon is ready. It then runs the tasks until the context is done and the
+// drain period has passed.
 func (s *service) serve(ready readyLine, live settings.Live) error {
 	ctx, stop := lingering(s.c.Context, max(s.c.Duration(flagDrainFor), s.leaves))
 	defer stop()
@@ -160,8 +165,8 @@ func (s *service) serve(ready readyLine, live settings.Live) error {
 	return s.run(ctx, live)
 }
 
-// once adds a task that runs to completion, and for which cancellation is not an error. If last is set, the daemon
-// stops when the task succeeds.
+// once adds a task that ends by completing its work. Cancellation of this task is not an error. If the parameter last
+// is true, the daemon stops when the task succeeds.
 func (s *service) once(last bool, do task) {
 	s.tasks = append(s.tasks, func(ctx context.Context) error {
 		err := do(ctx)
@@ -176,7 +181,7 @@ func (s *service) once(last bool, do task) {
 }
 
 // run runs the tasks until ctx is done or a task fails. On SIGHUP it reloads the settings, and applies changed values
-// through live.
+// with the functions in the given map.
 func (s *service) run(ctx context.Context, live settings.Live) error {
 	live[flagLogLevel] = changeLevel(s.level)
 	reloads := append([]func(){settings.NewReloader(s.settings, s.log, live).Reload}, s.reloads...)
@@ -212,7 +217,8 @@ func together(tasks ...task) task {
 	}
 }
 
-// every calls look immediately and then periodically, until look reports done or fails, or ctx is done.
+// every calls the given function immediately, and then at the given interval. It stops when the function returns true
+// or an error, or when ctx is done.
 func every(ctx context.Context, pause time.Duration, look func() (done bool, err error)) error {
 	for range wait.Ticks(ctx, pause) {
 		if done, err := look(); done || err != nil {
@@ -222,8 +228,8 @@ func every(ctx context.Context, pause time.Duration, look func() (done bool, err
 	return ctx.Err()
 }
 
-// lingering returns a context that is canceled d after ctx, or earlier if another SIGTERM or interrupt arrives. The
-// caller must call stop.
+// lingering returns a context that is canceled when the duration d has passed after the cancellation of ctx. A second
+// SIGTERM or interrupt cancels it immediately. The caller must call the returned function.
 func lingering(ctx context.Context, d time.Duration) (later context.Context, stop func()) {
 	if d <= 0 {
 		return ctx, func() {}
@@ -238,8 +244,8 @@ func lingering(ctx context.Context, d time.Duration) (later context.Context, sto
 	return later, stop
 }
 
-// readyLine is the only output of a daemon on stdout, printed once when it starts serving. It is text on a terminal,
-// and otherwise JSON, on which benchmarks and tests rely.
+// readyLine is the only output of a daemon on stdout. It is printed once, when the daemon starts serving. On a terminal
+// it is printed as text. Otherwise it is printed as JSON, which benchmarks and tests parse.
 type readyLine struct {
 	Ready   bool     `json:"ready"`
 	ID      string   `json:"id"`

@@ -84,13 +84,15 @@ func runSnapshot(c *cli.Context, client *admin.Client) error {
 	return printSnapshot(c, taken)
 }
 
-// takeSnapshot copies a checkpoint while renewing its lease, and then releases it.
+// takeSnapshot copies the indexer's checkpoint, and renews the checkpoint's lease in the meantime. It then releases the
+// checkpoint.
 func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, cfg snapshot.TakeConfig) (taken snapshot.Taken, err error) {
 	ctx, stop := context.WithCancel(c.Context)
 	cfg.Held = func(ctx context.Context) error { return client.RenewSnapshot(ctx, point.ID) }
 	go func() {
 		pause := max(time.Duration(point.LeaseSeconds*float64(time.Second))/5, 10*time.Millisecond)
-		_ = every(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil }) // Take checks the lease itself
+		// A failed renewal is ignored here, because snapshot.Take checks the lease itself.
+		_ = every(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil })
 	}()
 	defer func() {
 		stop()

@@ -99,7 +99,7 @@ func runStatus(c *cli.Context) error {
 	})
 }
 
-// showOrWatch calls show once or, with --watch, repeatedly.
+// showOrWatch calls the given function once. With --watch, it calls the function repeatedly.
 func showOrWatch(c *cli.Context, show func() error) error {
 	watch := c.Bool(flagWatch)
 	err := every(c.Context, followEvery, func() (bool, error) { return !watch, show() })
@@ -191,7 +191,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	return r, err
 }
 
-// peers returns a function that lists the candidates for an abbreviated peer ID.
+// peers returns a function that lists the peer IDs that an abbreviated ID may stand for.
 func (s statusSource) peers(c *cli.Context) func() ([]peer.ID, error) {
 	if s.node != nil {
 		return nodePeers(c.Context, s.node)
@@ -270,8 +270,8 @@ func publisherTable(s screen.Layout, all []admin.Publisher, now time.Time) strin
 	return strings.TrimSuffix(text.Count(len(all), "publisher")+": "+counts, ": ") + "\n" + s.Table(head, rows)
 }
 
-// publisherState returns the state that the indexer reports, with a note if the policy or a missing assignment keeps
-// the indexer from following the publisher.
+// publisherState returns the publisher's state as the indexer reports it. It adds a note if the indexer does not sync
+// the publisher, because the policy blocks the publisher or the publisher is not assigned.
 func publisherState(p admin.Publisher) string {
 	state := api.PlainText(p.State, maxStateShown)
 	if !p.Allowed {

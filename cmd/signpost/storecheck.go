@@ -54,11 +54,11 @@ func checkCommand() *cli.Command {
 type checkResult struct {
 	Sound      bool
 	Damages    int
-	Damage     []string  `json:",omitempty"` // the first maxDamageLines
+	Damage     []string  `json:",omitempty"` // descriptions of the first maxDamageLines problems
 	Aside      []string  `json:",omitempty"`
 	Anew       bool      `json:",omitempty"`
 	LostShare  float64   `json:",omitempty"`
-	Publishers []peer.ID `json:",omitempty"` // to be indexed again
+	Publishers []peer.ID `json:",omitempty"` // publishers whose content must be indexed again
 	GivenUp    []peer.ID `json:",omitempty"`
 }
 
@@ -125,8 +125,9 @@ func checkConfig(c *cli.Context, dir string) (cfg store.Config, err error) {
 	if !errors.Is(err, os.ErrNotExist) || c.IsSet(flagIndexSecret) {
 		return cfg, err
 	}
-	// The store may have been created without a secret. Assume so only if it is intact enough to refuse a wrong one:
-	// with a wrong secret every row looks damaged, and --quarantine would move them all aside.
+	// There is no secret file, but the store may have been created without a secret. Assume so only if the store
+	// rejects a random secret and does not reject an empty one. A badly damaged store cannot detect a wrong secret.
+	// Every row would then look damaged, and --quarantine would move all rows aside.
 	refuses := func(secret []byte) bool {
 		probe := cfg
 		probe.Secret = secret
