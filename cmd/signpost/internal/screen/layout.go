@@ -18,8 +18,9 @@ const (
 	// Width is the default width, in characters, of a terminal that does not report its size.
 	Width = 80
 
-	// WideOnly and Below are prefixes for column names. If a table does not fit the terminal, a WideOnly column is
-	// omitted, and each cell of a Below column is printed under its row.
+	// WideOnly and Below are prefixes for column names. They say what happens to the column if the table is too wide
+	// for the terminal. A WideOnly column is omitted. A Below column is taken out of the table, and each of its values
+	// is printed on a separate line after the row.
 	WideOnly = "-"
 	Below    = "+"
 )
@@ -87,9 +88,11 @@ func (s Layout) Paint(word string) string {
 	return word
 }
 
-// Table formats rows as a table that ends with a newline. head holds the column names, each optionally prefixed with
-// WideOnly or Below; if it is nil, there is no header. Unprintable characters are removed from the cells. A cell
-// keeps its line breaks only if it is printed under its row.
+// Table formats rows as a table that ends with a newline. The parameter head holds the column names, or is nil for a
+// table without a header. Each name may have the prefix WideOnly or Below.
+//
+// Unprintable characters are removed from the cells. Line breaks in a cell become spaces, unless the cell's column has
+// been moved out of the table (see Below).
 func (s Layout) Table(head []string, rows [][]any) string {
 	if head != nil {
 		names := make([]any, len(head))
@@ -154,8 +157,8 @@ func plain(line string) string {
 	return line[:len(line)-len(strings.TrimLeft(line, " "))] + api.PlainText(line, 0)
 }
 
-// Text builds human-readable output line by line. Line removes unprintable characters, so its arguments may be
-// untrusted.
+// Text builds human-readable output line by line. Its Line method removes unprintable characters, so the arguments may
+// be untrusted.
 type Text struct{ strings.Builder }
 
 // Line appends a formatted line.

@@ -30,7 +30,7 @@ const (
 	cutLine, wrapLine = "\x1b[?7l", "\x1b[?7h"
 )
 
-// Open returns a writer that wraps long lines if w is a terminal. Otherwise it returns w.
+// Open returns a writer for w. If w is a terminal, the writer wraps long lines. Otherwise Open returns w itself.
 func Open(w io.Writer) io.Writer {
 	if f, ok := w.(*os.File); ok {
 		if _, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
@@ -101,8 +101,8 @@ func Help(w io.Writer, template string, data any) {
 // lineEnd matches a line break within a paragraph. It does not match in examples, whose lines are indented.
 var lineEnd = regexp.MustCompile(`(\S)\n(\S)`)
 
-// FillHelp returns the "wrap" function for help templates. The function reflows each paragraph to width, and puts the
-// description of a flag below its name.
+// FillHelp returns the "wrap" function for help templates. The function reflows each paragraph to the given width, and
+// puts the description of a flag below the flag's name.
 func FillHelp(width int) func(text string, indent int) string {
 	return func(text string, indent int) string {
 		text = strings.Replace(lineEnd.ReplaceAllString(text, "$1 $2"), "\t", "\n", 1)
