@@ -50,7 +50,8 @@ type File struct {
 	sections map[string]map[string]fileValue // by role, then by flag name
 }
 
-// fileValue holds a single value or the items of a list, and the line number of its key.
+// fileValue is the value of one setting in the file: a single string or the items of a list. It also holds the line
+// number of the setting's key.
 type fileValue struct {
 	texts []string
 	line  int
@@ -97,7 +98,8 @@ func readText(path string) (raw, text []byte, err error) {
 // plainTags are the YAML tags that do not change the meaning of what follows them.
 var plainTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq", "!!map"}
 
-// checkTags rejects tags such as !env or !include in n and below it, which other programs evaluate.
+// checkTags rejects YAML tags such as !env or !include in the node n and its descendants. Other programs evaluate such
+// tags, but Signpost does not.
 func (f *File) checkTags(n *yaml.Node) (errs []error) {
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(plainTags, n.Tag) {
 		errs = append(errs,
@@ -110,8 +112,8 @@ func (f *File) checkTags(n *yaml.Node) (errs []error) {
 	return errs
 }
 
-// continues reports whether n is an unquoted value that spans several lines. YAML joins them, so a setting that is
-// indented too far would become part of the previous value.
+// continues reports whether n is an unquoted value that spans several lines. YAML joins such lines, so a setting that
+// is indented too far would silently become part of the previous value.
 func (f *File) continues(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Line <= len(f.lines) && !strings.Contains(f.lines[n.Line-1], n.Value)
 }
@@ -180,8 +182,8 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 	return errs
 }
 
-// unknownKey returns the error for an unknown key. It suggests the most similar key of the section, and names another
-// section that has the key, if there is one.
+// unknownKey returns the error for an unknown key. The error suggests the most similar key of the same section. If the
+// key is valid in another section, the error names that section too.
 func (f *File) unknownKey(r Role, name string) error {
 	if name == FlagConfig {
 		return fmt.Errorf(
@@ -196,11 +198,11 @@ func (f *File) unknownKey(r Role, name string) error {
 	return errors.New(text)
 }
 
-// readValue returns the text of a value, or of each item of a list. The flag parses them.
+// readValue returns the text of a YAML value, or of each item of a list. Parsing the text is left to the flag.
 func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 	_, list := f.(*List)
 	switch {
-	case n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0: // a block after | or > ends with a newline
+	case n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0: // trim the newline that ends a | or > block
 		return fileValue{texts: []string{strings.TrimSpace(n.Value)}}, nil
 	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
 		return fileValue{texts: []string{n.Value}}, nil
@@ -223,7 +225,7 @@ func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 	return fileValue{}, fmt.Errorf("give %s", ValueKind(f))
 }
 
-// Nearest returns the element of known that is most similar to word.
+// Nearest returns the string in the list that is most similar to the given word.
 func Nearest(known []string, word string) string {
 	flags := make([]cli.Flag, len(known))
 	for n, k := range known {

@@ -50,7 +50,7 @@ func (f *List) Apply(set *flag.FlagSet) error {
 type listValue struct {
 	cut    func(string) []string
 	values []string
-	set    bool // values come from Set, not from the environment
+	set    bool // the values come from the Set method, not from the environment
 }
 
 func (v *listValue) String() string { return strings.Join(v.values, ",") }
@@ -64,7 +64,8 @@ func (v *listValue) Set(text string) error {
 }
 
 var (
-	// hasPath matches a multiaddr, or a URL with a path or query. A comma after it may be part of the address.
+	// hasPath matches a multiaddr, or a URL with a path or query. A comma that follows such an address may be part of
+	// its path or query.
 	hasPath = regexp.MustCompile(`^([a-zA-Z][a-zA-Z0-9+.-]*://[^/?]*[/?]|/)`)
 	// beginsAddress matches the start of a new address: a multiaddr, a URL, a host with a dot or colon, or "none".
 	beginsAddress = regexp.MustCompile(`^(/|[^/]*[.:]|none$)`)

@@ -38,7 +38,7 @@ func expandFlag(c *cli.Context, f cli.Flag) error {
 	}
 	path, err := userinput.ExpandHome(c.String(name))
 	if err != nil || path == c.String(name) {
-		return err // Set would mark a default value as given
+		return err // skip c.Set, which would mark a default value as explicitly set
 	}
 	return c.Set(name, path)
 }

@@ -20,7 +20,7 @@ type Reloader struct {
 	start    *Settings // the settings at startup
 	log      *slog.Logger
 	live     Live
-	running  map[string]*Settings // for each flag changed since startup, the settings whose value is in effect
+	running  map[string]*Settings // by flag, if it was reloaded: the settings that supplied its current value
 }
 
 // NewReloader returns a Reloader for a process that started with the settings s.
@@ -58,8 +58,8 @@ func (r *Reloader) Reload() {
 			r.log.Warn("setting changed in the file, but requires a restart", "setting", name, "running", old, "new", new, "from", from)
 		default:
 			tell := func() { r.log.Info("setting changed", "setting", name, "old", old, "new", new, "from", from) }
-			// Log before the change if Info is enabled, and otherwise after it. A change of the log level is then
-			// reported if either the old or the new level allows it.
+			// The setting may be the log level itself. So log before applying the change if level Info is enabled, and
+			// otherwise afterwards. The message then appears if either the old or the new level allows it.
 			told := r.log.Enabled(context.Background(), slog.LevelInfo)
 			if told {
 				tell()

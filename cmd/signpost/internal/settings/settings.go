@@ -16,18 +16,18 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Role is a command that can read its settings from a file.
+// Role is a command that can read its settings from a file, such as indexer or frontend.
 type Role struct {
 	Name string
 	Make func() *cli.Command
-	// Terminal is true if the command may be run interactively. SIGHUP then ends it when its terminal closes, unless
-	// it has a settings file to reload.
+	// Terminal is true if the command may be run interactively. Such a command exits on SIGHUP, which is sent when the
+	// terminal closes. However, if the command has a settings file, SIGHUP reloads that file instead.
 	Terminal bool
 	// Check validates the settings. It must not create, open or announce anything.
 	Check func(*cli.Context) error
 }
 
-// Roles lists the roles for which a file may have a section.
+// Roles lists the commands for which a settings file may have a section.
 type Roles []Role
 
 // Names returns the names of all roles.
@@ -66,7 +66,7 @@ type Settings struct {
 
 	parent  *cli.Context      // the context of the command line; parent of Ctx
 	args    []string          // flags and arguments, as given
-	sources map[string]string // "flag", "env VARIABLE" or path:line; absent for a default
+	sources map[string]string // by flag: "flag", "env VARIABLE" or path:line; absent for a default
 }
 
 // Source returns the source of a flag's value: "flag", "env VARIABLE", path:line or "default".
@@ -82,8 +82,9 @@ func (s *Settings) Given() (n int) {
 	return n
 }
 
-// Resolve combines args, the environment and file, which may be nil, into the role's settings. args are the arguments
-// after the command's name. extra are additional flags to accept, for commands that inspect the role's settings.
+// Resolve combines the command line, the environment and the settings file into the role's settings. The parameter args
+// holds the arguments after the command's name. The file may be nil. The extra flags are accepted in addition to the
+// role's own, for commands that inspect the role's settings.
 func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...cli.Flag) (*Settings, error) {
 	cmd := r.Make()
 	cmd.HelpName = parent.Command.HelpName
@@ -124,8 +125,8 @@ func envOf(f cli.Flag) string {
 	return ""
 }
 
-// takeFile applies the values in the file that no flag or environment variable overrides. It warns if the file has
-// sections only for other roles.
+// takeFile applies each value from the settings file, unless a flag or environment variable overrides it. It warns if
+// the file has sections only for other roles.
 func (s *Settings) takeFile() error {
 	if s.File == nil {
 		return nil
@@ -163,8 +164,8 @@ func (s *Settings) Texts(f cli.Flag) []string {
 	return []string{fmt.Sprint(s.Ctx.Value(name))}
 }
 
-// Shown is like Texts, but redacts credentials in URLs. Flags contain no other secrets, only the names of files that
-// hold them.
+// Shown is like Texts, but redacts credentials in URLs. No other flag value can be secret: flags hold only the names of
+// the files that contain secrets.
 func (s *Settings) Shown(f cli.Flag) []string {
 	var out []string
 	for _, text := range s.Texts(f) {
@@ -188,8 +189,8 @@ func withoutSecrets(text string) string {
 	return secretQuery.ReplaceAllString(userInfo.ReplaceAllString(text, "${1}"+hidden+"${2}"), "${1}"+hidden)
 }
 
-// Explain annotates err with the source of each flag that it mentions, if the value came from the environment or the
-// file.
+// Explain adds a note to err for each flag that the error message mentions. The note names the environment variable or
+// the line of the settings file that set the flag. Flags from the command line and defaults get no note.
 func (s *Settings) Explain(err error) error {
 	if err == nil {
 		return nil

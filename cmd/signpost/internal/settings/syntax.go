@@ -43,7 +43,8 @@ func syntaxProblem(text []byte) string {
 	return ""
 }
 
-// findSyntaxError returns the first syntax error in text and its line, or 0 if there is none.
+// findSyntaxError returns the first syntax error in text and its line number. The line number is 0 if there is no
+// error.
 //
 // The parser often reports the start of the enclosing section, or no line at all. The line is therefore found by
 // bisection, as the end of the shortest prefix that has the same error.
@@ -61,8 +62,8 @@ func findSyntaxError(text []byte) (line int, problem string) {
 	return 1 + sort.Search(len(ends), func(n int) bool { return syntaxProblem(text[:ends[n]]) == problem }), problem
 }
 
-// causedByTabs reports whether the error in a line disappears with one of the usual tab widths. A tab is normally
-// treated as one space, which works unless a file mixes tabs and spaces.
+// causedByTabs reports whether the syntax error in the given line disappears if tabs are expanded to one of the usual
+// widths. A tab is normally treated as one space, which works unless a file mixes tabs and spaces.
 func causedByTabs(raw []byte, line int) bool {
 	return bytes.ContainsRune(raw, '\t') && slices.ContainsFunc([]int{2, 3, 4, 8}, func(width int) bool {
 		// Clean cannot fail here, because it has already accepted raw.
@@ -72,8 +73,8 @@ func causedByTabs(raw []byte, line int) bool {
 	})
 }
 
-// syntaxError explains why text is not valid YAML. raw is the file as it was saved, and text is the result of
-// userinput.Clean.
+// syntaxError explains why a settings file is not valid YAML. The parameter raw is the file as it was saved, and text
+// is the same content after userinput.Clean.
 func syntaxError(path string, raw, text []byte) error {
 	line := 0
 	for l := range bytes.Lines(text) {
