@@ -8,8 +8,8 @@ import (
 	"github.com/syndtr/goleveldb/leveldb/util"
 )
 
-// ProcessedAds calls fn for each advertisement that the daemon has processed. It omits those that wait
-// to be processed again, and those whose entries the daemon skipped because it was frozen.
+// ProcessedAds calls fn for each advertisement that storetheindex has processed. It omits advertisements that wait to
+// be processed again, and advertisements whose entries were skipped because storetheindex was frozen.
 func (d *Dir) ProcessedAds(fn func(cid.Cid) error) error {
 	const processed = 1
 	it := d.rows.NewIterator(util.BytesPrefix([]byte("/adProcessed/")), nil)

@@ -27,9 +27,9 @@ const (
 	DefaultSyncTimeout = admin.Duration(10 * time.Second)
 )
 
-// Config holds the settings that matter for a migration, with the values that storetheindex or its assigner
-// would use. An indexer's configuration has no Assignment and Daemon, and an assigner's has only those two,
-// Bootstrap, Peering and Logging.
+// Config holds the settings that matter for a migration, with the values that storetheindex or its assigner would use.
+// The sections Assignment and Daemon exist only in an assigner's configuration. Bootstrap, Peering and Logging exist in
+// both configurations, and all other sections only in an indexer's.
 type Config struct {
 	Addresses struct{ Admin, Finder, Ingest, P2PAddr string }
 	Bootstrap struct {
@@ -42,8 +42,8 @@ type Config struct {
 		ValueStoreDir, ValueStoreType, DHStoreURL string
 		FreezeAtPercent                           float64
 		PebbleDisableWAL                          bool
-		// DisableWAL is the name of PebbleDisableWAL in older releases. With VSNoNewMH, those releases
-		// wrote new multihashes only to a dhstore.
+		// DisableWAL is the name of PebbleDisableWAL in older releases of storetheindex. If VSNoNewMH is set, those
+		// releases wrote new multihashes only to a dhstore, a separate store with hashed keys.
 		DisableWAL, VSNoNewMH bool
 	}
 	Ingest struct {
@@ -73,7 +73,7 @@ func (l *PeerList) UnmarshalJSON(b []byte) error {
 // Discovery configures which publishers an indexer accepts and how it polls them.
 type Discovery struct {
 	FilterIPs   bool
-	UseAssigner bool // restricts the publishers further; Policy still applies
+	UseAssigner bool // accept only assigned publishers; Policy still applies
 	Policy      Policy
 
 	PollInterval, PollRetryAfter, PollStopAfter, DeactivateAfter admin.Duration
@@ -102,7 +102,7 @@ type Policy struct {
 	// Publish and PublishExcept form the set of peers that may publish for other providers.
 	Publish       bool
 	PublishExcept []peer.ID
-	// PublishersForProvider overrides that set for individual providers.
+	// PublishersForProvider overrides Publish and PublishExcept for individual providers.
 	PublishersForProvider []struct {
 		Provider peer.ID
 		PeerSet
@@ -132,7 +132,7 @@ func (p Policy) Rules() admin.Policy {
 type Mirror struct {
 	Read, Write        bool
 	Retrieval, Storage FileStore
-	// Releases after v0.12.1 have these fields instead.
+	// Releases after v0.12.1 have the following fields instead of the ones above.
 	LocalMode string
 	Local     FileStore
 	External  FileStores
@@ -172,8 +172,9 @@ type Assignment struct {
 	ResendPubsub                   bool
 }
 
-// ParseConfig reads a configuration the way storetheindex does: keys are case-insensitive, absent keys keep
-// their defaults, and most zero values are replaced afterwards. The two steps do not always give the same value.
+// ParseConfig reads a configuration the way storetheindex does. Keys are case-insensitive. Absent keys keep their
+// defaults, and most zero values are then replaced too. For some settings, a zero value is replaced by something other
+// than the default for an absent key.
 func ParseConfig(text []byte) (*Config, error) {
 	c := new(Config)
 	c.Bootstrap.MinimumPeers = 4
@@ -216,9 +217,11 @@ func (c *Config) replaceZeroValues() {
 	c.Assignment.PresetReplication = max(c.Assignment.PresetReplication, 1)
 }
 
-// resolvePolling replaces the polling times with those in effect. Zero never means "never" in storetheindex,
-// content is not removed before it has been deactivated, and polls are at least a minute apart. Negative times
-// have always elapsed, so they become the shortest time that Signpost accepts.
+// resolvePolling replaces the configured polling times with the times that storetheindex actually uses:
+//   - Zero selects a default, and never disables a feature.
+//   - Content is not removed before it has been deactivated.
+//   - Retries are at least a minute apart.
+//   - A negative time has always elapsed, so it becomes the shortest time that Signpost accepts.
 func (d *Discovery) resolvePolling() {
 	const (
 		shortest      = admin.Duration(time.Second)

@@ -22,7 +22,8 @@ const MaxConfigBytes = 16 << 20
 // Dir is an open data directory. Its methods may be called concurrently.
 type Dir struct {
 	Config *Config
-	// Notes has a message for each store that is not read from its configured location inside the directory.
+	// Notes has a message for each store that is read from an unexpected place, such as a copy, a symbolic link or a
+	// path outside the directory.
 	Notes     []string
 	Undecoded atomic.Int64 // number of multihashes skipped because their values cannot be decoded
 	paths     [2]string    // paths of the datastore and the index
@@ -30,8 +31,8 @@ type Dir struct {
 	index     index
 }
 
-// Open opens the data directory of storetheindex, or a copy of it. If the daemon keeps its index in a relayx
-// server, relayx is the directory of that server.
+// Open opens the data directory of storetheindex, or a copy of it. If storetheindex keeps its index in a relayx server,
+// the second argument is the directory of that server.
 func Open(path, relayx string) (*Dir, error) {
 	file := filepath.Join(path, "config")
 	text, err := userinput.ReadFile(file, MaxConfigBytes)
@@ -63,7 +64,7 @@ func Open(path, relayx string) (*Dir, error) {
 	return d, nil
 }
 
-// locateStores sets paths and Notes.
+// locateStores finds the datastore and the index, and sets d.paths and d.Notes.
 func (d *Dir) locateStores(dir, relayx string) error {
 	rows, err := locate(dir, "Datastore.Dir", d.Config.Datastore.Dir, defaultDatastoreDir)
 	if err != nil {
@@ -132,7 +133,8 @@ func explain(path string, err error) error {
 	return fmt.Errorf("read %s: %w; if this is a copy, make it again while storetheindex is stopped", path, err)
 }
 
-// Stamp returns a fingerprint of the stores' manifest and log files. It changes if the daemon has run again.
+// Stamp returns a fingerprint of the stores' manifest and log files. The fingerprint changes if storetheindex runs
+// again.
 func (d *Dir) Stamp() (stamp string, err error) {
 	for _, dir := range d.paths {
 		files, err := os.ReadDir(dir)
@@ -148,9 +150,9 @@ func (d *Dir) Stamp() (stamp string, err error) {
 	return stamp, nil
 }
 
-// lock acquires a shared lock on a Pebble lock file, which fails while the daemon has the database open. It does not
-// write to the file, so it works on a read-only file system. A missing file is not an error, because a copy may omit
-// it.
+// lock acquires a shared lock on a Pebble lock file. This fails while storetheindex has the database open. The file is
+// not written, so locking works on a read-only file system. A missing lock file is not an error, because a copy of the
+// directory may omit that file.
 func lock(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, os.ErrNotExist) {

@@ -53,7 +53,8 @@ func (d *Dir) Records(fn func(Record) error) error {
 	})
 }
 
-// each calls fn for each key in [from, end) and its value. fn must not retain either.
+// each calls fn with each index key in the range [from, end), and with its value. The callback must not retain either
+// slice.
 func (d *Dir) each(from, end Key, fn func(key Key, value []byte) error) error {
 	it, err := d.index.iterate(from, end)
 	if err != nil {
@@ -99,7 +100,7 @@ func decodeRecord(id, value []byte) (r Record, ok bool) {
 	return Record{ID(id), provider, fields[1], fields[2]}, true
 }
 
-// idOf returns the ID that a context has if it was never removed.
+// idOf returns the record ID for a provider and context ID, assuming that the context was never removed.
 func idOf(provider peer.ID, contextID []byte) ID {
 	return ID(append(hash([]byte(provider)), hash(contextID)...))
 }
@@ -118,7 +119,7 @@ func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error 
 	var ids []ID
 	return d.each(from, end, func(key Key, value []byte) error {
 		if !key.valid() {
-			return nil // the daemon's health check writes such a key
+			return nil // not a multihash; storetheindex's health check writes such keys
 		}
 		ok := false
 		if ids, ok = idsOf(value, ids[:0]); !ok {
@@ -129,9 +130,9 @@ func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error 
 	})
 }
 
-// idsOf decodes the value of a multihash key, appends the IDs of its current records to ids, and reports whether the
-// value is valid. The value is a log with one entry for each time that the multihash was added to or removed from a
-// record:
+// idsOf decodes the value that is stored for a multihash, and appends the IDs of the multihash's current records to
+// ids. It reports whether the value is valid. The value is a log with one entry for each time that the multihash was
+// added to or removed from a record:
 //
 //	02 ID      added
 //	05 ID      removed
@@ -173,7 +174,7 @@ func idsOf(value []byte, ids []ID) ([]ID, bool) {
 	return ids, true
 }
 
-// RecordsOf returns the records for mh, using the same lookup as the daemon.
+// RecordsOf returns the records for a multihash, in the same way as a lookup in storetheindex.
 func (d *Dir) RecordsOf(mh multihash.Multihash) (all []Record, err error) {
 	value, err := d.get(keyMultihash, mh)
 	if err != nil {

@@ -14,22 +14,24 @@ type location struct {
 	setting    string // the name of the setting
 	configured string // the path that storetheindex would open
 	path       string // the path to read
-	// copied is true if path is a copy in the given directory of a store that is configured to be elsewhere.
+	// copied is true if the store is configured to be elsewhere, but is read from a copy in the imported directory.
 	copied bool
-	// outside is true if the given directory does not contain the store.
+	// outside is true if the imported directory does not contain the store.
 	outside bool
 }
 
-// locate finds a store for the configuration in dir. value is the setting as written.
+// locate finds the datastore or the value store for the configuration in dir. The parameter value is the store's path
+// as it is written in the configuration.
 //
-// The configuration in a copied directory still names the original stores if its paths are absolute or start
-// with "~" or "..". For such a path, locate prefers a store inside dir: first under the longest suffix of the
-// path, then under the store's default name. It returns the configured path only if dir has neither.
+// If the directory is a copy, its configuration may still name the original stores. That happens if a path is absolute
+// or starts with "~" or "..". For such a path, locate prefers a store inside dir. It tries the suffixes of the path,
+// longest first, and then the store's default name. It returns the configured path only if dir has none of these.
 func locate(dir, setting, value, defaultName string) (location, error) {
 	l := location{setting: setting, configured: value}
 	switch {
 	case value == "~" || strings.HasPrefix(value, "~/"):
-		// Without a home directory the path stays as it is. That only matters if dir has no copy.
+		// If the home directory is unknown, the path is not expanded. That matters only if dir has no copy of the
+		// store.
 		if home, err := os.UserHomeDir(); err == nil {
 			l.configured = filepath.Join(home, value[1:])
 		}
@@ -70,8 +72,8 @@ func localSuffixes(path string) (suffixes []string) {
 	return suffixes
 }
 
-// isStore reports whether dir holds a LevelDB or Pebble database. It returns true for an unreadable directory, so
-// that the import reports the permission error instead of opening the original.
+// isStore reports whether dir holds a LevelDB or Pebble database. It also returns true for an unreadable directory, so
+// that the import reports the permission error instead of falling back to the original store.
 func isStore(dir string) bool {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -88,8 +90,9 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
-// checkComplete refuses to combine a copy of one store with the original of the other: the positions in the
-// datastore would not describe the content of the value store.
+// checkComplete returns an error if only one of the two stores (the datastore and the value store) is read from a copy.
+// The original store may have changed since the copy was made. The sync progress in the datastore would then not match
+// the content of the value store.
 func checkComplete(dir string, stores []location) error {
 	for _, copied := range stores {
 		for _, missing := range stores {

@@ -17,24 +17,24 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Registry holds the daemon's state other than the index.
+// Registry holds the state of storetheindex other than the index: its providers, publishers and sync progress.
 type Registry struct {
 	Providers  []store.Provider // the providers that lookups return, in ascending order of LastAdTime
 	Publishers map[peer.ID]Publisher
-	// Frozen is true if the daemon had stopped ingesting content.
+	// Frozen is true if storetheindex had stopped ingesting content.
 	Frozen bool
-	// Continued lists the frozen indexers that handed publishers off to the daemon. They still have the older
-	// content.
+	// Continued lists the frozen indexers that handed publishers off to this storetheindex. Those indexers still have
+	// the older content of the publishers.
 	Continued []peer.ID
 }
 
-// Publisher is the daemon's state for one publisher.
+// Publisher is the state that storetheindex keeps for one publisher.
 type Publisher struct {
-	// At is the last advertisement that the daemon fully processed. It is undefined if the chain has to be applied
+	// At is the last advertisement that storetheindex fully processed. It is undefined if the chain has to be applied
 	// from the first advertisement.
 	At      cid.Cid
-	Last    bool // it is the most recent publisher of some provider
-	Reached bool // its address is known
+	Last    bool // the publisher is the most recent publisher of some provider
+	Reached bool // the publisher's address is known
 }
 
 // Registry reads the Registry from the datastore.
@@ -66,9 +66,9 @@ func (d *Dir) Registry() (Registry, error) {
 	}))
 	slices.SortStableFunc(r.Providers, func(a, b store.Provider) int { return a.LastAdTime.Compare(b.LastAdTime) })
 
-	// A frozen daemon processes advertisements without storing their content, so a chain must resume from the last
-	// advertisement before the freeze. A provider's FrozenAt is ignored if it is in the chain of an earlier
-	// publisher.
+	// A frozen storetheindex processes advertisements without storing their content. A chain must therefore resume from
+	// the last advertisement before the freeze, which is the provider's FrozenAt. Ignore a FrozenAt that belongs to the
+	// chain of the provider's former publisher.
 	slices.SortStableFunc(rows, func(a, b providerRow) int { return b.FrozenAtTime.Compare(a.FrozenAtTime) })
 	frozenAt := make(map[peer.ID][]cid.Cid)
 	for _, row := range rows {
@@ -137,7 +137,8 @@ type extended struct {
 	Metadata []byte
 }
 
-// contexts holds the values of a JSON object. Its keys are ignored, because two contexts can have the same key.
+// contexts holds a provider's extended providers for each context ID. It is decoded from the values of a JSON object.
+// The object's keys are ignored, because two contexts can have the same key.
 type contexts []struct {
 	Providers []extended
 	Override  bool
@@ -146,7 +147,7 @@ type contexts []struct {
 
 func (c *contexts) UnmarshalJSON(b []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
-	if t, err := dec.Token(); err != nil || t != json.Delim('{') { // null
+	if t, err := dec.Token(); err != nil || t != json.Delim('{') { // the value is null
 		return err
 	}
 	for dec.More() {
