@@ -27,11 +27,12 @@ import (
 )
 
 const (
-	// maxPublisherAddrs bounds the addresses stored for a publisher, and maxAnnouncedAddrs the announced
-	// addresses that one sync tries in addition.
+	// maxPublisherAddrs limits the number of addresses stored for a publisher. maxAnnouncedAddrs limits the number of
+	// announced addresses that one sync tries in addition to the stored ones.
 	maxPublisherAddrs = 4
 	maxAnnouncedAddrs = 12
-	// maxAskedAddrs leaves room for addresses that are announced while a head request is in flight.
+	// maxAskedAddrs limits the number of addresses that one call of fetchHead tries. It includes maxAnnouncedAddrs
+	// twice, because more addresses can be announced while a head request is in flight.
 	maxAskedAddrs = maxPublisherAddrs + 2*maxAnnouncedAddrs
 	// hedgeDelay is how long the first address has to respond before the others are asked too.
 	hedgeDelay = time.Second
@@ -60,9 +61,12 @@ func (s *session) fetchHeadAt(ctx context.Context, addr multiaddr.Multiaddr) hea
 	return headResult{addr: addr, pub: pub, head: head.Head}
 }
 
-// fetchHead returns the head from the first address that serves one. It asks the first address alone, and
-// all others when that has failed or after hedgeDelay. A stored address takes precedence however slow it
-// is, unless the previous attempt failed. If all addresses fail, the result has their errors.
+// fetchHead returns the head from the first address that serves one. It starts with one address, and asks all the
+// others when that address has failed or after hedgeDelay.
+//
+// Stored addresses take precedence over announced ones, so fetchHead waits for a stored address however slow it is.
+// That rule does not apply if the previous attempt failed at all addresses. If all addresses fail, the result contains
+// their errors.
 func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.Multiaddr) headResult {
 	addrs := mergeAddrs(stored, announced)
 	if len(addrs) == 0 {
@@ -98,8 +102,9 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 			results[slices.IndexFunc(asked, r.addr.Equal)] = &r
 		case <-hedge.C:
 			ask(addrs)
-			// An old address that hangs must not delay a move. The addresses of an unverified publisher
-			// have to pass worker.admit first.
+			// Also try the addresses announced in the meantime, so that a hanging old address cannot delay the switch
+			// to a new one. An unverified publisher has no stored address, and is excluded: its addresses must first
+			// pass the rate limits in worker.admit.
 			if len(stored) > 0 {
 				ask(s.dialable(s.w.waitingAddrs()))
 			}
@@ -114,8 +119,9 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 	}
 }
 
-// firstSuccess returns the first result without an error. It returns nil if there is none, or if one of
-// the first preferred requests comes before it and is still in flight.
+// firstSuccess returns the first result without an error, or nil if there is none. The parameter preferred is the
+// number of leading requests that take precedence. While such a request is in flight, firstSuccess ignores the results
+// after it.
 func firstSuccess(results []*headResult, preferred int) *headResult {
 	for n, r := range results {
 		if r == nil && n < preferred {
@@ -128,7 +134,8 @@ func firstSuccess(results []*headResult, preferred int) *headResult {
 	return nil
 }
 
-// joinFailures combines failed results. It reports an address that cannot be dialed only if none can.
+// joinFailures combines failed results into one. It leaves out the addresses that could not be dialed, unless no
+// address could be dialed.
 func joinFailures(results []*headResult) headResult {
 	joined := *results[0]
 	var errs []error
@@ -147,8 +154,9 @@ func joinFailures(results []*headResult) headResult {
 // errMoved means that the session has to start over, because its lanes may be waiting for the old address.
 var errMoved = errors.New("the publisher has moved")
 
-// usePublisher makes the address that served r the primary one, and fetches blocks from it from now on.
-// The first address of a new publisher is durable on return, so that a killed indexer resumes the sync.
+// usePublisher makes the address that served the head r the primary address, from which blocks are then fetched. If
+// this is the publisher's first address, usePublisher syncs the store, so that the indexer can resume ingest after a
+// crash.
 func (s *session) usePublisher(r headResult) error {
 	s.pub.Store(&source{r.pub})
 	s.st.setHead(r.head)
@@ -172,8 +180,9 @@ func (s *session) usePublisher(r headResult) error {
 	return nil
 }
 
-// dialStored returns the publisher at those stored addresses that have the transport of the primary one,
-// or nil. Given both kinds, the client would use HTTP even if the publisher has moved to libp2p.
+// dialStored returns a client for the publisher's stored addresses, or nil if there is none. It uses only addresses
+// with the same transport (HTTP or libp2p) as the primary address. A client that was given both kinds would use HTTP
+// even if the publisher has moved to libp2p.
 func (s *session) dialStored() *source {
 	stored := s.storedAddrs()
 	if len(stored) == 0 {
@@ -200,8 +209,8 @@ func (s *session) setAddrs(addrs []multiaddr.Multiaddr) error {
 	return s.i.cfg.Store.SetPublisherAddrs(s.publisher, texts)
 }
 
-// dialable returns announced addresses in the form in which they are stored, HTTP addresses first.
-// It omits those that are too long to be stored.
+// dialable converts announced addresses to the form in which they are stored, and puts the HTTP addresses first. It
+// omits addresses that are too long to be stored.
 func (s *session) dialable(announced []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	var overHTTP, others []multiaddr.Multiaddr
 	for _, addr := range announced {
@@ -245,11 +254,11 @@ type addrState struct {
 	fallbackChecks
 }
 
-// failedOver records that the primary address failed and another one served the head. After several
-// failovers in a row, the original address is the one that can be reinstated.
+// failedOver records that the primary address failed and another address served the head. After several failovers in a
+// row, only the original primary address can be reinstated.
 func (a *addrState) failedOver(from, to multiaddr.Multiaddr) {
 	switch {
-	case a.reinstates(to), !isHTTP(to): // libp2p authenticates the peer, so such an address is not forged
+	case a.reinstates(to), !isHTTP(to): // libp2p authenticates the peer, so a libp2p address cannot be forged
 		a.replaced = nil
 	case !a.reinstates(a.replaced):
 		a.replaced = from

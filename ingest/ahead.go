@@ -11,22 +11,24 @@ import (
 )
 
 const (
-	// A walk requests a list of the chain after it has loaded listAfter ads one by one. It tries again every
-	// listEvery ads, because the server's list may not include the newest ads yet.
+	// A walk along a chain first loads listAfter ads one by one, and then requests a list of the chain's CIDs. If it
+	// gets no usable list, it asks again every listEvery ads, because the server's list may not have included the
+	// newest ads yet.
 	listAfter, listEvery = 2, 64
-	// maxAhead is the maximum number of prefetched ads. At 4,000 ads per second, it hides a round-trip time of 128
-	// ms.
+	// maxAhead is the maximum number of prefetched ads. It is enough to sustain 4,000 ads per second if a round trip
+	// takes 128 ms.
 	maxAhead = 512
 	// maxAheadAd is the size limit for keeping a prefetched ad until the walk reaches it. A larger ad is fetched
 	// again. Typical ads are smaller than 1 KiB.
 	maxAheadAd = 8 << 10
 )
 
-// ahead prefetches ads for walks along a chain. A walk alone needs one round trip per ad, because each ad names its
-// predecessor. Given a list of the chain's CIDs, ahead fetches many ads concurrently before the walk reaches them.
+// ahead is a prefetcher of ads for walks along a chain. Without prefetching, a walk needs one round trip per ad,
+// because it learns each CID only from the ad that it loaded last. Given a list of the chain's CIDs, the prefetcher
+// fetches many ads concurrently before the walk reaches them.
 //
 // The list is only a hint. The walk still follows the links in the ads, so a wrong list costs only time. Only the
-// session's scanner uses ahead.
+// session's scanner goroutine uses the prefetcher.
 type ahead struct {
 	s      *session
 	ctx    context.Context // context of all prefetches
@@ -44,8 +46,8 @@ func newAhead(ctx context.Context, s *session) *ahead {
 	return &ahead{s: s, ctx: ctx, cancel: cancel, none: s.i.cfg.MirrorFrom != nil, under: make(map[cid.Cid]chan []byte)}
 }
 
-// ad is like session.loadAd, but uses prefetched blocks and starts further prefetches. known, if not nil, reports
-// whether the walk will stop at an ad.
+// ad returns an ad and its block like session.loadAd, but uses prefetched blocks and starts further prefetches. The
+// optional function known reports whether the walk will stop at a given ad.
 func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, error)) (*schema.Advertisement, []byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
@@ -113,7 +115,8 @@ func (a *ahead) begin(ads []cid.Cid) {
 	})
 }
 
-// more requests the next part of the list from the publisher, or from Config.List if the publisher serves none.
+// more requests the next part of the chain's CID list from the publisher. If the publisher serves no lists, it uses
+// Config.List instead.
 func (a *ahead) more(ctx context.Context, known func(cid.Cid) (bool, error)) {
 	source, before := a.s.pub.Load(), a.last
 	a.last = cid.Undef
@@ -132,7 +135,7 @@ func (a *ahead) more(ctx context.Context, known func(cid.Cid) (bool, error)) {
 		ads, _ = others(ctx, a.s.publisher, before) // without a list, the walk loads ads one by one
 	}
 	end := len(ads)
-	if known != nil { // binary search works because the ancestors of a known ad are usually known
+	if known != nil { // the ancestors of a known ad are usually known too, so binary search applies
 		end = sort.Search(len(ads), func(n int) bool { is, err := known(ads[n]); return is || err != nil })
 	}
 	if end > 0 && end == len(ads) {

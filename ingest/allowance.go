@@ -74,8 +74,9 @@ func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
 	return nil
 }
 
-// hourly returns a limiter of n per hour, or an unlimited one if n is not positive. Its burst is one minute's worth,
-// but at least the parameter one, which is the cost of the largest single item.
+// hourly returns a limiter that allows n tokens per hour, or an unlimited one if n is not positive. The burst size is
+// one minute's worth of tokens. The parameter one is the cost of the largest single item, and is the minimum burst
+// size.
 func hourly(n, one int64) *rate.Limiter {
 	limit := rate.Limit(float64(n) / time.Hour.Seconds())
 	if n <= 0 {

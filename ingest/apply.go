@@ -28,7 +28,7 @@ func reject(format string, args ...any) error {
 	return &rejection{fmt.Errorf(format, args...)}
 }
 
-// do makes one attempt to apply an ad. It returns the time of the retry, or zero if none is needed.
+// do makes one attempt to apply an ad. It returns the time of the next attempt, or the zero time if none is needed.
 func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	err := l.apply(ctx, j)
 	if err == nil {
@@ -37,7 +37,8 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	if ctx.Err() != nil {
 		return time.Now()
 	}
-	// A full disk does not count as a failed attempt. The session continues, because removals and updates still work.
+	// A full disk is not recorded as a failed attempt for the ad. The session continues, because removals and updates
+	// still work.
 	if errors.Is(err, store.ErrNoSpace) {
 		return l.delayed(time.Now().Add(wait.Backoff(1, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMin)), err)
 	}
@@ -50,8 +51,8 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	return l.later(j, err, k)
 }
 
-// later records why an advertisement failed and returns the time of its retry. It rejects one that has
-// failed for too long, but only while the publisher serves other blocks.
+// later records why an ad failed and returns the time of its retry. If the ad has been failing for Config.GiveUpAfter
+// although the publisher serves other blocks, the indexer gives up on the ad instead.
 func (l *lane) later(j job, err error, k kind) time.Time {
 	now := time.Now()
 	if hopeless(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
@@ -78,7 +79,8 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 	return l.delayed(t.Next, err)
 }
 
-// delayed records err in the metrics and as the publisher's last error, and returns next.
+// delayed counts a delayed ad in the metrics and stores err as the publisher's last error. It returns its argument
+// next, the time of the retry.
 func (l *lane) delayed(next time.Time, err error) time.Time {
 	l.i.metrics.adsDelayed.Inc()
 	l.st.failed()
@@ -120,12 +122,14 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	return nil
 }
 
-// rolesWait is the delay before an ad is restarted because the store has started or stopped accepting its content.
-// Plan sees such a change first; Put sees it only after a disk sync.
+// rolesWait is the delay before an ad is restarted after the store has started or stopped accepting the ad's content.
+// AdWriter.Plan sees such a change before AdWriter.Put, which sees it only after a disk sync. An immediate restart
+// could therefore fail again.
 const rolesWait = 10 * time.Millisecond
 
-// beginsAgain reports whether to restart an ad immediately because its plan is out of date: either a removal deleted
-// the multihashes written so far, or the store started or stopped accepting content.
+// beginsAgain reports whether an ad that failed with err should be restarted immediately, because its store.Plan is out
+// of date. There are two causes: a removal has deleted the multihashes written so far, or the store has started or
+// stopped accepting content.
 func (l *lane) beginsAgain(ctx context.Context, err error) bool {
 	if err != nil {
 		l.endTurn()
@@ -212,7 +216,7 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 		return 0, 0, err
 	}
 	if plan.Passed {
-		l.feed.noteOnDisk() // if the publisher has abandoned the ad's branch, the ad must be reprocessed
+		l.feed.noteOnDisk() // the ad needs reprocessing if the publisher has abandoned its branch of the chain
 		return store.MarkedDone, 0, nil
 	}
 	if plan.KnownFrom != "" {
@@ -223,7 +227,7 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 		mhs, err = l.putEntries(ctx, j, w, plan)
 		return w.Verdict(), mhs, err
 	}
-	if kind == store.EffectContent { // its entries are not fetched, so there is nothing to mirror
+	if kind == store.EffectContent { // the ad's entries were not fetched, so they cannot be mirrored
 		_, err = w.Commit(plan.Effect)
 		return w.Verdict(), 0, err
 	}
@@ -270,9 +274,11 @@ func (s *session) judge(ad *schema.Advertisement) (peer.ID, error) {
 	return provider, nil
 }
 
-// begin returns a writer for an ad, unless the store has recovered from a failure since the session started. Recovery
-// may have lost older ads that the session considers done, and committing this one would leave a gap that no later
-// walk would find. A writer created before the recovery is harmless, because its Put and Commit fail.
+// begin returns a writer for an ad. It fails if the store has recovered from a failure since the session started. The
+// recovery may have lost older ads that the session considers done. Committing this ad would then leave a gap that no
+// later walk would find.
+//
+// A writer that was created before the recovery is harmless, because its Put and Commit fail.
 func (s *session) begin(j job, provider peer.ID) (*store.AdWriter, error) {
 	w, err := s.i.cfg.Store.Begin(store.Ad{
 		AdRef: j.AdRef, Publisher: s.publisher, Provider: provider,
@@ -312,7 +318,7 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	if from.chunks == 0 {
 		l.file = l.mirrorOf(j, j.ad.Entries)
 	} else {
-		l.file = &mirrored{l: l, ad: j.Ad} // a mirror file can be read from the middle, but not written
+		l.file = &mirrored{l: l, ad: j.Ad} // a resumed ad can be read from the mirror, but not written to it
 	}
 	defer func() {
 		l.file.close()
@@ -342,9 +348,9 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	return n, err
 }
 
-// countRepeated counts an ad's multihashes if another indexer may store them too. That is possible if this indexer
-// took over the chain and the context is new here: the ad may be an update that repeats entries which the previous
-// owner has.
+// countRepeated adds an ad's multihashes to the metric of possible duplicates, if another indexer may store them too.
+// That is possible if this indexer took over the publisher and the ad's context ID is new to this indexer. The ad may
+// then be an update that repeats entries which the previous owner already stores.
 func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	if !w.Fresh() {
 		return
@@ -354,9 +360,11 @@ func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	}
 }
 
-// registryUpdate returns the provider information in an ad, omitting malformed addresses. As the specification
-// requires, an extended provider without any address has no effect, unless it is the ad's own provider in any
-// encoding of its peer ID. The publisher's address is not part of the update; see session.usePublisher.
+// registryUpdate returns the provider information in an ad, without malformed addresses.
+//
+// As the specification requires, an extended provider that has no address is omitted. The exception is the ad's own
+// provider, however its peer ID is encoded. The publisher's address is not part of the update; see
+// session.usePublisher.
 func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	u := &store.ProviderUpdate{Addrs: validAddrs(ad.Addresses), Time: time.Now()}
 	if ad.ExtendedProvider == nil {

@@ -40,8 +40,8 @@ func decodeEntriesCursor(b []byte, root cid.Cid) entriesCursor {
 	return entriesCursor{chunks: chunks, next: next}
 }
 
-// fetchEntries fetches an ad's entries starting at from, and calls put for each chunk. A *rejection means that the
-// entries can never be read; any other error may be transient.
+// fetchEntries fetches an ad's entries, starting at the given cursor, and calls the function put for each chunk. A
+// *rejection means that the entries can never be read; any other error may be transient.
 func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc) error {
 	for at := from; at.next.Defined(); {
 		if at.chunks >= maxEntryChunks {
@@ -56,13 +56,13 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 	return nil
 }
 
-// putFunc receives a chunk's multihashes and the cursor after them. The cursor is nil in a HAMT, which cannot be
-// resumed. The slice and its elements are valid only during the call.
+// putFunc receives a chunk's multihashes and the cursor that points after the chunk. The cursor is nil if the entries
+// are a HAMT, because reading a HAMT cannot be resumed. The slice and its elements are valid only during the call.
 type putFunc func([]multihash.Multihash, *entriesCursor) error
 
-// chunkBuffers are the pooled buffers for decoding one chunk. A lane uses them only while it holds a CPU turn, so
-// there are about as many as CPUs. They are not reused after a block of maxPooled bytes or more, which is twice the
-// size of a typical chunk.
+// chunkBuffers holds the pooled buffers for decoding one chunk. A lane uses the buffers only while it has a CPU turn,
+// so there are about as many sets as CPUs. Buffers are not returned to the pool after a block of maxPooled bytes or
+// more, which is twice the size of a typical chunk.
 type chunkBuffers struct {
 	decoder *schema.ChunkDecoder
 	mhs     []multihash.Multihash
@@ -112,8 +112,8 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	return behind, put(b.mhs, &behind)
 }
 
-// fetchOther handles a first entries block that is not an entry chunk. It reads the entries if the block is the root
-// of a HAMT, and otherwise returns the decoding error notChunk.
+// fetchOther handles an ad whose first entries block is not an entry chunk. If the block is the root of a HAMT,
+// fetchOther reads the HAMT. Otherwise it returns notChunk, the error from decoding the block as a chunk.
 func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Block, notChunk error, put putFunc) error {
 	kind, err := schema.Classify(root, first.Bytes)
 	if err != nil || kind != schema.KindHAMT {
@@ -130,7 +130,7 @@ func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Bloc
 				return nil, err
 			}
 		}
-		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // otherwise WalkHAMT reports the mismatch
+		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // WalkHAMT reports a hash mismatch
 			l.file.wrote(c, last.Bytes)
 		}
 		return last.Bytes, nil
@@ -158,8 +158,8 @@ func (l *lane) entryBlock(ctx context.Context, c cid.Cid) (ipnihttp.Block, error
 	return l.fetch(ctx, c, ipnihttp.HintEntryChunk)
 }
 
-// entryError turns permanent decoding errors into rejections. A block that matches its CID but does not decode never
-// will, whereas a hash mismatch may be a transport error.
+// entryError turns permanent decoding errors into rejections. If a block matches its CID but cannot be decoded,
+// fetching it again cannot help. A hash mismatch is not permanent, because it may be a transport error.
 func entryError(err error) error {
 	for _, never := range []error{schema.ErrMalformed, schema.ErrUnsupported, schema.ErrTooLarge} {
 		if errors.Is(err, never) {

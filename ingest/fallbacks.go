@@ -16,21 +16,22 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// While the primary address works, a check asks the publisher's other addresses for the head. Anyone can
-// trigger a check with a forged announce, so checks are short, rate-limited, and yield to new announces.
+// While the primary address works, a fallback check requests the head from the publisher's other addresses. Anyone can
+// trigger a check with a forged announce, so checks are short and rate-limited, and they stop when a new announce
+// arrives.
 const (
 	checkBurst    = 8
 	checkInterval = 10 * time.Second
 	checkTimeout  = 5 * time.Second
 	// checkYieldsAfter is the interval at which a running check polls for a waiting announce.
 	checkYieldsAfter = 500 * time.Millisecond
-	// recheckAfter is how long a check stays valid for further announces with the same addresses.
+	// recheckAfter is how long after a complete check the same announced addresses need not be checked again.
 	recheckAfter = time.Hour
-	// maxLead is how many advertisements are fetched to prove that one head descends from another.
+	// maxLead is the maximum number of ads that are fetched to prove that one head descends from another.
 	maxLead = 256
 )
 
-// fallbackChecks is the state that limits the checks of one publisher.
+// fallbackChecks is the state that limits how often one publisher's fallback addresses are checked.
 type fallbackChecks struct {
 	limiter   *rate.Limiter
 	checked   []multiaddr.Multiaddr // the announced addresses of the last complete check
@@ -48,9 +49,11 @@ func (f *fallbackChecks) covers(announced []multiaddr.Multiaddr) bool {
 	return time.Since(f.checkedAt) < recheckAfter && slices.EqualFunc(f.checked, announced, multiaddr.Multiaddr.Equal)
 }
 
-// checkFallbacks asks the addresses other than primary for the head, and stores those that serve it. It
-// switches to one that has a newer head, and walks back from there. It returns the result that is the
-// primary one afterwards. If it cannot complete the check now, it sets t.unchecked.
+// checkFallbacks requests the head from the publisher's other addresses, and stores the addresses that serve it. If an
+// address has a newer head, the session switches to that address and walks back from the newer head.
+//
+// checkFallbacks returns the result from the address that is primary afterwards. If it cannot complete the check now,
+// it sets t.unchecked.
 func (s *session) checkFallbacks(ctx context.Context, t *target, primary headResult) (headResult, error) {
 	t.unchecked = false
 	current := primary.pub.Addr()
@@ -98,7 +101,7 @@ func (s *session) checkFallbacks(ctx context.Context, t *target, primary headRes
 	return primary, s.follow(ctx, primary, t)
 }
 
-// needsCheck reports whether t gives a reason to ask other addresses than the primary one.
+// needsCheck reports whether the sync target t gives a reason to request the head from the fallback addresses too.
 func (s *session) needsCheck(t *target, primary headResult, stored, announced []multiaddr.Multiaddr) bool {
 	isMissing := func(n notice) bool { return n.head != primary.head && s.isNews(n) }
 	switch {
@@ -112,8 +115,8 @@ func (s *session) needsCheck(t *target, primary headResult, stored, announced []
 	return len(mergeAddrs(stored, announced)) > len(stored) && !s.st.addrs.covers(announced)
 }
 
-// askFallbacks requests the head at addrs concurrently. It stops early at a head that is newer than the
-// primary's, or when an announce is waiting; complete is false in both cases.
+// askFallbacks requests the head from all addrs concurrently. It stops early if an address serves a newer head than the
+// primary address, or if a new announce is waiting. In both cases, the result complete is false.
 func (s *session) askFallbacks(
 	ctx context.Context, t *target, primary headResult, addrs []multiaddr.Multiaddr,
 ) (results []headResult, newer *headResult, complete bool) {
@@ -150,9 +153,11 @@ func (s *session) askFallbacks(
 	return results, nil, true
 }
 
-// isNewer reports whether other has a newer head than primary. An unknown head may also be an old one,
-// because an indexer that took a chain over does not know its older advertisements. So the head must
-// descend from the primary's head, or be announced and missing at the primary address.
+// isNewer reports whether a fallback address (other) has served a newer head than the primary address. It is not enough
+// that the head is unknown: an indexer that took over a publisher does not know the older ads of the chain either. The
+// head must also meet one of these conditions:
+//   - It descends from the head at the primary address.
+//   - It was announced, and the primary address does not have it.
 func (s *session) isNewer(ctx context.Context, t *target, other, primary headResult) bool {
 	if other.head == primary.head || !s.isNews(notice{head: other.head}) {
 		return false
@@ -177,7 +182,7 @@ func (s *session) isNewer(ctx context.Context, t *target, other, primary headRes
 	return false
 }
 
-// previousAd fetches an advertisement from pub and returns the one before it.
+// previousAd fetches the ad c from the publisher and returns the CID of the ad's predecessor.
 func (s *session) previousAd(ctx context.Context, pub Publisher, c cid.Cid) (cid.Cid, error) {
 	block, err := pub.Fetch(ctx, c, ipnihttp.HintAdvertisement, s.i.memory)
 	if err != nil {
@@ -191,19 +196,20 @@ func (s *session) previousAd(ctx context.Context, pub Publisher, c cid.Cid) (cid
 	return ad.PreviousID, nil
 }
 
-// serves reports whether head came from the address that was asked. A libp2p request may instead have
-// used an existing connection to another address of the peer.
+// serves reports whether the requested address itself served the given head. A libp2p request may instead have used an
+// existing connection to another address of the peer.
 func (r headResult) serves(head cid.Cid) bool {
 	return r.err == nil && r.head == head && r.addr.Equal(r.pub.Addr())
 }
 
-// rankFallbacks returns the addresses in asked that are worth storing, the best first. If the check was not complete,
-// stored addresses without a result are assumed to work.
+// rankFallbacks returns the addresses that are worth storing after a fallback check, best first. The slice asked lists
+// the addresses that were checked. If the check was not complete, stored addresses without a result are assumed to
+// work.
 func rankFallbacks(asked, stored []multiaddr.Multiaddr, results []headResult, head cid.Cid, complete bool) []multiaddr.Multiaddr {
 	const (
 		storedWorking = iota
 		announcedWorking
-		unconfirmed // served another head, or through a connection to another address
+		unconfirmed // the address served another head, or libp2p connected to another address
 		storedFailing
 		announcedFailing
 	)

@@ -13,8 +13,8 @@ import (
 const (
 	// backlogPage is the number of backlog ads read from the store at a time.
 	backlogPage = 512
-	// maxFresh and maxFreshBytes limit the decoded ads that are queued in memory between the walk and the lanes. Ads
-	// beyond the limit are read from the backlog later.
+	// maxFresh and maxFreshBytes limit the number and total size of decoded ads that wait in memory to be applied. Ads
+	// beyond the limit are read from the backlog on disk later.
 	maxFresh      = 4096
 	maxFreshBytes = 16 << 20
 	// maxHurried is the maximum number of early retries that announces can trigger per Config.AdRetryMin. It is also
@@ -37,17 +37,17 @@ type feedState int
 
 const (
 	feedScanning feedState = iota // the scanner may find more ads
-	feedDraining                  // only ads on disk remain, including any that lanes add
+	feedDraining                  // the scanner is idle; the feed hands out the remaining ads
 	feedClosed                    // no more ads are handed out
 )
 
-// feed is the work queue of a session's lanes. It first hands out the fresh ads, which a walk has just passed, so
-// that new content does not wait behind a backlog. Then it hands out the backlog on disk, oldest first, skipping ads
-// whose retry is not due.
+// feed is the work queue of a session's lanes, which are the goroutines that apply ads. It first hands out the fresh
+// ads, which a walk has just found, so that new content does not wait behind a backlog. Then it hands out the backlog
+// on disk, oldest first, and skips ads whose retry is not due.
 //
-// Every ad is on disk before it is handed out, so a feed can be discarded at any time. An ad stays in busy until its
-// lane calls done, which prevents two lanes from applying it concurrently. The backlog is read in passes; if ads are
-// added behind the current pass, another pass follows.
+// Every ad is on disk before it is handed out, so a feed can be discarded at any time. An ad stays in the map feed.busy
+// until its lane calls feed.done, so two lanes never apply the same ad concurrently. The backlog is read in passes. If
+// ads are added at positions that the current pass has already read, another pass follows.
 //
 // A feed is safe for concurrent use by the session's scanner and lanes.
 type feed struct {
@@ -59,7 +59,7 @@ type feed struct {
 	drained    chan struct{} // closed when the feed closes
 	state      feedState
 	busy       map[store.Position]*busyAd
-	writing    bool // set between expect and push; no backlog page is read while it is set
+	writing    bool // true from feed.expect until feed.push; suspends backlog reads
 	fresh      []job
 	freshBytes int
 	pass       pass
@@ -71,13 +71,13 @@ type feed struct {
 // busyAd is the state of an ad that a lane is working on.
 type busyAd struct {
 	again bool // the ad is being reprocessed
-	noted bool // another pass must check the ad after the lane is done
+	noted bool // the next backlog pass must check the ad again when the lane has finished
 }
 
 // pass is one scan over the two backlogs on disk: first the ads that were never applied, then the ads to reprocess.
 type pass struct {
 	page    []store.PendingAd // read but not yet examined, sorted by position
-	again   bool              // reading the second backlog
+	again   bool              // the pass is reading the backlog of ads to reprocess
 	after   store.Position    // position of the last ad read from the current backlog
 	ended   bool              // both backlogs have been read
 	hurried bool              // ignore retry times
@@ -104,16 +104,18 @@ func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), ov
 	return &feed{read: read, over: over, changed: make(chan struct{}), drained: make(chan struct{}), busy: make(map[store.Position]*busyAd)}
 }
 
-// expect tells the feed that a walk is about to write ads to disk, which it will then push or apply itself. It
-// suspends backlog reads until push is called, so that a pass does not also find those ads.
+// expect tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with feed.push,
+// or apply them itself. Backlog reads are suspended until feed.push is called, so that the ads are not handed out
+// twice.
 func (f *feed) expect() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = true
 }
 
-// push queues ads that have been written to disk since expect, in the order in which they should be applied. If
-// before is true, they go to the front of the queue. Ads that do not fit in memory are left for a backlog pass.
+// push queues the ads that a walk has written to disk since it called feed.expect. The jobs are in the order in which
+// they should be applied. If the parameter before is true, they go to the front of the queue. Ads that do not fit in
+// memory are read from the backlog later.
 func (f *feed) push(jobs []job, before bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -131,8 +133,9 @@ func (f *feed) push(jobs []job, before bool) {
 	f.wakeLanes()
 }
 
-// noteOnDisk tells the feed that ads were written to disk without being pushed. again lists those that are to be
-// reprocessed, because a lane may still be working on one of them.
+// noteOnDisk tells the feed that ads were added to the backlog on disk without being queued in memory. The arguments
+// are the ads among them that must be reprocessed. If a lane is still working on such an ad, the feed checks the ad
+// again afterwards.
 func (f *feed) noteOnDisk(again ...store.AdRef) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -168,8 +171,11 @@ func (f *feed) setState(s feedState) bool {
 	return true
 }
 
-// next returns a batch of ads to apply, no larger than most. The caller must call done for each. If no ad is
-// available, next returns a channel that is closed when there may be one, or a nil channel if the feed is closed.
+// next returns a batch of ads to apply. The parameter most is the maximum batch size. The caller must call feed.done
+// for each ad.
+//
+// If no ad is available, next returns a channel that is closed when the caller should try again. The channel is nil if
+// the feed is closed.
 func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -216,15 +222,15 @@ func (f *feed) hasMany() bool {
 	return len(f.fresh) >= maxFresh/4 || f.freshBytes >= maxFreshBytes/4
 }
 
-// fromBacklog returns the next due ad of the current pass. When the pass ends, it starts another if ads may have been
-// missed. The caller must hold mu.
+// fromBacklog returns the next ad that is due in the current pass over the backlog. When the pass ends, fromBacklog
+// starts another pass if ads may have been missed. The caller must hold mu.
 func (f *feed) fromBacklog() (job, bool, error) {
 	for {
 		for len(f.pass.page) > 0 {
 			a := f.pass.page[0]
 			f.pass.page = f.pass.page[1:]
 			if b := f.busy[a.Pos]; b != nil {
-				b.noted = b.noted || b.again != a.Again // the store has moved it to the other backlog
+				b.noted = b.noted || b.again != a.Again // the ad has moved to the other backlog; see type pass
 				continue
 			}
 			if a.Trouble.Next.After(time.Now()) && !f.pass.hurried {
@@ -262,7 +268,8 @@ func (f *feed) readPage() error {
 	return nil
 }
 
-// done reports that a lane has finished with an ad. again is the time of the retry, or zero if none is needed.
+// done tells the feed that a lane has finished with an ad. The parameter again is the time of the ad's retry, or the
+// zero time if none is needed.
 func (f *feed) done(j job, again time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -300,8 +307,8 @@ func (f *feed) wakeLanes() {
 	f.changed = make(chan struct{})
 }
 
-// remaining reports whether ads remain on disk, and when the first is due. If the feed was closed early, next is the
-// zero time, which means immediately.
+// remaining reports whether ads remain on disk, and when the first of them is due. If the feed was closed early, the
+// returned time is zero, which means that work is due immediately.
 func (f *feed) remaining() (next time.Time, left bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

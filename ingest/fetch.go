@@ -47,7 +47,7 @@ type quick interface {
 	Blocks(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint, budget *ipnihttp.Budget) [][]byte
 }
 
-// bulk returns the publisher if batch requests can be used for the given kind of block, and nil otherwise.
+// bulk returns the publisher's client if it can fetch the given kind of block in batch requests, and nil otherwise.
 func (s *session) bulk(hint ipnihttp.Hint) quick {
 	p := s.pub.Load()
 	if p == nil || s.i.cfg.MirrorFrom != nil {
@@ -59,8 +59,8 @@ func (s *session) bulk(hint ipnihttp.Hint) quick {
 	return nil
 }
 
-// fetchMany fetches blocks that are expected to be small in one request, if the publisher supports that. It returns
-// the blocks that it received, which may be none.
+// fetchMany fetches several small blocks in one request, if the publisher supports batch requests. It returns the
+// blocks that it received, which may be none.
 func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint) map[cid.Cid][]byte {
 	b := s.bulk(hint)
 	if b == nil || len(cids) < 2 {
@@ -101,9 +101,11 @@ func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement,
 	return ad, block.Bytes, err
 }
 
-// decodeAd decodes an ad. If many ads are queued in memory, it first waits for a CPU turn. Otherwise the walk would
-// outrun the lanes, which would have to refetch the ads that did not fit in the queue. A short walk needs no turn, so
-// it does not wait for the lanes of other publishers.
+// decodeAd decodes an ad for a walk. If many ads are already queued in memory, it first waits for a CPU turn, which
+// slows the walk down. Otherwise the walk would overflow the queue, and the lanes would have to fetch the dropped ads
+// again.
+//
+// A short walk queues few ads and needs no turn, so it does not wait for other publishers.
 func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
 	if s.feed.hasMany() {
 		turn, err := s.i.turns.take(ctx, &s.used)

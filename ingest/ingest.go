@@ -58,9 +58,10 @@ var (
 	ErrClosed = errors.New("ingester is closed")
 	// ErrUnknownPublisher means that no address was given and none is stored for the publisher.
 	ErrUnknownPublisher = errors.New("no address known for publisher")
-	// ErrNotRejected is returned by Requeue for an ad that was neither rejected nor marked done.
+	// ErrNotRejected is returned by Requeue unless the ad was rejected, or was marked done without being applied.
 	ErrNotRejected = errors.New("advertisement is not rejected")
-	// ErrNotPending is returned by Skip for an ad that is neither pending nor the cause of a gap.
+	// ErrNotPending is returned by Skip unless the ad is pending, or is the missing or undecodable ad at a gap in its
+	// chain.
 	ErrNotPending = errors.New("advertisement is not waiting")
 	// ErrNotInChain means that the announced CID is neither the signed head nor one of its ancestors.
 	ErrNotInChain = errors.New("announced advertisement is not in the publisher's chain")
@@ -73,22 +74,26 @@ const (
 	maxScanAds = 33_554_432
 	// maxEntryChunks limits the chunks of one ad. It equals EntriesDepthLimit in the reference implementation.
 	maxEntryChunks = 65_536
-	// cursorEvery is the minimum number of multihashes between two stored cursors, from which an interrupted ad
-	// resumes. It is a quarter of a typical chunk, so that tiny chunks do not cost a row each.
+	// cursorEvery is the minimum number of multihashes between two checkpoints within an ad's entries. An interrupted
+	// ad resumes from its last checkpoint. The value is a quarter of a typical chunk, so that tiny chunks do not each
+	// need a checkpoint.
 	cursorEvery = 4096
-	// positionStride is the distance between the starting positions of successive walks. A walk numbers ads downward
-	// from its head without knowing how many there are, so it needs enough unused positions below.
+	// positionStride is the distance between the starting positions of successive walks. A walk numbers the ads in
+	// descending order, starting at the head. It does not know how many ads it will find, so it needs a large range of
+	// unused positions.
 	positionStride = store.Position(1) << 32
 	// minMemoryBytes is the memory needed to decode one block of the maximum size.
 	minMemoryBytes = 32 << 20
 	// maxWaiting limits the number of publishers with running or queued work.
 	maxWaiting = 100_000
-	// maxSessions and maxUnverifiedSessions limit the concurrent sessions of verified and unverified publishers.
-	// slice is the duration of a session while others are waiting.
+	// maxSessions and maxUnverifiedSessions limit the concurrent sessions of verified and unverified publishers. A
+	// publisher is verified once it has served a valid head. The constant slice is the time slice of a session while
+	// other publishers are waiting.
 	maxSessions           = 256
 	maxUnverifiedSessions = 64
 	slice                 = 5 * time.Second
-	// maxAllLanes limits the lanes across all publishers, not counting the first lane of each.
+	// maxAllLanes limits the number of lanes (goroutines that apply ads) across all publishers. The first lane of each
+	// publisher is not counted.
 	maxAllLanes = 2048
 )
 
@@ -117,12 +122,16 @@ type Config struct {
 	// Allow returns an error if this indexer must not ingest from a publisher. Notify and Sync return that error. If
 	// Allow is nil, all publishers are allowed.
 	Allow func(publisher peer.ID) error
-	// MayPublish reports whether id, which is the publisher of a chain or the signer of an ad, may publish for
-	// provider. If it is nil, only the provider itself may. Genuine ads then have no effect if they are replayed in
-	// another publisher's chain, or altered there: the signature does not cover the context ID.
+	// MayPublish reports whether the peer id may publish for the provider. It is called for the publisher of a chain
+	// and for the signer of each ad.
+	//
+	// If MayPublish is nil, only the provider itself may publish. A genuine ad then has no effect if it is replayed in
+	// another publisher's chain. This matters because the signature does not cover the context ID, so the other
+	// publisher could also alter the ad.
 	MayPublish func(id, provider peer.ID) bool
-	// Failed is called for each announce whose sync failed, with the arguments that Notify received, so that the
-	// caller can stop treating a repeat of it as a duplicate. It must not block or call the Ingester. It may be nil.
+	// Failed is called for each announce whose sync failed, with the arguments that Notify received. A caller that
+	// drops duplicate announces can then accept the same announce again. Failed must not block or call the Ingester. It
+	// may be nil.
 	Failed func(info peer.AddrInfo, head cid.Cid)
 	// Mirror, if not nil, receives every applied ad and its entries as a CAR file. MirrorFrom, if not nil, is checked
 	// for blocks before the publisher. They may be the same mirror, and the caller owns both.
@@ -130,8 +139,9 @@ type Config struct {
 	// List returns the CIDs of some ads that precede the given one in a publisher's chain, newest first. It is used
 	// for prefetching if the publisher does not serve lists itself (ipnihttp.ListPath). It may be nil.
 	List func(ctx context.Context, publisher peer.ID, before cid.Cid) ([]cid.Cid, error)
-	// Walked is called for each ad, from newest to oldest, when an entire chain is reprocessed or backfilled. after
-	// is the ad's successor in the chain, and is undefined for the newest ad. Walked must not block. It may be nil.
+	// Walked is called for each ad, from newest to oldest, when an entire chain is reprocessed or backfilled. The
+	// parameter after is the ad's successor in the chain, and is undefined for the newest ad. Walked must not block. It
+	// may be nil.
 	Walked func(publisher peer.ID, ad, after cid.Cid)
 	// MemoryBytes limits the total memory of running syncs. 0 means DefaultMemoryBytes.
 	MemoryBytes int64
@@ -140,8 +150,8 @@ type Config struct {
 	Processors int
 	// RetryMin and RetryMax bound the backoff after a failed sync. The defaults are 500 ms and 5 min.
 	RetryMin, RetryMax time.Duration
-	// AdRetryMin and AdRetryMax bound the backoff for a failed ad or a gap, while the publisher serves other blocks.
-	// The defaults are 1 min and 1 h.
+	// AdRetryMin and AdRetryMax bound the backoff for a single failed ad, or for a gap in a chain. They apply when the
+	// publisher still serves other blocks. The defaults are 1 min and 1 h.
 	AdRetryMin, AdRetryMax time.Duration
 	// GiveUpAfter is how long missing entries are retried before their ad is rejected. An ad is rejected only while
 	// the publisher serves other blocks. The default is 6 h.
@@ -164,8 +174,10 @@ type Ingester struct {
 	metrics *ingestMetrics
 	tracer  trace.Tracer
 
-	slots           *slots              // session slots for publishers that have served a valid head
-	unverifiedSlots *slots              // session slots for the others, which an attacker can forge in any number
+	slots *slots // session slots for publishers that have served a valid head
+	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
+	// because an attacker can announce any number of such publishers.
+	unverifiedSlots *slots
 	turns           *slots              // CPU turns, each for one block or several small ads
 	lanes           *semaphore.Weighted // see maxAllLanes
 	memory          *ipnihttp.Budget    // memory for the blocks being processed
@@ -175,10 +187,10 @@ type Ingester struct {
 	allowances                *allowances
 	limits                    *tryLimits
 	uploads                   *semaphore.Weighted // see maxUploads
-	mirrorWrites, mirrorReads wait.Streak         // failures; a mirror that is down fails for every advertisement
+	mirrorWrites, mirrorReads wait.Streak         // streaks of failures, so that an outage is not logged for every ad
 	syncShortly               func()              // Store.SyncShortly; replaced in tests
 
-	cursorEvery, maxLanes, maxWalk, maxUnverified int // tests lower them
+	cursorEvery, maxLanes, maxWalk, maxUnverified int // copies of constants, so that tests can lower them
 	tryUnverifiedFor, lagsFor, olderFor           time.Duration
 
 	ctx    context.Context
@@ -307,9 +319,9 @@ func (i *Ingester) notify(info peer.AddrInfo, head cid.Cid, at time.Time) error 
 	return i.enqueue(info.ID, t)
 }
 
-// Announce is like Notify, but also makes the announce durable: if it returns nil, the announce survives a crash. ctx
-// limits the wait for the disk. Besides the errors of Notify, it can return those of ctx and of the store.
-// store.ErrFull is reported as ErrBusy.
+// Announce is like Notify, but also makes the announce durable: if it returns nil, the announce survives a crash. The
+// context limits the wait for the disk. Besides the errors of Notify, Announce can return an error from the context or
+// the store. It reports store.ErrFull as ErrBusy.
 func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Cid) error {
 	if err := i.cfg.Allow(info.ID); err != nil {
 		return err
@@ -353,9 +365,9 @@ type SyncOptions struct {
 	// Depth limits the walk to this many ads from the head. Older ads are marked done. Zero or a negative value means
 	// no limit.
 	Depth int
-	// DepthFrom, if it is defined, makes Depth count from this ad instead of the head. The ads between the head and this
-	// one are applied too. The limit is lost if the indexer restarts before the walk reaches the ad. It does not apply
-	// to Resync, which then reprocesses the whole chain.
+	// DepthFrom, if it is defined, is the ad from which Depth is counted, instead of the head. The ads between the head
+	// and DepthFrom are applied too. The depth limit is lost if the indexer restarts before the walk reaches DepthFrom.
+	// If Resync is set as well, the whole chain is reprocessed.
 	DepthFrom cid.Cid
 	// Resync reprocesses ads that were already applied: the newest Depth ads, or all of them. The request survives a
 	// restart.
@@ -462,7 +474,7 @@ func (i *Ingester) enqueue(publisher peer.ID, t target) error {
 	return nil
 }
 
-// failed reports to Config.Failed the announces whose sync failed or was dropped.
+// failed calls Config.Failed for each of the given announces, which were dropped or could not be synced.
 func (i *Ingester) failed(publisher peer.ID, notices []notice) {
 	if i.cfg.Failed == nil {
 		return

@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lane is a goroutine of a session that applies ads sequentially. If an ad's entries are already in memory, the lane
-// holds one CPU turn from signature verification to commit.
+// lane is a goroutine of a session that applies ads sequentially. For CPU-bound work it needs a turn, which is
+// permission to use a CPU. If an ad's entries are already in memory, the lane keeps one turn from signature
+// verification to commit.
 type lane struct {
 	*session
 	file    *mirrored  // mirror files of the current ad; may be nil
@@ -22,12 +23,14 @@ type lane struct {
 }
 
 const (
-	// turnLasts is the time slice of a CPU turn. A lane keeps its turn across several small ads, because handing it
-	// over costs more than applying one.
+	// turnLasts is the time slice of a CPU turn. A lane keeps its turn across several small ads, because passing the
+	// turn to another lane costs more than applying a small ad.
 	turnLasts = time.Millisecond
-	// spareTurns is the number of turns beyond the number of CPUs, because a lane with a turn can block on the store.
+	// spareTurns is the number of CPU turns in addition to one per CPU. The extra turns keep the CPUs busy when a lane
+	// that has a turn is blocked in the store.
 	spareTurns = 2
-	// smallEntries is the average size of an entries block up to which a lane processes ads in batches.
+	// smallEntries is a threshold in bytes. A lane processes ads in batches only if the average entries block is no
+	// larger.
 	smallEntries = 4 << 10
 )
 
@@ -57,8 +60,9 @@ func (l *lane) run(ctx context.Context) {
 	}
 }
 
-// load prefetches a batch: one request for the ads that are not in memory, and one for the first entries block of
-// each ad. Blocks that do not arrive are fetched individually when they are needed.
+// load prefetches the blocks for a batch of ads in two requests. The first fetches the ads that are not in memory, and
+// the second fetches the first entries block of each ad. Blocks that do not arrive are fetched individually when they
+// are needed.
 func (l *lane) load(ctx context.Context, jobs []job) {
 	if len(jobs) == 1 {
 		return
@@ -113,8 +117,8 @@ func (l *lane) endTurn() {
 	}
 }
 
-// passTurn is called between the steps of an ad. It releases the CPU turn unless the entries are in memory and the
-// time slice allows the lane to continue.
+// passTurn is called between the steps of applying an ad. The lane keeps its CPU turn if the ad's entries are in memory
+// and its time slice allows it to continue. Otherwise passTurn releases the turn.
 func (l *lane) passTurn() {
 	if l.turn != nil && (l.entries == nil || l.turn.over()) {
 		l.endTurn()

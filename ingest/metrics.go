@@ -132,7 +132,7 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 	return m
 }
 
-// applied counts an ad under its outcome.
+// applied increments the counter of ads with the outcome v.
 func (m *ingestMetrics) applied(v store.Verdict) { m.ads.WithLabelValues(v.String()).Inc() }
 
 // MirrorFailures returns the counters of failed mirror writes and failed mirror reads.

@@ -26,12 +26,12 @@ type mirrored struct {
 	l     *lane
 	ad    cid.Cid
 	read  *mirror.Entries
-	tried bool // an attempt was made to open read
+	tried bool // opening the file in Config.MirrorFrom has been attempted
 	write *mirror.Writer
 }
 
-// mirrorOf starts the mirror file for an ad, if a mirror is configured. entries is schema.NoEntries for an ad whose
-// entries, if any, have no effect.
+// mirrorOf starts writing the mirror file for an ad, if a mirror is configured. The parameter entries is the root of
+// the ad's entries, or schema.NoEntries if the ad has no entries or they have no effect.
 func (l *lane) mirrorOf(j job, entries cid.Cid) *mirrored {
 	m := &mirrored{l: l, ad: j.Ad}
 	if l.i.cfg.Mirror == nil || j.raw == nil {
@@ -107,7 +107,7 @@ func (m *mirrored) keep(ctx context.Context) {
 	})
 }
 
-// close closes the reader, and discards the written file unless keep was called.
+// close closes the reader. It also discards the file being written, unless the keep method has been called.
 func (m *mirrored) close() {
 	if m.write != nil {
 		m.write.Abort()
@@ -151,7 +151,8 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 	return b, true
 }
 
-// mirrorHead writes the publisher's durable checkpoint to the mirror as the head of its chain.
+// mirrorHead updates the head of the publisher's chain in the mirror. The new head is the durable checkpoint: the
+// newest ad such that it and all older ads are done.
 func (s *session) mirrorHead(ctx context.Context) {
 	if s.i.cfg.Mirror == nil {
 		return

@@ -10,9 +10,11 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Requeue schedules an ad that was rejected or marked done to be applied in the background, and returns its
-// publisher. The request survives a restart. Requeue returns ErrNotRejected for any other ad, and ErrBusy if too many
-// ads are already requeued.
+// Requeue schedules an ad to be applied in the background, and returns the ad's publisher. The request survives a
+// restart.
+//
+// The ad must have been rejected, or marked done without being applied; otherwise Requeue returns ErrNotRejected. It
+// returns ErrBusy if too many ads are already requeued.
 func (i *Ingester) Requeue(ad cid.Cid) (peer.ID, error) {
 	st, ok, err := i.cfg.Store.AdState(ad)
 	switch {
@@ -35,8 +37,10 @@ func busyIfFull(err error) error {
 	return err
 }
 
-// Skip rejects, for the given reason, an ad that is pending or that causes a gap in its chain. For a gap, the older
-// ads are treated as done too, except those that another walk has found. Skip returns ErrNotPending for any other ad.
+// Skip rejects an ad for the given reason. The ad must be pending, or be the missing or undecodable ad at a gap in its
+// chain. For any other ad, Skip returns ErrNotPending.
+//
+// Skipping a gap also treats all older ads as done, except for ads that another walk has already found.
 func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	ref, gap, err := i.waiting(publisher, ad)
 	if err != nil {

@@ -14,16 +14,18 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// maxRevisitAds limits the number of ads that one revisit examines.
+// maxRevisitAds limits the number of ads that one reprocessing walk (a revisit) examines.
 const maxRevisitAds = 10_000_000
 
-// maxRevisitRemoved limits the number of removals that one revisit keeps in memory, at about 50 bytes each.
+// maxRevisitRemoved limits the number of removals that one reprocessing walk keeps in memory, at about 50 bytes each.
 const maxRevisitRemoved = 500_000
 
-// errTooLong ends a revisit that exceeds a limit. A retry would exceed it too.
+// errTooLong ends a reprocessing walk that exceeds a limit. The walk is not retried, because it would fail in the same
+// way.
 var errTooLong = errors.New("too many advertisements to reprocess; give a depth")
 
-// errOlder ends a revisit that cannot reach all ads whose multihashes the index may have lost.
+// errOlder ends a reprocessing walk that cannot reach the older ads of a chain, although the index may have lost their
+// multihashes.
 var errOlder = errors.New("advertisements from before another indexer owned the publisher cannot be reprocessed")
 
 // contextOf returns a hash of the ad's provider and context ID.
@@ -38,31 +40,32 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 }
 
 // revisit is the state of a request to reprocess ads. It walks back from the newest ad that this indexer knows in the
-// publisher's chain, and queues the requested ads (see wants) to be applied again at their existing positions.
-// Because it walks from new to old and omits ads that a newer removal supersedes, the queued ads can be applied in
-// any order.
+// publisher's chain. It queues the requested ads (see revisit.wants) to be applied again at their existing positions.
+//
+// The walk goes from new to old, so it can omit ads that a newer removal supersedes. The queued ads can therefore be
+// applied in any order.
 //
 // The request and the queued ads are stored on disk, but the position of the walk is not. After a restart, the walk
 // starts again from the newest ad.
 //
 // Only the worker's goroutine or its session's scanner uses a revisit.
 type revisit struct {
-	wish    store.Revisit  // the remaining parts of the request; see more
+	wish    store.Revisit  // the unfinished parts of the request; see revisit.more
 	pending bool           // queued ads are reported as pending until they are applied
 	whole   bool           // the walk covers the entire chain
 	last    cid.Cid        // the ad examined last
 	next    cid.Cid        // the ad to examine next
-	above   store.Position // position of last
+	above   store.Position // position of the ad examined last
 	n       int            // number of ads examined
 	wanted  map[cid.Cid]bool
 	removed map[[16]byte]bool // contexts that newer ads have removed
 	again   []store.AdRef     // ads to reprocess that are not yet on disk
-	trouble store.Trouble     // retry state of next
+	trouble store.Trouble     // retry state of the ad to examine next
 	began   cid.Cid           // the ad at which the walk started
-	missing cid.Cid           // the missing ad that caused a restart; see hasOtherBranch
+	missing cid.Cid           // the missing ad that restarted the walk; see session.hasOtherBranch
 }
 
-// dueRevisit returns the publisher's revisit if it can make progress now, and nil otherwise.
+// dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
 func (s *session) dueRevisit() (*revisit, error) {
 	st := s.i.cfg.Store
 	wish, ok, err := st.Revisit(s.publisher)
@@ -105,7 +108,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 	return rv, nil
 }
 
-// run continues the walk until it is complete, the time slice ends, or a new target is due.
+// run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
 func (rv *revisit) run(ctx context.Context, s *session) error {
 	for n := 0; ; n++ {
 		if n >= leastWalk && (s.feed.over() || s.w.wantsTarget()) {
@@ -123,7 +126,7 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 	}
 }
 
-// step examines one ad. done is true if no ad was left to examine.
+// step examines the next ad. The result done is true if no ad was left to examine.
 func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) {
 	if !rv.more() || !rv.next.Defined() {
 		return true, nil
@@ -163,7 +166,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	return false, nil
 }
 
-// visited is an ad that a revisit has reached.
+// visited is an ad that a reprocessing walk has reached.
 type visited struct {
 	ad    cid.Cid
 	pos   store.Position // position in the publisher's chain
@@ -172,7 +175,8 @@ type visited struct {
 	bare  bool // the ad has no multihashes: it is a removal or a metadata update
 }
 
-// more reports whether the request may still select older ads. It clears the parts of the request that cannot.
+// more reports whether the reprocessing request may still select older ads. It also clears each flag of the request
+// (All, Skipped, Follow) that cannot select any more ads.
 func (rv *revisit) more() bool {
 	w := &rv.wish
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
@@ -181,7 +185,8 @@ func (rv *revisit) more() bool {
 	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0
 }
 
-// wants reports whether the request selects an ad. It does not cover ads requested by CID, which are in rv.wanted.
+// wants reports whether the reprocessing request selects an ad. It ignores ads that were requested by CID, which are in
+// rv.wanted.
 func (rv *revisit) wants(at visited, publisher peer.ID) bool {
 	w, verdict := rv.wish, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
@@ -193,8 +198,8 @@ func (rv *revisit) wants(at visited, publisher peer.ID) bool {
 		w.Fill && at.pos <= w.Top.Pos && (elsewhere || !settled)
 }
 
-// position returns the position of an ad in the publisher's chain. If the store does not know the ad, or knows it
-// only from another publisher's chain, the position is one less than its successor's, as in a walk.
+// position returns the position of an ad in the publisher's chain. The store may not know the ad, or may know it only
+// from another publisher's chain. Such an ad gets the position just below its successor's.
 func (rv *revisit) position(at visited, publisher peer.ID) store.Position {
 	switch w := rv.wish; {
 	case w.Follow && at.ad == w.Since.Ad:
@@ -207,7 +212,8 @@ func (rv *revisit) position(at visited, publisher peer.ID) store.Position {
 	return rv.above - 1
 }
 
-// examine queues an ad for reprocessing if it was requested and is not superseded, and records valid removals.
+// examine queues an ad for reprocessing if it was requested and no newer removal supersedes it. If the ad is a valid
+// removal, examine remembers its context in rv.removed.
 func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement, all bool) error {
 	key := contextOf(ad)
 	superseded := rv.removed[key] && !ad.IsRm
@@ -256,7 +262,8 @@ func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement
 	return s.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Superseded})
 }
 
-// end finishes the request. If err is not nil or a requested ad was not found, it records the publisher's last error.
+// end finishes the reprocessing request. If err is not nil or a requested ad was not found, it stores the problem as
+// the publisher's last error.
 func (rv *revisit) end(s *session, err error) error {
 	if nerr := rv.writeAgain(s); nerr != nil {
 		return nerr
@@ -303,8 +310,9 @@ func (rv *revisit) stuck(ctx context.Context, s *session, err error) error {
 	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
 }
 
-// hasOtherBranch reports whether the publisher has a newer ad than when rv started, and if so restarts the revisit:
-// the missing ad may be on a branch that the publisher has abandoned. This happens once per missing ad.
+// hasOtherBranch reports whether the publisher's newest ad has changed since the reprocessing walk rv started. If so,
+// it restarts the walk, because the ad that the walk could not load may be on a branch that the publisher has
+// abandoned. The walk restarts only once for each missing ad.
 func (s *session) hasOtherBranch(rv *revisit) bool {
 	newest, _, err := s.i.cfg.Store.Newest(s.publisher)
 	if err != nil || newest.Ad == rv.began {

@@ -14,8 +14,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// scanner is the main loop of a session. In order of priority, it syncs to new targets, resumes unfinished walks, and
-// runs revisits. It returns when the feed is drained, the time slice ends, or an error ends the session.
+// scanner is the main loop of a session. It does three kinds of work, in order of priority: it syncs to new heads,
+// resumes unfinished walks, and queues ads for reprocessing. It returns when no work is left, the time slice ends, or
+// an error ends the session.
 func (s *session) scanner(ctx context.Context) error {
 	var err error
 	for err == nil && ctx.Err() == nil && !s.feed.over() {
@@ -52,8 +53,8 @@ func (s *session) scanner(ctx context.Context) error {
 	return err
 }
 
-// waitForWork blocks while the lanes work. It returns true if the scanner should check for work again, and false if
-// the session has ended.
+// waitForWork blocks the scanner while the session's lanes apply ads. It returns true if the scanner should check for
+// work again, and false if the session has ended.
 func (s *session) waitForWork(ctx context.Context) bool {
 	s.grow(ctx)
 	s.mu.Lock()
@@ -67,19 +68,20 @@ func (s *session) waitForWork(ctx context.Context) bool {
 			return true
 		case <-s.recovered:
 			return s.isCurrent() != nil
-		case <-time.After(growEvery): // blocked lanes do not call grow themselves
+		case <-time.After(growEvery): // blocked lanes cannot start additional lanes themselves
 			s.grow(ctx)
 		case <-s.w.wake:
 		}
-		if s.w.wantsTarget() { // either a new target or the retry of a failed one
+		if s.w.wantsTarget() { // a new sync request, or the retry of a failed one
 			return s.feed.setState(feedScanning)
 		}
 	}
 	return false
 }
 
-// recall loads into s.known the ads at which a walk must stop even if the store has no state for their CIDs: the
-// checkpoint, the newest ad, and the cursors of unfinished walks. It returns the unfinished walks, newest first.
+// recall fills s.known with the ads at which a walk must stop, even if the store has no state for their CIDs. These are
+// the checkpoint, the newest ad, and the ads at which unfinished walks resume. recall returns the unfinished walks,
+// newest first.
 func (s *session) recall() ([]store.Scan, error) {
 	st := s.i.cfg.Store
 	clear(s.known)
@@ -107,7 +109,8 @@ func (s *session) dueWalks() ([]store.Scan, error) {
 	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.hurried }), err
 }
 
-// pursue syncs to a target. It schedules a retry if that fails, and returns only errors that end the session.
+// pursue carries out the sync request t, and schedules a retry if the sync fails. It returns only errors that end the
+// session.
 func (s *session) pursue(ctx context.Context, t target) error {
 	announced := len(t.notices) > 0
 	err := s.reach(ctx, &t)
@@ -180,7 +183,7 @@ func (s *session) reach(ctx context.Context, t *target) error {
 	return s.checkAnnounced(t, r.head)
 }
 
-// follow continues the session at the address that served r, and walks back from its head.
+// follow switches the session to the address that served the head r, and walks back from that head.
 func (s *session) follow(ctx context.Context, r headResult, t *target) error {
 	if err := s.usePublisher(r); err != nil {
 		return err
@@ -190,8 +193,9 @@ func (s *session) follow(ctx context.Context, r headResult, t *target) error {
 	return s.walkFromHead(ctx, r.head, *t)
 }
 
-// checkAnnounced removes from t the announces whose ads are in the chain, and those that are too old to retry. If any
-// remain, it returns ErrNotInChain: the head may lag behind the announce, so a retry may find the ad.
+// checkAnnounced removes two kinds of announces from the sync request t: announces whose ad is in the chain, and
+// announces that are too old to retry. If any announce remains, it returns ErrNotInChain. The publisher may be serving
+// an outdated head, so a retry may still find the ad.
 func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 	var done, left []notice
 	lags := s.i.lagsFor
@@ -224,8 +228,8 @@ func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 	return fmt.Errorf("%w: announced %s, signed head is %s", ErrNotInChain, left[0].head, head)
 }
 
-// hurry retries delayed ads, gaps and revisits without waiting for their backoff, because the publisher has announced
-// again. It is rate-limited; see maxHurried.
+// hurry retries delayed ads, gaps and reprocessing walks without waiting for their backoff. It is called when the
+// publisher announces again, and is rate-limited; see maxHurried.
 func (s *session) hurry() {
 	if !s.w.hurry.Allow() {
 		return
@@ -237,8 +241,8 @@ func (s *session) hurry() {
 	}
 }
 
-// isKnown reports whether a walk should stop at ad: it was already scanned or applied as part of this publisher's
-// chain, or another walk resumes there.
+// isKnown reports whether a walk should stop at the ad. It should stop if the ad was already scanned or applied as part
+// of this publisher's chain, or if another walk will resume at the ad.
 func (s *session) isKnown(ad cid.Cid) (bool, error) {
 	if s.known[ad] {
 		return true, nil

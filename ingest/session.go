@@ -17,17 +17,22 @@ import (
 )
 
 const (
-	// maxLanes is the maximum number of concurrent lanes for a publisher with small entries. At 2,000 ads per second,
-	// they hide a round-trip time of 64 ms, because an ad from the backlog needs two round trips.
+	// maxLanes is the maximum number of lanes (goroutines that apply ads) for a publisher with small entries. It is
+	// enough to sustain 2,000 ads per second if each ad takes 128 ms. That is the time for two round trips of 64 ms:
+	// one for the ad and one for its entries.
 	maxLanes = 256
-	// laneBytes limits the number of lanes times the bytes that each is processing. The size of an entries block is
-	// estimated as firstWeight until one has been fetched, and as at least adBytes per ad.
+	// laneBytes limits the total size of the blocks that a session's lanes process concurrently, and therefore the
+	// number of lanes. Until an entries block has been fetched, its size is assumed to be firstWeight. Each ad is
+	// assumed to need at least adBytes.
 	laneBytes   = 32 << 20
 	firstWeight = 1 << 20
 	adBytes     = 10 << 10
-	// While at least crowded lanes are waiting for a CPU, which happens when several publishers are busy, each
-	// session runs at most firstLanes lanes. More would only hold more memory. The threshold is high enough that all
-	// lanes of one publisher with large entries can wait, which keeps the CPU supplied over a high-latency link.
+	// The CPUs are contended if the number of lanes waiting for a CPU turn reaches the threshold crowded. This happens
+	// when several publishers are busy. Each session then runs at most firstLanes lanes, because more lanes would only
+	// use more memory.
+	//
+	// The threshold is high enough that a single publisher with large entries does not trigger the limit. Such a
+	// publisher needs all its lanes to keep the CPUs busy over a high-latency link.
 	//
 	// The lower threshold crowdedSmall applies to lanes that fetch small ads in batches, because more lanes would
 	// mean smaller batches and more requests.
@@ -63,16 +68,16 @@ type session struct {
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
 	stop      context.CancelCauseFunc
-	used      account // CPU time used; see slots
+	used      account // CPU time that the session has used; see type slots
 
-	known map[cid.Cid]bool // see recall; scanner only
-	// hurried is the position below which gaps are retried without waiting for their backoff, until a retry fails.
-	// Only the scanner uses it.
+	known map[cid.Cid]bool // ads at which walks stop (see session.recall); used only by the scanner
+	// hurried is a position in the chain. Gaps at lower positions are retried without waiting for their backoff, until
+	// a retry fails. Only the scanner uses this field.
 	hurried store.Position
 
-	gaveUp bool // see outcome; scanner only
+	gaveUp bool // see outcome.gaveUp; used only by the scanner
 
-	ahead   *ahead         // scanner only
+	ahead   *ahead         // prefetches ads; used only by the scanner
 	fetches sync.WaitGroup // prefetches in flight
 
 	pub atomic.Pointer[source] // replaced when a head is fetched from another address
@@ -95,7 +100,7 @@ type outcome struct {
 	next        time.Time // when the remaining work is due
 	left        bool      // work remains on disk
 	interrupted bool      // some work is due immediately
-	gaveUp      bool      // a revisit ended with an error, which must remain the publisher's last error
+	gaveUp      bool      // reprocessing failed, so the publisher's last error must not be cleared
 	away        bool      // the publisher could not be reached
 	err         error
 }
@@ -115,7 +120,7 @@ func (s *session) isCurrent() error {
 	}
 }
 
-// errAway ends a session with a publisher that cannot be reached.
+// errAway is the error that ends a session when the publisher cannot be reached.
 type errAway struct{ error }
 
 func (e errAway) Unwrap() error { return e.error }
@@ -180,8 +185,8 @@ func (s *session) run(ctx context.Context) (out outcome) {
 		s.pub.Store(stored)
 	}
 	s.ahead = newAhead(ctx, s)
-	// If a target is due, fetch the head before starting lanes. Otherwise failures at an old address could end the
-	// session before the new address is found.
+	// If a sync request is due, fetch the head before starting lanes. Otherwise the lanes could fail at an old address
+	// and end the session before the new address is found.
 	if !s.w.wantsTarget() {
 		s.grow(ctx)
 	}
@@ -214,7 +219,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		out.err = cause
 	}
 	out.err = cmp.Or(out.err, ferr)
-	if _, err := s.dueRevisit(); err != nil { // applying the last ad may have requested another walk
+	if _, err := s.dueRevisit(); err != nil { // the last applied ad may have caused a reprocessing request
 		out.err = errors.Join(out.err, err)
 	}
 	if rv := s.w.revisit; rv != nil {
@@ -243,8 +248,8 @@ func (s *session) anythingLeft() bool {
 	return false
 }
 
-// atOnce returns a lane's batch size. It is more than 1 if entries are small and the publisher supports batch
-// requests. The caller must hold mu.
+// atOnce returns the number of ads that a lane processes in one batch. The number is greater than 1 if entries are
+// small and the publisher supports batch requests. The caller must hold mu.
 func (s *session) atOnce() int {
 	if s.weight <= smallEntries && s.bulk(ipnihttp.HintEntryChunk) != nil {
 		return ipnihttp.MaxBlocks
@@ -295,7 +300,7 @@ func (s *session) goesOn(left bool) (atOnce int) {
 	return s.atOnce()
 }
 
-// hasNewHead allows extra lanes for the ads of a new head.
+// hasNewHead raises the session's limit on lanes, so that the ads of a new head do not wait for the backlog.
 func (s *session) hasNewHead() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -45,23 +45,28 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// slots is a fair semaphore with time slices. The ingester uses it to limit both concurrent sessions and the lanes
-// that use a CPU (Ingester.turns). The next slot goes to the waiter that has held slots for the least total time, and
-// ties go to the one that asked first. If others are waiting, a holder must release its slot when its time slice
-// ends. All operations take logarithmic time, because every publisher waits for a slot after a restart.
+// slots is a fair semaphore with time slices. The ingester uses it to limit both the number of concurrent sessions and
+// the number of lanes that use a CPU (Ingester.turns).
+//
+// The next slot goes to the waiter that has held slots for the least total time. Ties go to the waiter that asked
+// first. If others are waiting, a slot must be released when its time slice ends. All operations take logarithmic time,
+// because the queue can be long: after a restart, every publisher waits for a slot.
 type slots struct {
 	slice    time.Duration
 	waiting  atomic.Int64        // number of waiters
-	overtime *semaphore.Weighted // bounds the sessions that continue without a slot; see slot.supervise
+	overtime *semaphore.Weighted // limits the sessions that run on after losing their slot; see slot.supervise
 
 	mu       sync.Mutex // guards the fields below, and all accounts
 	free     int
-	queue    accountHeap   // the accounts that have waiters
-	arrivals uint64        // number of calls to take
-	least    time.Duration // virtual clock: the greatest usage that any waiter had when it got a slot
+	queue    accountHeap // the accounts that have waiters
+	arrivals uint64      // number of calls to take
+	// least is a virtual clock: the highest account.used that any account had when it was granted a slot. A new or idle
+	// account starts slightly below this value instead of at zero, so that it cannot monopolize the slots.
+	least time.Duration
 }
 
-// account is the usage that several claims share, such as those of a session's lanes. The zero value is ready for use.
+// account tracks the total time for which one client, such as a session with all its lanes, has held slots. The zero
+// value is ready for use.
 type account struct {
 	used    time.Duration // total time for which its slots were held
 	waiters list.List     // of *slot, in order of arrival
@@ -101,7 +106,7 @@ func (h *accountHeap) Pop() any {
 	return a
 }
 
-// slot is one session's or lane's claim on slots, either held or waiting.
+// slot is one session's or lane's request for a slot of the semaphore. The request is either waiting or granted.
 type slot struct {
 	s       *slots
 	account *account
@@ -112,25 +117,28 @@ type slot struct {
 	left    atomic.Bool   // the slot has been released
 }
 
-// credit limits the advantage of a new or idle publisher: its usage starts at most this far behind slots.least.
+// credit limits the scheduling advantage of a new or idle publisher. When the publisher asks for a slot, its recorded
+// slot time (account.used) is raised to at least slots.least minus credit.
 const credit = 100 * time.Millisecond
 
-// overtimePerSlot is the number of sessions per slot that may finish their requests after losing their slot.
+// overtimePerSlot limits the number of sessions that may finish their requests after losing their slot. The limit is
+// this factor times the number of slots.
 const overtimePerSlot = 4
 
-// errTooManySlow ends a session that has exceeded its time slice while no overtime is available.
+// errTooManySlow ends a session that has exceeded its time slice, if too many other sessions are already running past
+// theirs.
 var errTooManySlow = errors.New("the publisher responds slowly, and the indexer is waiting for too many slow publishers")
 
 func newSlots(n int, slice time.Duration) *slots {
 	return &slots{slice: slice, free: n, overtime: semaphore.NewWeighted(int64(n) * overtimePerSlot)}
 }
 
-// take waits for a slot. The time for which the slot is held is charged to a.
+// take waits for a slot. The time for which the slot is held is charged to the given account.
 func (s *slots) take(ctx context.Context, a *account) (*slot, error) {
 	t := &slot{s: s, account: a, ready: make(chan struct{})}
 	s.mu.Lock()
 	s.setUsed(a, max(a.used, s.least-credit))
-	if s.free > 0 { // nobody is waiting, because leave passes a slot on immediately
+	if s.free > 0 { // there are no waiters, because a released slot is passed on immediately
 		s.grant(t)
 	} else {
 		s.enqueue(t)
@@ -153,7 +161,8 @@ func (s *slots) take(ctx context.Context, a *account) (*slot, error) {
 	return nil, ctx.Err()
 }
 
-// setUsed changes the usage of an account, and with it the account's place in the queue. The caller must hold mu.
+// setUsed sets the time that an account has used, and updates the account's place in the queue. The caller must hold
+// mu.
 func (s *slots) setUsed(a *account, used time.Duration) {
 	a.used = used
 	if a.waiters.Len() > 0 {
@@ -203,8 +212,8 @@ func (s *slots) grant(t *slot) {
 	close(t.ready)
 }
 
-// over reports whether the holder must not start more work: the slot is gone, or its time slice has ended
-// and others are waiting.
+// over reports whether the slot's user must not start more work. That is the case if the slot has been released, or if
+// its time slice has ended and others are waiting.
 func (s *slot) over() bool {
 	return s.left.Load() || s.s.waiting.Load() > 0 && time.Since(s.since) >= s.s.slice
 }
@@ -221,9 +230,11 @@ func (s *slot) leave() {
 	s.s.serve()
 }
 
-// supervise keeps a slow publisher from starving others. A request may take minutes, so a session that is
-// still busy after its time slice loses the slot, and finishes its current advertisements in overtime. If
-// no overtime is available, the returned context is canceled instead. The caller must call leave.
+// supervise keeps a slow publisher from starving others, because a single request may take minutes. A session that is
+// still busy after its time slice loses its slot, but may finish its current ads. The semaphore slots.overtime limits
+// the number of such sessions. At that limit, the returned context is canceled instead.
+//
+// The caller must call the returned function leave.
 func (s *slot) supervise(ctx context.Context) (_ context.Context, leave func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var supervisor sync.WaitGroup

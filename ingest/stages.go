@@ -30,7 +30,7 @@ type Stages struct {
 
 // stageBook keeps the Stages of recently processed ads. It is safe for concurrent use.
 type stageBook struct {
-	mu      sync.Mutex // guards took and the values in ads
+	mu      sync.Mutex // guards the field took and the values in the cache ads
 	ads     *memo.Memo[cid.Cid, *Stages]
 	took    []time.Duration // recent latencies from announce to indexed, newest last
 	seconds *prometheus.HistogramVec
@@ -92,8 +92,8 @@ func (b *stageBook) fetched(ad cid.Cid) {
 	})
 }
 
-// indexed records that an ad has its outcome. It returns the time since the announce, or 0 if the ad was not
-// announced or not applied.
+// indexed records the time at which an ad's outcome was committed. It returns the time since the announce, or 0 if the
+// ad was not announced or not applied.
 func (b *stageBook) indexed(ad cid.Cid, v store.Verdict) (took time.Duration) {
 	b.with(ad, func(s *Stages, now time.Time) {
 		s.Indexed = now

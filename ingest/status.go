@@ -35,13 +35,13 @@ type SyncStatus struct {
 	NextTry time.Time `json:",omitzero"`
 	// Refused lists the most recently rejected advertisements.
 	Refused []RefusedAd `json:",omitempty"`
-	// IndexTimes holds the latency from announce to indexed, for the last 28 six-hour periods in which an announced
-	// advertisement was indexed.
+	// IndexTimes holds the latency from the announce of an ad until the ad was indexed. It has one element per six-hour
+	// period, for the last 28 periods that have a measurement.
 	IndexTimes []IndexTime `json:",omitempty"`
 }
 
-// IndexTime summarizes the latency from announce to indexed over a six-hour period. If one announce covers several
-// advertisements, only the newest is measured.
+// IndexTime summarizes, for one six-hour period, how long ads took from being announced to being indexed. If one
+// announce covers several ads, only the newest ad is measured.
 type IndexTime struct {
 	Start   time.Time // start of the period
 	Ads     int
@@ -49,7 +49,7 @@ type IndexTime struct {
 	Longest float64 // maximum latency, in seconds
 }
 
-// addIndexTime returns times with one more measurement, taken at the given time. It does not modify times.
+// addIndexTime returns a copy of the slice times that includes one more latency measurement, taken at the given time.
 func addIndexTime(times []IndexTime, at time.Time, took time.Duration) []IndexTime {
 	start := at.UTC().Truncate(indexPeriod)
 	if len(times) == 0 || !times[0].Start.Equal(start) {
@@ -145,8 +145,9 @@ func (i *Ingester) IndexSeconds(publisher peer.ID) (seconds float64) {
 	return seconds
 }
 
-// Awaited reports whether a known publisher has announced a new ad, and its head could not be fetched since. An
-// announce that the signed head contradicts is ignored, because any peer can forge one.
+// Awaited reports whether a known publisher has announced a new ad, but the indexer has been unable to fetch the
+// publisher's head since then. Announces that the signed head contradicts are ignored, because any peer can forge an
+// announce.
 func (i *Ingester) Awaited(publisher peer.ID) bool {
 	e, ok := i.status.Get(publisher)
 	return ok && e.awaited.Load()
@@ -169,14 +170,15 @@ func newStatusBook() *memo.Memo[peer.ID, *statusEntry] {
 	})
 }
 
-// statusEntry is written by one sync and read by any number of requests.
+// statusEntry holds the sync status of one publisher. One sync writes it, and any number of requests read it.
 type statusEntry struct {
 	awaited atomic.Bool // see Ingester.Awaited
 	addrs   addrState
 
 	mu sync.Mutex
 	s  SyncStatus
-	// The current ads change with every ad, so they are formatted only when they are needed; see nameCurrent.
+	// scanning and processing are the ads that are being scanned and applied. They change with every ad, so they are
+	// converted to strings only on demand; see nameCurrent.
 	scanning, processing cid.Cid
 }
 
@@ -268,7 +270,8 @@ func (e *statusEntry) failed() {
 	e.with(func(s *SyncStatus) { s.Processing.ErrorCount++ })
 }
 
-// got counts the multihashes of a chunk. For a HAMT, bytes is 0.
+// got adds one fetched chunk to the download statistics. The parameter bytes is the chunk's size, or 0 if the
+// multihashes come from a HAMT.
 func (e *statusEntry) got(bytes, mhs int) {
 	e.with(func(s *SyncStatus) {
 		s.Download.MultihashCount += mhs

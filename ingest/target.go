@@ -8,8 +8,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// maxNotices limits the announces that one target tracks. Beyond it, the oldest are reported to Config.Failed, so
-// that they are accepted if they are announced again.
+// maxNotices limits the number of announces that one sync request (target) tracks. The oldest announces beyond the
+// limit are dropped and reported to Config.Failed, so that a repeat is not discarded as a duplicate.
 const maxNotices = 64
 
 // notice is one announce, as passed to Notify.
@@ -22,7 +22,7 @@ type notice struct {
 // String returns the announced CID, for logging.
 func (n notice) String() string { return n.head.String() }
 
-// target is a request, from announces or an operator, that a worker sync up to the publisher's signed head. The
+// target is a request to sync a publisher up to its signed head. It comes from announces or from an operator. The
 // worker merges waiting targets and never replaces one, so that a forged announce cannot displace a real one.
 type target struct {
 	addrs    []multiaddr.Multiaddr // from all announces, deduplicated, newest first
@@ -32,20 +32,21 @@ type target struct {
 	depth    int
 	limit    depthLimit
 	explicit bool
-	// lagging is true if the last attempt found that the signed head lags behind the announce, and no announce has
-	// arrived since.
+	// lagging is true if the last attempt found that the signed head does not include the announced ad yet. A new
+	// announce resets it.
 	lagging bool
-	// unchecked is true if the addresses still have to be checked; see session.checkFallbacks.
+	// unchecked is true if the fallback addresses still have to be checked; see session.checkFallbacks.
 	unchecked bool
 }
 
-// depthLimit ends a walk after depth ads, counting from a given ad. The zero value is no limit.
+// depthLimit ends a walk after a number of ads (depth), counted from a given ad (from). The zero value means no limit.
 type depthLimit struct {
 	from  cid.Cid
 	depth int
 }
 
-// merge adds a newer target to t, and returns the oldest announces if there are more than maxNotices.
+// merge adds a newer target to t. If t then has more than maxNotices announces, merge removes the oldest ones and
+// returns them.
 func (t *target) merge(newer target) (over []notice) {
 	t.addrs = mergeAddrs(newer.addrs, t.addrs)
 	t.addrs = t.addrs[:min(len(t.addrs), maxAnnouncedAddrs)]

@@ -48,8 +48,8 @@ func kindOf(err error) kind {
 	return troubleWay
 }
 
-// retryWaitsLonger reports whether err is a timeout that the client will increase for the next attempt. That attempt
-// needs no long backoff: it is expected to succeed, and there are only a few such attempts.
+// retryWaitsLonger reports whether err is a timeout after which the client will use a longer timeout. The next attempt
+// then needs no long backoff: it is expected to succeed, and the timeout is raised only a few times.
 func retryWaitsLonger(err error) bool {
 	var slow interface{ RetryWaitsLonger() bool }
 	return errors.As(err, &slow) && slow.RetryWaitsLonger()
@@ -58,9 +58,11 @@ func retryWaitsLonger(err error) bool {
 // noAnswer is the prefix of Trouble.Reason for a transport error.
 const noAnswer = "no answer: "
 
-// nextTrouble returns the retry state after an attempt that failed at time now. The backoff grows from first to most.
-// The state is reset when an unreachable publisher starts to respond, so that an outage does not count toward giving
-// up.
+// nextTrouble returns the retry state after an attempt that failed at the given time. The parameters first and most are
+// the initial and the maximum backoff.
+//
+// The state is reset when an unreachable publisher starts to respond, so that the outage does not count toward
+// Config.GiveUpAfter.
 func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most time.Duration) store.Trouble {
 	reason := err.Error()
 	if k == troubleWay {
@@ -81,11 +83,12 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 	return t
 }
 
-// resumeTrouble returns a stored retry state with its times on the monotonic clock, corrected for jumps of the wall
-// clock. longest is the maximum backoff.
+// resumeTrouble converts the times in a stored retry state to the monotonic clock, and corrects them for jumps of the
+// wall clock. The parameter longest is the maximum backoff.
 //
-// A retry that is further away than any backoff is due now. If a retry is overdue by more than any backoff, the clock
-// has jumped forward or the indexer was stopped, and that time does not count toward giving up.
+// If the retry is further in the future than any backoff allows, it becomes due now. If the retry is overdue by more
+// than any backoff, the clock has jumped forward or the indexer was stopped. The overdue time then does not count
+// toward Config.GiveUpAfter.
 func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.Trouble {
 	if t.Next.IsZero() {
 		return t
@@ -99,8 +102,8 @@ func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.
 	return t
 }
 
-// hopeless reports whether to give up on an ad: the publisher has been responding without the required block for at
-// least giveUpAfter.
+// hopeless reports whether to give up on an ad. It does so if the publisher has been reachable for at least
+// giveUpAfter, but has not served a block that the ad needs.
 func hopeless(t store.Trouble, k kind, now time.Time, giveUpAfter time.Duration) bool {
 	return k == troubleBlock && t.Attempts > 1 && now.Sub(t.Since) >= giveUpAfter
 }

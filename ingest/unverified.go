@@ -18,23 +18,25 @@ import (
 // A publisher is unverified if it was announced but has never served a valid head. An attacker can announce any
 // number of publishers with a victim's address, so all unverified publishers share these limits.
 const (
-	// maxUnverified limits the number of unverified publishers with a worker. At the limit, a new one evicts the one
-	// that has failed most often.
+	// maxUnverified limits the number of unverified publishers that have a worker. At the limit, a new publisher evicts
+	// the publisher that has failed most often.
 	maxUnverified = store.MaxAnnounced
-	// triesASecond limits the sync attempts for all unverified publishers together, and hostTriesAMinute limits those
-	// for one host.
+	// triesASecond limits the sync attempts per second for all unverified publishers together. hostTriesAMinute limits
+	// their attempts per minute at any one host.
 	triesASecond     = 10
 	hostTriesAMinute = 6
-	// hostsLimited limits the number of per-host rate limiters. At triesASecond, a limiter refills completely before
-	// it can be evicted.
+	// hostsLimited is the size of the LRU cache of per-host rate limiters. Evicting a limiter resets it, so the cache
+	// must be large. At triesASecond, it takes more than a minute to try this many hosts, and after a minute a limiter
+	// has refilled anyway.
 	hostsLimited = 10_000
 	// tryUnverifiedFor is how long the indexer retries an unverified publisher after its last announce.
 	tryUnverifiedFor = 24 * time.Hour
-	// askAgain is the longest that a newly announced publisher waits before it checks the limits again. Another
-	// publisher's success may have lifted them.
+	// askAgain is the maximum time that a newly announced publisher waits before it checks the rate limits again.
+	// Tokens can become available early, because a successful attempt by another publisher refunds its token.
 	askAgain = time.Second
-	// announcedSpread is the time per unverified publisher over which newly announced ones spread their checks. It is
-	// much shorter than the interval between tokens, because a successful attempt returns its token.
+	// announcedSpread spreads out the rate limit checks of newly announced publishers. Each check is delayed by a
+	// random time of up to announcedSpread times the number of unverified publishers. The value is much shorter than
+	// the interval between new tokens, because successful attempts refund their tokens.
 	announcedSpread = 2 * time.Millisecond
 	// lookupTimeout limits the DNS lookups for a publisher's addresses.
 	lookupTimeout = 5 * time.Second
@@ -52,8 +54,8 @@ func newTryLimits(all, perHost rate.Limit) *tryLimits {
 	return &tryLimits{all: rate.NewLimiter(all, triesASecond), hosts: hosts, lookup: net.DefaultResolver.LookupHost}
 }
 
-// try admits an attempt if the global limiter and that of each host have at least needed tokens. It then consumes one
-// token from each and returns 0. Otherwise it returns the minimum time to wait.
+// try admits an attempt if the global limiter and the limiter of each host all have the needed number of tokens. It
+// then consumes one token from each limiter and returns 0. Otherwise it returns the minimum time to wait.
 func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) time.Duration {
 	wait := until(l.all, needed, now)
 	for host := range hosts {
@@ -69,9 +71,11 @@ func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) ti
 	return 0
 }
 
-// recheckDelay returns the time after which a worker that was not admitted checks the limits again, given the minimum
-// wait and the number of unverified publishers. The delay is random and grows with that number. Otherwise all workers
-// would wake up for each token, and only one would get it.
+// recheckDelay returns how long a rate-limited worker sleeps before it checks the limits again. The parameters are the
+// minimum wait and the number of unverified publishers.
+//
+// The delay is random and grows with the number of publishers. Otherwise all workers would wake up for each new token,
+// although only one worker can get it.
 func recheckDelay(wait time.Duration, unverified int, announced bool) time.Duration {
 	if announced {
 		spread := min(time.Duration(unverified)*announcedSpread, askAgain)
@@ -80,7 +84,8 @@ func recheckDelay(wait time.Duration, unverified int, announced bool) time.Durat
 	return wait + rand.N(time.Duration(unverified)*time.Second/triesASecond+1)
 }
 
-// until returns the time until l has the given number of tokens. The result is not positive if it already has them.
+// until returns how long it takes for the limiter to have the given number of tokens. The result is zero or negative if
+// the limiter already has them.
 func until(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
 	if l.Limit() == rate.Inf {
 		return 0
@@ -97,8 +102,8 @@ func (l *tryLimits) served(ctx context.Context, addr multiaddr.Multiaddr) {
 	}
 }
 
-// hostsOf returns the IP addresses that addrs resolve to, and the names that do not resolve. The limits apply to IP
-// addresses because any number of names can point to one victim.
+// hostsOf returns the IP addresses that addrs resolve to, plus any host names that do not resolve. The rate limits
+// apply to IP addresses, because an attacker can point any number of names at one victim.
 func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -126,7 +131,8 @@ func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) ma
 	return hosts
 }
 
-// endLimits marks a publisher as verified after it has served a valid head at addr, which exempts it from the limits.
+// endLimits marks a publisher as verified after it has served a valid head at addr. The rate limits for unverified
+// publishers then no longer apply to it.
 func (i *Ingester) endLimits(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) error {
 	i.mu.Lock()
 	_, unverified := i.unverified[publisher]
@@ -185,7 +191,8 @@ func (i *Ingester) isUnverified(publisher peer.ID) bool {
 	return !p.Mark.Ad.Defined() && p.Pending == 0 && p.AppliedCount == 0
 }
 
-// roomFor reports whether an unverified publisher may have a worker. It evicts another one if necessary.
+// roomFor reports whether a worker may be started for an unverified publisher. If necessary, it evicts another
+// unverified publisher to make room.
 func (i *Ingester) roomFor(publisher peer.ID) bool {
 	i.mu.Lock()
 	room := i.workers[publisher] != nil || len(i.unverified) < i.maxUnverified

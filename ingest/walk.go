@@ -18,15 +18,15 @@ const (
 	// A walk writes its progress to the store after scanBatch ads or after scanDelay, whichever comes first.
 	scanBatch = 512
 	scanDelay = 100 * time.Millisecond
-	// leastWalk is the number of ads that a walk passes before it may yield, so that it makes progress even under a
-	// constant stream of announces.
+	// leastWalk is the minimum number of ads that a walk loads before it yields to other work. This guarantees progress
+	// even under a constant stream of announces.
 	leastWalk = 16
 	// maxScans limits the number of gaps stored for one chain.
 	maxScans = 1000
 )
 
-// walkFromHead walks back from head, unless it is already known. Positions count down from positionStride above the
-// publisher's highest known position.
+// walkFromHead walks back along the chain from the given head, unless the head is already known. The head's position is
+// the publisher's highest known position plus positionStride, and older ads are numbered downward from there.
 func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) error {
 	if t.explicit {
 		s.w.limit = t.limit
@@ -46,9 +46,9 @@ func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) erro
 	return w.run(ctx)
 }
 
-// walk follows a chain backward until it reaches a known ad or the first ad. It stores the ads that it passes as
-// pending, together with its cursor. An interrupted walk can therefore resume, and a gap is never mistaken for the
-// start of the chain.
+// walk follows a chain backward until it reaches a known ad or the first ad. It stores each ad that it finds as
+// pending, and stores its own cursor with the ads. An interrupted walk can therefore resume, and a gap is never
+// mistaken for the start of the chain.
 type walk struct {
 	s    *session
 	at   store.Scan     // the cursor: the next ad to load
@@ -58,7 +58,7 @@ type walk struct {
 	fromHead bool // the walk started at a head, not at a stored cursor
 
 	lane    *lane // applies removals
-	jobs    []job // ads passed but not yet stored, newest first
+	jobs    []job // ads loaded but not yet stored, newest first
 	flushed time.Time
 	streams bool // a batch of ads has already been handed to the lanes
 }
@@ -76,9 +76,8 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 	return w
 }
 
-// run performs the walk. An ad that is missing or cannot be decoded is a gap: the walk stops there and is retried
-// later. The walk also yields when the time slice ends or a new target is due, and resumes afterwards. run returns
-// nil in all these cases.
+// run performs the walk. If an ad is missing or cannot be decoded, the walk stops at this gap and is retried later. The
+// walk also pauses when the time slice ends or a new sync request is due. In all these cases, run returns nil.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
 	for n := 0; ; n++ {
@@ -132,9 +131,11 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	}
 }
 
-// flush stores the ads passed since the last flush. done indicates that the walk is complete. flush then applies the
-// removals among them, so that the entries of superseded ads are never fetched. It hands the other ads to the lanes:
-// in chain order if this batch is the entire walk, and otherwise newest first.
+// flush stores the ads that the walk has loaded since the last flush. The parameter done is true if the walk is
+// complete.
+//
+// flush applies the removals first, so that the entries of superseded ads are never fetched. It then queues the other
+// ads for the lanes. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
 func (w *walk) flush(ctx context.Context, done bool) error {
 	s, jobs := w.s, w.jobs
 	w.jobs, w.flushed = nil, time.Now()
@@ -230,7 +231,7 @@ func (w *walk) stuck(ctx context.Context, err error) error {
 	s.known[w.at.Next], s.hurried = true, 0
 	s.i.metrics.gaps.Inc()
 	level := slog.LevelWarn
-	if w.at.Trouble.Attempts > 0 { // the gap is known
+	if w.at.Trouble.Attempts > 0 { // this gap has already been logged
 		level = slog.LevelDebug
 	}
 	s.i.log.Log(ctx, level, "chain has a gap", "publisher", s.publisher, "ad", w.at.Next,

@@ -17,23 +17,25 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lagsFor is how long the worker polls the head for an announced ad that is not in the chain. A publisher behind a
-// cache or a replica can serve its old head for a while.
+// lagsFor is how long the worker keeps polling the head if an announced ad is not in the chain yet. A publisher that
+// uses a cache or a replica can serve its old head for a while.
 const lagsFor = time.Hour
 
-// A lagging head is requested every lagRetry. After two minutes the interval grows with the age of the
-// announce, so that polling adds at most 1/lagDivisor to the lag.
+// While the head does not include an announced ad, the worker requests the head every lagRetry. After two minutes, the
+// interval becomes the age of the announce divided by lagDivisor. Polling then lengthens the delay by at most that
+// fraction.
 const (
 	lagRetry   = 2 * time.Second
 	lagDivisor = 60
 )
 
-// olderFor replaces lagsFor if this indexer took over the publisher from another. The announced ad may then be older
-// than the handoff, in which case it will never be found.
+// olderFor is used instead of lagsFor if this indexer took over the publisher from another indexer. An announced ad may
+// then be older than the handoff, in which case this indexer will never find it in the chain.
 const olderFor = time.Minute
 
-// worker runs the sessions of one publisher, and sleeps between them. Its goroutine lives from the first target until
-// no work remains, including future retries. Work that waits for a retry is stored on disk, so it survives a restart.
+// worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request
+// (target), and exits when no work and no future retries remain. Work that waits for a retry is stored on disk, so it
+// survives a restart.
 //
 //	target ──► session ──► no work left: exit
 //	  ▲           │ work is due later: sleep
@@ -43,13 +45,13 @@ type worker struct {
 	publisher peer.ID
 	ctx       context.Context
 	stop      context.CancelFunc
-	wake      chan struct{} // capacity 1; signaled when next is set
+	wake      chan struct{} // capacity 1; signaled when a sync request is stored in worker.next
 	ended     chan struct{} // closed after the worker's last write
 
 	// Guarded by Ingester.mu.
-	next     target // the waiting target, including one that failed
-	has      bool   // next is set
-	fresh    bool   // next includes a request made since the last attempt
+	next     target // the waiting sync request, which may be the retry of a failed one
+	has      bool   // worker.next is valid
+	fresh    bool   // worker.next includes a request that arrived after the last attempt
 	explicit bool   // an explicit sync is queued or running
 	failures int    // failed attempts while the publisher is unverified
 
@@ -57,24 +59,24 @@ type worker struct {
 	tries   int        // failed attempts for the current target
 	failed  time.Time  // time of the last failed attempt
 	again   time.Time  // time of the retry, unless an announce arrives earlier
-	revisit *revisit   // the revisit in progress; its request is stored on disk
-	limit   depthLimit // of the last explicit sync, until a walk reaches its ad
+	revisit *revisit   // the reprocessing walk in progress; its request is stored on disk
+	limit   depthLimit // from the last explicit sync; cleared when a walk reaches limit.from
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head
 	laggingHeads    wait.Streak // ends when the head includes the announced advertisements
-	contentFailures wait.Streak // of advertisements and entries; ends when nothing is left to do
+	contentFailures wait.Streak // failures to fetch ads or entries; ends when no work is left
 	overQuota       wait.Streak // ends when nothing is left to do
 
 	// Used only by the worker's goroutine.
 	mirrored cid.Cid               // the head last written to the mirror
-	pub      *source               // the last source used, in case no address is stored; may be nil
-	later    time.Time             // when the work on disk is due, unless a target arrives earlier
+	pub      *source               // the client used last, kept in case no address is stored; may be nil
+	later    time.Time             // when the work on disk is due; a sync request can start a session earlier
 	left     bool                  // work remains on disk
 	away     int                   // consecutive sessions that could not reach the publisher
 	over     time.Time             // no session starts before this time, because of a quota or rate limit
-	hosts    map[string]bool       // hosts whose rate limits an unverified publisher is waiting for; see admit
-	hostsOf  []multiaddr.Multiaddr // the addresses that resolved to hosts
+	hosts    map[string]bool       // the hosts whose rate limits apply to an unverified publisher; see worker.admit
+	hostsOf  []multiaddr.Multiaddr // the addresses from which worker.hosts was resolved
 	hurry    *rate.Limiter         // limits early retries; see maxHurried
 }
 
@@ -85,7 +87,8 @@ func newWorker(i *Ingester, publisher peer.ID) *worker {
 		ended: make(chan struct{}), hurry: hurry}
 }
 
-// put merges t into the waiting target, and returns the announces that did not fit. The caller must hold Ingester.mu.
+// put merges t into the waiting sync request, and returns the announces that were dropped because of maxNotices. The
+// caller must hold Ingester.mu.
 func (w *worker) put(t target) (over []notice) {
 	if t.asked.IsZero() {
 		t.asked = time.Now()
@@ -127,8 +130,8 @@ func (w *worker) due() (at time.Time, ok bool) {
 	return at, ok
 }
 
-// targetDue returns the time at which the waiting target is due, and whether there is one. A failed target is not
-// retried within RetryMin, however often it is announced.
+// targetDue returns the time at which the waiting sync request is due, and whether there is such a request. After a
+// failure, the next attempt waits for at least Config.RetryMin, however often the publisher announces.
 func (w *worker) targetDue() (at time.Time, ok bool) {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
@@ -139,13 +142,13 @@ func (w *worker) targetDue() (at time.Time, ok bool) {
 	return at, w.has
 }
 
-// wantsTarget reports whether a target is due.
+// wantsTarget reports whether a sync request is due.
 func (w *worker) wantsTarget() bool {
 	at, ok := w.targetDue()
 	return ok && !time.Now().Before(at)
 }
 
-// takeTarget removes and returns the waiting target, if it is due.
+// takeTarget removes and returns the waiting sync request, if it is due.
 func (w *worker) takeTarget() (target, bool) {
 	if !w.wantsTarget() {
 		return target{}, false
@@ -161,7 +164,7 @@ func (w *worker) takeTarget() (target, bool) {
 	return t, true
 }
 
-// targetFailed schedules the retry of a target that was not reached, or gives it up.
+// targetFailed schedules the retry of a sync request that has failed, or abandons the request.
 func (w *worker) targetFailed(t target, err error) {
 	unverified := w.i.isUnverified(w.publisher)
 	w.tries++
@@ -208,13 +211,14 @@ func (w *worker) headServed() {
 	}
 }
 
-// lagDelay returns the time until a lagging head is requested again, given the age of the announce. An announced ad
-// that never appears costs about 270 requests within lagsFor.
+// lagDelay returns how long to wait before requesting the head again, if the head does not include an announced ad yet.
+// The parameter is the age of the announce. If the ad never appears, the worker makes about 270 requests before lagsFor
+// expires.
 func lagDelay(age time.Duration) time.Duration {
 	return max(min(age, lagRetry), age/lagDivisor)
 }
 
-// requeue makes t due again at the given time, or earlier if an announce arrives.
+// requeue schedules the sync request t for the given time. A new announce can make the request due earlier.
 func (w *worker) requeue(t target, at time.Time) {
 	w.again = at
 	w.i.mu.Lock()
@@ -223,14 +227,15 @@ func (w *worker) requeue(t target, at time.Time) {
 	w.next, w.has = t, true
 }
 
-// waitingAddrs returns the addresses that were announced since the current target was taken.
+// waitingAddrs returns the addresses that have been announced since the session started on its current sync request.
 func (w *worker) waitingAddrs() []multiaddr.Multiaddr {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
 	return w.next.addrs
 }
 
-// targetDone resets the retry state and deletes the stored announces of a target that was reached or given up.
+// targetDone is called when a sync request has succeeded or was abandoned. It resets the retry state and deletes the
+// request's stored announces.
 func (w *worker) targetDone(t target) {
 	w.tries, w.failed, w.again = 0, time.Time{}, time.Time{}
 	w.forget(t.notices)
@@ -242,8 +247,8 @@ func (w *worker) forget(notices []notice) {
 	}
 }
 
-// giveUp reports whether to drop a failed target instead of retrying it. That happens if the publisher has no
-// address, is no longer allowed, or is still unverified after tryUnverifiedFor. All others are retried with backoff.
+// giveUp reports whether to abandon a failed sync request instead of retrying it with backoff. A request is abandoned
+// if the publisher has no address, is no longer allowed, or is still unverified after tryUnverifiedFor.
 func (w *worker) giveUp(t target, err error, unverified bool) bool {
 	if isOurs(err) {
 		return false
@@ -266,7 +271,7 @@ func (w *worker) admit() bool {
 	if w.hosts == nil || !slices.EqualFunc(w.hostsOf, addrs, multiaddr.Multiaddr.Equal) {
 		w.hosts, w.hostsOf = w.i.limits.hostsOf(w.ctx, addrs), addrs
 	}
-	needed := 2.0 // a retry leaves one token for a newly announced publisher
+	needed := 2.0 // a retry must leave one token in reserve for newly announced publishers
 	if announced {
 		needed = 1
 	}
@@ -375,8 +380,8 @@ func (w *worker) leave() bool {
 	return true
 }
 
-// stopped removes a worker that was stopped. If a request arrived that it has not attempted, a new worker is started
-// for it.
+// stopped removes a stopped worker from the ingester. If the worker has a sync request that it has not attempted yet, a
+// new worker is started for that request.
 func (w *worker) stopped() {
 	w.i.mu.Lock()
 	delete(w.i.workers, w.publisher)
