@@ -11,7 +11,7 @@ import (
 )
 
 // freeBytes is how much memory each response body may use without charging the budget. It is enough for almost every
-// advertisement, and a response that trickles in never holds more.
+// advertisement. A very slow response stays within this amount, so it does not tie up the budget.
 const freeBytes = 64 << 10
 
 // Budget limits the total memory of response bodies across all fetches that share it, regardless of publisher. It is
@@ -30,18 +30,19 @@ const freeBytes = 64 << 10
 //	│                                │ MaxBlockBytes    │
 //	└────────────────────────────────┴──────────────────┘
 //
-// A fetched block may occupy the lane until it is released. A caller must therefore not hold blocks while it waits for
-// another block that it needs first, unless it knows that none of the held blocks occupies the lane.
+// A fetched block may occupy the lane until the block is released. A caller can therefore deadlock if it keeps some
+// blocks while it waits for another block that it must process first. This is safe only if the caller knows that none
+// of the kept blocks occupies the lane.
 type Budget struct {
 	common, lane *semaphore.Weighted
 	used         atomic.Int64
 }
 
-// lookAgain is the interval at which a fetch that waits for the lane checks whether common memory has become free.
+// lookAgain is the interval at which a fetch checks for free memory while it waits for the budget's overflow slot.
 const lookAgain = 50 * time.Millisecond
 
-// NewBudget returns a budget of the given size in bytes, of which schema.MaxBlockBytes are set aside for the lane. With
-// a smaller size, only one body at a time can exceed 64 KiB.
+// NewBudget returns a budget of the given size in bytes. Of this size, schema.MaxBlockBytes are set aside for the
+// overflow slot (see [Budget]). If the size is smaller than that, only one body at a time can exceed 64 KiB.
 func NewBudget(bytes int64) *Budget {
 	return &Budget{common: semaphore.NewWeighted(max(bytes-schema.MaxBlockBytes, 0)), lane: semaphore.NewWeighted(1)}
 }
@@ -53,12 +54,12 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 // imposes no limit.
 type reservation struct {
 	b     *Budget
-	bytes int64 // reserved from the common memory
+	bytes int64 // bytes reserved from Budget.common
 	lane  bool
 }
 
-// grow blocks until the reservation covers total bytes. If ctx is done first, it returns the context's error and leaves
-// the reservation unchanged.
+// grow blocks until the reservation covers the given total number of bytes. If ctx is done first, it returns the
+// context's error and leaves the reservation unchanged.
 func (r *reservation) grow(ctx context.Context, total int64) error {
 	if r == nil || r.lane || total <= r.bytes {
 		return nil
@@ -68,7 +69,7 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 		err := r.b.lane.Acquire(wait, 1)
 		cancel()
 		if err == nil {
-			r.release() // the lane covers the entire body, so return the common memory
+			r.release() // the overflow slot covers the entire body, so the common memory is not needed
 			r.lane = true
 			r.b.used.Add(schema.MaxBlockBytes)
 			return nil
@@ -80,7 +81,8 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 	return nil
 }
 
-// take tries to grow the reservation to total bytes of common memory without blocking, and reports whether it did.
+// take tries to grow the reservation to the given total size from Budget.common, without blocking. It reports whether
+// it succeeded.
 func (r *reservation) take(total int64) bool {
 	more := total - r.bytes
 	if !r.b.common.TryAcquire(more) {
@@ -111,8 +113,8 @@ func (r *reservation) leaveLane() {
 	}
 }
 
-// settle is called when the body is complete and occupies total bytes. If the reservation holds the lane and there is
-// enough common memory, settle moves it there to free the lane for other fetches.
+// settle is called with the final size when the body is complete. If the body occupies the budget's overflow slot,
+// settle tries to reserve common memory for the body instead. That frees the slot for other fetches.
 func (r *reservation) settle(total int64) {
 	if r != nil && r.lane && r.take(total) {
 		r.leaveLane()

@@ -33,8 +33,8 @@ const (
 	// streamWindowBytes is how much unread data net/http may buffer for one HTTP/2 response. This memory is not charged
 	// to any Budget, so it is set well below the default of 4 MiB.
 	streamWindowBytes = 256 << 10
-	// pingAfter is how long an HTTP/2 connection may be silent before it is health-checked. Without the check, requests
-	// would keep being sent on a dead connection.
+	// pingAfter is how long an HTTP/2 connection may receive nothing before the client checks it with a ping. Without
+	// the check, the client would keep sending requests on a dead connection.
 	pingAfter, pingTimeout = 15 * time.Second, 10 * time.Second
 
 	// maxPeers is the maximum number of publishers for which a Client keeps a peerState. The least recently used ones
@@ -118,8 +118,8 @@ func guarded(allowPrivate bool, roots func() *x509.CertPool) *http.Client {
 	}}
 }
 
-// dialTLS returns a TLS dial function that trusts the certificate authorities returned by roots. If roots is nil, it
-// returns nil, which selects the default behavior of net/http.
+// dialTLS returns a TLS dial function. The function trusts the certificate authorities that the callback roots returns.
+// If that callback is nil, dialTLS returns nil, which selects the default behavior of net/http.
 func dialTLS(dialer *net.Dialer, roots func() *x509.CertPool) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	if roots == nil {
 		return nil

@@ -47,7 +47,7 @@ func (e *endpoint) address() multiaddr.Multiaddr {
 	return e.addr
 }
 
-// ask fetches a resource from the endpoint, and discovers the base URL if it is not known yet.
+// ask fetches a resource from the endpoint. If the base URL is not known yet, it discovers that URL first.
 //
 // Discovery first tries the URL that includes Path, as the protocol specifies. If the response is 404 or 403, it tries
 // the URL without Path, which very old publishers use. 403 is included because some object stores return it for missing
@@ -81,14 +81,15 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 		return a, shortErr
 	case errors.Is(err, ErrNotFound) &&
 		(!answered(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
-		// The short URL failed in a way that suggests an old publisher with a temporary problem, so do not report "not
-		// found". A publisher that does not use the short URL would respond with 404, 400 or an unrelated page.
+		// Report the error from the short URL (without Path) instead of "not found". The error suggests an old
+		// publisher that uses the short URL and has a temporary problem. A publisher that does not use the short URL
+		// would have responded with 404, 400 or an unrelated page.
 		return nil, shortErr
 	}
 	return nil, err
 }
 
-// try fetches the resource from base. If the response is valid, it remembers base for later requests.
+// try fetches the resource from the given base URL. If the response is valid, it remembers that URL for later requests.
 func (e *endpoint) try(ctx context.Context, base *url.URL, r request) (*answer, error) {
 	a, err := e.get(ctx, base, r)
 	if err == nil {

@@ -22,11 +22,11 @@ type request struct {
 	hint       Hint   // may be empty
 	limitBytes int64
 	budget     *Budget // may be nil
-	// forHead marks a request for the signed head. It has its own timeout, and neither uses nor reduces the
-	// publisher's limit of concurrent requests: it may go to an address from a forged announce.
+	// forHead marks a request for the signed head. Such a request has its own timeout. It neither counts toward nor
+	// lowers the publisher's concurrency limit, because its address may come from a forged announce.
 	forHead bool
-	// check returns an error unless body is plausibly the requested resource. It is used only to discover which address
-	// and path work. After that, the caller is responsible for verifying responses.
+	// check returns an error if the body cannot be the requested resource. It is used only while the client discovers
+	// which address and path work. For later responses, verification is left to the caller.
 	check func(body []byte) error
 }
 
@@ -105,8 +105,8 @@ func (e *endpoint) timed(ctx context.Context, u *url.URL, r request, timeout *ad
 	return nil, &slowError{err, limits, timeout.expired(limits)}
 }
 
-// exchange sends one request and reads the response. It calls cancel with the reason when the publisher
-// exceeds a time limit. All redirects together must fit within limits.answer.
+// exchange sends one request and reads the response. If the publisher exceeds a time limit, exchange cancels the
+// request with that limit as the cause. The timeout limits.answer covers all redirects together.
 func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts) (*answer, error) {
 	var asked time.Time
 	var connected atomic.Bool
@@ -170,9 +170,9 @@ func retryAfter(h http.Header) time.Duration {
 	return 0
 }
 
-// The initial limits for reading a body. A body must deliver stallBytes within every stallWindow. That is a fifth of
-// the capacity of a 64 kbit/s link, so any usable link meets it, but a body that trickles in is aborted.
-// maxBodyDuration limits the entire body, and allows an 8 MiB block at 28 KB/s.
+// The initial limits for reading a body. A body must deliver stallBytes within every stallWindow. That rate is a fifth
+// of 64 kbit/s, so any usable link achieves it, but a body that trickles in is aborted. maxBodyDuration limits the time
+// for the entire body, and allows an 8 MiB block at 28 KB/s.
 const (
 	stallWindow     = 10 * time.Second
 	stallBytes      = 16 << 10
@@ -182,15 +182,15 @@ const (
 // firstBytes is the initial buffer size for a body of unknown length. Most advertisements fit in it.
 const firstBytes = 4 << 10
 
-// readBody reads a body of at most limit bytes, and calls cancel if it stalls. Only time spent reading
-// counts against the publisher, not time spent waiting for memory or for the rate limit.
+// readBody reads a response body, up to the given limit in bytes, and cancels the request if the body stalls. Only time
+// spent reading counts toward the timeouts. Time spent waiting for memory or for the rate limit does not.
 func (e *endpoint) readBody(
 	ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response, limit int64, held *reservation, within timeouts,
 ) ([]byte, error) {
 	if resp.ContentLength > limit {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrTooLarge, resp.ContentLength, limit)
 	}
-	final, first := limit, int64(firstBytes-1) // final is the maximum length of the body
+	final, first := limit, int64(firstBytes-1) // final is the maximum body length; first sizes the first buffer
 	if resp.ContentLength >= 0 {
 		final, first = resp.ContentLength, min(resp.ContentLength, freeBytes-1)
 	}
@@ -244,8 +244,8 @@ func (e *endpoint) readBody(
 	}
 }
 
-// grow copies a full buffer into one of twice the size, capped at final and rounded up to a pooled size. It blocks
-// until the budget has room for the new buffer.
+// grow copies a full buffer into a new buffer of twice the size. The new size is capped at the parameter final, and
+// then rounded up to a pooled size. grow blocks until the budget has room for the new buffer.
 func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]byte, error) {
 	size := bufferSize(min(int64(2*cap(buf)), final))
 	if err := held.grow(ctx, reserved(int(size))); err != nil {
@@ -255,5 +255,5 @@ func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]by
 	return append(newBuffer(int(size)), buf...), nil
 }
 
-// reserved returns the number of bytes that a buffer of the given size is charged to the budget.
+// reserved returns how many bytes are charged to the budget for a buffer of the given size.
 func reserved(size int) int64 { return max(int64(size)-freeBytes, 0) }

@@ -14,7 +14,8 @@ import (
 // global6 contains all public IPv6 unicast addresses. NAT64 (64:ff9b::/96 and 64:ff9b:1::/48), unique local,
 // link-local, loopback and multicast addresses are outside it.
 //
-// special lists the non-public ranges within global6, and one IPv4 range that package manet covers only in part.
+// special lists the non-public address ranges within global6. It also lists one IPv4 range that the lists of package
+// manet do not cover completely.
 //
 // Source: the IANA registries of IPv6 Global Unicast Address Assignments and of Special-Purpose Addresses.
 var (

@@ -27,9 +27,11 @@ const MaxListed = 1000
 // maxListedText is the maximum length of a CID in a list, in bytes.
 const maxListedText = 128
 
-// List returns the CIDs of up to [MaxListed] advertisements that precede before, newest first. The result is empty if
-// before is the first advertisement. Most publishers do not support lists. For them, the error matches [ErrNotFound] or
-// describes whatever else they responded with.
+// List returns the CIDs of up to [MaxListed] advertisements that precede the given one, newest first. The result is
+// empty if the given advertisement is the first of the chain.
+//
+// Most publishers do not support lists. For such a publisher, the error matches [ErrNotFound] or describes the
+// unexpected response.
 func (p *Publisher) List(ctx context.Context, before cid.Cid) ([]cid.Cid, error) {
 	e := p.current()
 	if e.root == nil {
@@ -94,7 +96,7 @@ func (h *handler) serveList(w http.ResponseWriter, r *http.Request) {
 	serve(w, r, "text/plain; charset=utf-8", body)
 }
 
-// list builds the list of advertisements that precede before. It stops early at a missing or undecodable block.
+// list builds the list of advertisements that precede the given one. It stops early at a missing or undecodable block.
 func (h *handler) list(ctx context.Context, before cid.Cid) ([]byte, error) {
 	var out bytes.Buffer
 	for n, c := 0, before; n <= MaxListed && c.Defined() && ctx.Err() == nil; n++ {

@@ -44,7 +44,8 @@ func (m *Memory) Put(block []byte, codec schema.Codec) cid.Cid {
 	return c
 }
 
-// PutCID stores a block under c without checking that they match. The caller must not modify the block afterwards.
+// PutCID stores a block under the CID c, without checking that the block matches the CID. The caller must not modify
+// the block afterwards.
 func (m *Memory) PutCID(c cid.Cid, block []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

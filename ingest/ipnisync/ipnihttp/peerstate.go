@@ -13,13 +13,16 @@ const (
 	// readStep is the maximum size of one read from a body. Small reads let concurrent responses from a publisher share
 	// its rate limit evenly.
 	readStep = 64 << 10
-	// The number of concurrent requests to one publisher, across all its addresses, is limited adaptively. The limit
-	// starts at firstInFlight. It decreases by one for each request that the publisher fails to serve, down to
-	// leastInFlight, and increases by one for every answersForPlace responses, up to maxInFlight. The maximum of 128
-	// sustains 4,000 blocks per second at a round-trip time of 32 ms.
+	// The number of concurrent requests to one publisher, across all its addresses, has an adaptive limit:
+	//   - The limit starts at firstInFlight.
+	//   - Each request that the publisher fails to serve lowers it by one, down to leastInFlight.
+	//   - Every answersForPlace responses raise it by one, up to maxInFlight.
+	//
+	// The maximum of 128 sustains 4,000 blocks per second at a round-trip time of 32 ms.
 	leastInFlight, firstInFlight, maxInFlight = 4, 32, 128
 	answersForPlace                           = 16
-	// troubleRest is how long a failed request keeps holding its slot once the limit is at leastInFlight.
+	// troubleRest slows down requests when the concurrency limit has reached its minimum, leastInFlight. A failed
+	// request then keeps its slot for this long.
 	troubleRest = 5 * time.Second
 )
 
@@ -27,11 +30,11 @@ const (
 // concurrent use.
 type peerState struct {
 	limiter *rate.Limiter       // limits the bytes read per second
-	places  *semaphore.Weighted // request slots; maxInFlight in total, of which away are withheld
+	places  *semaphore.Weighted // maxInFlight request slots, some of which are withheld
 
 	headTimeout, blockTimeout adaptiveTimeout
 
-	mu      sync.Mutex // guards away and answers
+	mu      sync.Mutex // guards the two counters below
 	away    int        // number of slots withheld to lower the concurrency limit
 	answers int
 	// manyServed is set when the publisher signals that it supports BlocksPath. manyRefused is set when a batch request
@@ -50,7 +53,7 @@ type Stats struct {
 	// AnswerTimeout is how long the next block request waits for response headers.
 	AnswerTimeout time.Duration
 	Requests      int64 // HTTP requests, including retries and discovery
-	Retries       int64 // repeated passes over the publisher's addresses
+	Retries       int64 // how often a fetch tried the publisher's addresses again
 	Timeouts      int64 // requests whose response headers did not arrive in time
 	Stalls        int64 // responses whose body arrived too slowly
 	Bytes         int64 // body bytes received, after decompression
@@ -70,8 +73,8 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	return s
 }
 
-// leave releases the slot of a finished request and adjusts the concurrency limit. served reports whether the publisher
-// was able to handle the request.
+// leave releases the slot of a finished request and adjusts the concurrency limit. The parameter served is true if the
+// publisher was able to handle the request.
 func (s *peerState) leave(served bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,7 +25,7 @@ const (
 	ProblemTLS            Problem = "tls"               // invalid certificate or failed handshake
 	ProblemNotHTTP        Problem = "not-http"          // the server does not speak HTTP
 	ProblemNoStreamHTTP   Problem = "no-stream-http"    // the libp2p peer does not support this protocol
-	ProblemRedirects      Problem = "redirects"         // too many redirects, or a redirect out of a stream
+	ProblemRedirects      Problem = "redirects"         // too many redirects, or one that leaves libp2p
 	ProblemNotFound       Problem = "not-found"         // 404 or 403 both with and without Path
 	ProblemStatus         Problem = "status"            // any other unexpected HTTP status
 	ProblemStalled        Problem = "stalled"           // the response arrived too slowly
@@ -56,7 +56,7 @@ func statusOf(err error) int {
 	return 0
 }
 
-// failed classifies a fetch error and records it as the problem. The what parameter names the resource in the message.
+// failed classifies a fetch error and records it as the problem. The first parameter names the resource in the message.
 func (p *probe) failed(what string, e *endpoint, err error) {
 	dial, at := dialProblem(err), e.address()
 	switch {

@@ -23,8 +23,9 @@ const maxAddresses = 16
 
 // Publisher fetches the chain of one publisher. It is safe for concurrent use.
 //
-// It tries the publisher's addresses in order until one serves a block or the head. After that, responses from that
-// address are final, including error responses. The other addresses are tried only if it becomes unreachable.
+// It tries the publisher's addresses in order until one serves a block or the head. From then on it uses only that
+// address, even if the address responds with an error. It tries the other addresses again only if that address becomes
+// unreachable.
 type Publisher struct {
 	client    *Client
 	id        peer.ID
@@ -94,7 +95,7 @@ func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 
 // head is like Head, but also returns the response.
 func (p *Publisher) head(ctx context.Context) (*schema.SignedHead, *answer, error) {
-	var head *schema.SignedHead // set if the discovery of the address has already verified the response
+	var head *schema.SignedHead // already set if address discovery has verified the response
 	a, err := p.get(ctx, request{
 		resource:   "head",
 		forHead:    true,
@@ -153,7 +154,7 @@ func (b Block) Release() { b.held.release() }
 // when no references to Bytes remain.
 func (b Block) Recycle() {
 	b.Release()
-	if b.held != nil { // without a reservation, the buffer may not belong to a fetch
+	if b.held != nil { // a block without a reservation may not own its buffer
 		recycle(b.Bytes)
 	}
 }
@@ -183,8 +184,9 @@ func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Bud
 	return Block{Bytes: a.body, held: a.held}, nil
 }
 
-// round makes one pass over the publisher's endpoints. It starts with p.good. If that is unset or unreachable, it tries
-// the others in order, and stores the first one that serves the request in p.good.
+// round makes one pass over the publisher's endpoints. It starts with p.good, the endpoint that worked last. If there
+// is no such endpoint or it is unreachable, round tries the others in order. The first endpoint that serves the request
+// becomes p.good.
 func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
 	var goodErr error
 	var errs []error
@@ -211,15 +213,16 @@ func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
 		}
 	}
 	if goodErr != nil {
-		// The address that is known to have the chain is temporarily unreachable. Report that instead of an error such
-		// as "not found" from an unproven address.
+		// The address that is known to have the chain is temporarily unreachable. Report its error, rather than an
+		// error such as "not found" from an address that has never worked.
 		return nil, goodErr
 	}
 	return nil, telling(errs)
 }
 
-// telling selects the error to report when no address has ever worked. It prefers an HTTP response to a connection
-// failure. Among responses, it picks "not found" last, because the caller may treat that as permanent.
+// telling selects the most informative error when no address has ever worked. It prefers an HTTP error response to a
+// connection failure. It prefers any other response to "not found", because the caller may treat "not found" as
+// permanent.
 func telling(errs []error) error {
 	var notFound error
 	for _, err := range errs {
@@ -237,8 +240,8 @@ func telling(errs []error) error {
 	return errors.Join(errs...)
 }
 
-// served reports whether err shows that the address serves the chain: the request either succeeded or returned 204,
-// which indicates an empty chain.
+// served reports whether the result of a request shows that the address serves the chain. That is the case if the
+// request succeeded, or if it returned 204, which indicates an empty chain.
 func served(err error) bool {
 	return err == nil || hasStatus(err, http.StatusNoContent)
 }

@@ -44,7 +44,8 @@ type streamFuncs struct {
 // reached. For failures that the provider can fix, it returns a [DialError].
 type DialStream func(ctx context.Context, to peer.AddrInfo) (conn net.Conn, at multiaddr.Multiaddr, err error)
 
-// NewStreams returns a Streams that opens streams with dial and calls close when it is closed.
+// NewStreams returns a Streams that uses the first function to open streams. Its Close method calls the second
+// function.
 func NewStreams(dial DialStream, close func() error) *Streams {
 	return &Streams{&streamFuncs{dial, close}}
 }
@@ -69,8 +70,8 @@ func (e *DialError) Error() string {
 
 func (e *DialError) Unwrap() error { return e.Err }
 
-// Is makes a DialError with ProblemNoStreamHTTP match the error for failed protocol discovery. Both mean that the peer
-// does not serve its chain over streams.
+// Is reports whether target is the error for failed protocol discovery and e.Problem is [ProblemNoStreamHTTP]. Both
+// mean that the peer does not serve its chain over streams.
 func (e *DialError) Is(target error) bool {
 	return target == errNoStreamHTTP && e.Problem == ProblemNoStreamHTTP
 }
@@ -95,8 +96,9 @@ func (t *streamTarget) address() multiaddr.Multiaddr {
 	return *cmp.Or(t.used.Load(), &t.addrs[0])
 }
 
-// connectedTo records which address works. libp2p may use a connection or an address that it knows from
-// an earlier request; if none of t.addrs can lead to remote, then remote itself is recorded.
+// connectedTo records which address works, given the remote address of the connection. Normally this is the matching
+// element of t.addrs. However, libp2p may use a connection or an address from an earlier request. If no element of
+// t.addrs matches, the remote address itself is recorded.
 func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
 	n := slices.IndexFunc(t.addrs, remote.Equal)
 	if n < 0 {
@@ -110,7 +112,8 @@ func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
 	}
 }
 
-// mayLeadTo reports whether dialing a can result in a connection to remote. A DNS name can resolve to any address.
+// mayLeadTo reports whether dialing the first address can result in a connection to the second. A DNS name can resolve
+// to any address.
 func mayLeadTo(a, remote multiaddr.Multiaddr) bool {
 	if !startsWithIP(a) {
 		return true
@@ -190,8 +193,8 @@ func refuseLeavingTheStream(req *http.Request, via []*http.Request) error {
 }
 
 // discover asks a libp2p peer for the path at which it serves the protocol. It tries the current well-known URL first,
-// and then the one that older servers use. It returns the candidate base URLs in the order to try; short is nil if
-// there is only one.
+// and then the URL that older servers use. It returns one or two candidate base URLs, in the order in which to try
+// them. The second is nil if there is only one.
 func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url.URL, err error) {
 	root := &url.URL{Scheme: "http", Host: e.to.id.String(), Path: "/"}
 	r := request{limitBytes: maxProtocolsBytes, forHead: forHead}
@@ -216,9 +219,9 @@ func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url
 	return nil, nil, fmt.Errorf("discover: %w", first)
 }
 
-// streamBases parses a discovery response into candidate base URLs. The advertised path should be the full path of the
-// protocol, but some servers advertise only the prefix that precedes Path. If the path does not end in Path, the first
-// candidate therefore has Path appended, as in the reference client.
+// streamBases parses a discovery response into candidate base URLs. A server should advertise the full path of the
+// protocol, but some servers advertise only the prefix before the constant Path. If the advertised path does not end in
+// Path, the first candidate therefore has Path appended, as in the reference client.
 func streamBases(root *url.URL, body []byte) (long, short *url.URL, err error) {
 	var protocols map[string]struct {
 		Path string `json:"path"`

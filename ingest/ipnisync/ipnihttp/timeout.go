@@ -14,8 +14,8 @@ const (
 	answerTimeout = 20 * time.Second
 	// timeoutGrowth is the factor by which a timeout grows after it expired: 20 s, 1 min, 3 min.
 	timeoutGrowth = 3
-	// timeoutMemory is how long a raised timeout stays in effect after it was last needed. It exceeds
-	// the longest backoff between two attempts.
+	// timeoutMemory is how long a raised timeout stays in effect after it was last needed. It is longer than the
+	// longest backoff, so that the raised timeout still applies to the next attempt.
 	timeoutMemory = 12 * time.Hour
 )
 
@@ -33,7 +33,7 @@ type adaptiveTimeout struct {
 
 	mu     sync.Mutex
 	raised time.Duration
-	until  time.Time // when raised expires
+	until  time.Time // when the raised timeout expires
 }
 
 // initial returns the timeouts for a publisher that has not been slow.
@@ -55,8 +55,8 @@ func (a *adaptiveTimeout) raisedTo(d time.Duration) timeouts {
 	return timeouts{answer: d, stall: d, body: max(d, maxBodyDuration)}
 }
 
-// expired records that a request exceeded the timeouts it used, and returns those of its retry.
-// Concurrent requests that expire together raise the timeout only once.
+// expired records that a request exceeded the given timeouts, and returns the timeouts for its retry. If several
+// concurrent requests expire, the timeout is raised only once.
 func (a *adaptiveTimeout) expired(used timeouts) timeouts {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -69,7 +69,7 @@ func (a *adaptiveTimeout) expired(used timeouts) timeouts {
 	return a.raisedTo(a.raised)
 }
 
-// succeeded keeps a raised timeout in effect if a request took long enough to need it.
+// succeeded extends the lifetime of a raised timeout, if a successful request was slow enough to need the raised value.
 func (a *adaptiveTimeout) succeeded(took time.Duration) {
 	if took < stallWindow {
 		return
