@@ -69,12 +69,12 @@ type Record struct {
 }
 
 // Parse splits md into records. It stops at the first record that it cannot parse, and returns the unparsed bytes as
-// rest. The concatenation of the records' bytes and rest is always equal to md.
+// its second result. The bytes of the records, followed by the unparsed bytes, are always equal to md.
 func Parse(md []byte) (records []Record, rest []byte) {
 	return parse(make([]Record, 0, 2), md) // Parse is inlined, so the slice can stay on the caller's stack
 }
 
-// parse implements Parse, using the capacity of an empty slice.
+// parse implements Parse. It appends to the slice records, which must be empty but may have spare capacity.
 func parse(records []Record, md []byte) (_ []Record, rest []byte) {
 	for len(md) > 0 {
 		code, n, err := varint.FromUvarint(md)
@@ -98,7 +98,7 @@ func parse(records []Record, md []byte) (_ []Record, rest []byte) {
 // payloadBytes returns the length of the payload at the start of b, for a record with the given code.
 func payloadBytes(code Code, b []byte) (size int, ok bool) {
 	switch code {
-	case Bitswap, 0x3d0000, 0x3e0000, 0x3e0001, 0x3e0002: // the last four are proposed codes without a name
+	case Bitswap, 0x3d0000, 0x3e0000, 0x3e0001, 0x3e0002: // the four numbers are proposed codes that have no name
 		return 0, true
 	case GraphsyncFilecoinV1:
 		return cborBytes(b)
@@ -193,7 +193,7 @@ func cborBytes(b []byte) (size int, ok bool) {
 		return 0, false
 	}
 	rest := b
-	for left := uint64(1); left > 0; left-- { // values to read
+	for left := uint64(1); left > 0; left-- { // left is the number of CBOR values still to be read
 		major, n, headerBytes := cborHeader(rest)
 		rest = rest[headerBytes:]
 		if headerBytes == 0 || major >= cbg.MajByteString && major <= cbg.MajMap && n > uint64(len(rest)) {
@@ -213,9 +213,11 @@ func cborBytes(b []byte) (size int, ok bool) {
 	return len(b) - len(rest), true
 }
 
-// cborHeader decodes the header at the start of b. size is 0 if it is invalid or not in its shortest form. cborHeader
-// accepts the same input as cbg.CborReadHeader, but is several times faster. The lookup of a popular multihash parses the
-// metadata of each of its records.
+// cborHeader decodes the CBOR header at the start of b. The returned size is 0 if the header is invalid or not in its
+// shortest form.
+//
+// cborHeader accepts the same input as cbg.CborReadHeader, but is several times faster. Speed matters because the
+// lookup of a popular multihash parses the metadata of many records.
 func cborHeader(b []byte) (major byte, argument uint64, size int) {
 	if len(b) == 0 {
 		return 0, 0, 0
