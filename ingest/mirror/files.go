@@ -24,9 +24,9 @@ type files interface {
 	Close()
 }
 
-// spread is the backend for a directory or a bucket. In a directory, the file .filestore-config.json specifies how
-// files are sharded into subdirectories. Like the reference implementation, we create it only in an empty directory.
-// Buckets, and directories without that file, are not sharded.
+// spread is the storage backend for a mirror in a directory or a bucket. In a directory, the file
+// .filestore-config.json specifies how files are sharded into subdirectories. As in the reference implementation, that
+// file is created only if the directory is empty. Buckets, and directories without that file, are not sharded.
 type spread struct {
 	objects.Files
 	split []int // for each subdirectory level, how many characters of the file name it uses
@@ -39,8 +39,9 @@ const (
 	maxSplits     = 8
 )
 
-// defaultSplit matches DefaultPathSplit in the reference implementation. All dag-json CIDs share their first 9
-// characters, so it yields 1,024 directories with 1,024 subdirectories each.
+// defaultSplit matches DefaultPathSplit in the reference implementation. The first 11 characters of a CID name the
+// directory, and the next 2 name the subdirectory. All dag-json CIDs share their first 9 characters, so there are 1,024
+// directories with 1,024 subdirectories each.
 var defaultSplit = []int{11, 2}
 
 type layout struct {
@@ -82,7 +83,7 @@ func writeLayoutIfEmpty(dir string) error {
 	return durable.Replace(filepath.Join(dir, layoutFile), text, 0o644)
 }
 
-// readLayout returns the split from the directory's layout file, or nil if there is no such file.
+// readLayout returns how the directory is sharded (see spread.split), or nil if the directory has no layout file.
 func readLayout(dir string) (split []int, err error) {
 	l := layout{Version: layoutVersion}
 	if err := durable.ReadJSON(filepath.Join(dir, layoutFile), &l); err != nil {
@@ -99,8 +100,8 @@ func readLayout(dir string) (split []int, err error) {
 	return l.PathSplit, nil
 }
 
-// path returns the relative path of the named file. For each element of s.split, it uses the next characters of the
-// name, excluding the extension, as a subdirectory.
+// path returns the relative path of the named file. Each element of s.split adds one subdirectory level. The
+// subdirectory is named after that many further characters of the file name, excluding the extension.
 func (s *spread) path(name string) string {
 	stem, _, _ := strings.Cut(name, ".")
 	var parts []string
@@ -128,7 +129,7 @@ func (s *spread) Open(ctx context.Context, name string) (io.ReadSeekCloser, obje
 	return f, info, err
 }
 
-// all yields the files of the mirror. It skips files that have an invalid name or are in the wrong subdirectory.
+// all yields every file of the mirror. It skips files that have an invalid name or are in the wrong subdirectory.
 func (s *spread) all(ctx context.Context) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		for info, err := range s.List(ctx, "") {

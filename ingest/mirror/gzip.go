@@ -7,8 +7,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// gzipWriters pools gzip writers, because each allocates about a megabyte of tables. They use the fastest level, which
-// compresses dag-json entries as well as the default level (to 53%) in half the time.
+// gzipWriters pools gzip writers, because each writer allocates about a megabyte of tables. The writers use the fastest
+// compression level. It shrinks dag-json entries to 53% of their size, like the default level, in half the time.
 var gzipWriters = sync.Pool{New: func() any {
 	w, _ := gzip.NewWriterLevel(io.Discard, gzip.BestSpeed) // fails only for an invalid level
 	return w

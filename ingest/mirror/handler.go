@@ -21,8 +21,8 @@ import (
 const Path = "/carmirror/"
 
 const (
-	// maxSending limits concurrent file downloads, and maxListing limits concurrent listings. Further requests wait for
-	// up to turnWithin and are then rejected.
+	// maxSending limits concurrent file downloads, and maxListing limits concurrent listings. A request beyond the
+	// limit waits for a free slot, and is rejected after the duration turnWithin.
 	maxSending = 256
 	maxListing = 2
 	turnWithin = 10 * time.Second
@@ -77,8 +77,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// inTurn calls answer while holding a slot of the semaphore. If no slot becomes free within turnWithin, it responds
-// with 503.
+// inTurn calls the function answer while it holds a slot of the semaphore. If no slot becomes free before the timeout
+// turnWithin, it responds with 503.
 func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphore.Weighted, answer func()) {
 	ctx, cancel := context.WithTimeout(r.Context(), turnWithin)
 	defer cancel()
@@ -91,7 +91,8 @@ func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphor
 	answer()
 }
 
-// send serves one file. The client must download it within the stall timeout plus [objects.TimeFor] its size.
+// send serves one file. The time limit for the download is the stall timeout plus the time that [objects.TimeFor]
+// allows for the file's size.
 func (h *Handler) send(w http.ResponseWriter, r *http.Request, name string) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -157,7 +158,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 	}
 }
 
-// one yields the named file if it exists.
+// one yields a listing that contains only the named file, or nothing if the file does not exist.
 func (h *Handler) one(ctx context.Context, name string) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		if !isName(name) {

@@ -59,11 +59,11 @@ type Config struct {
 	// configuration files (AWS_PROFILE etc.) and the machine's IAM role.
 	URL string
 	// SpoolDir is the directory in which files are written before they become visible. If it is empty, the mirror is
-	// read-only. The directory must be exclusive to this Mirror. If the mirror is a directory, both should be on the
-	// same file system. Open creates SpoolDir if necessary, and deletes spool files that a crash left behind.
+	// read-only. The directory must be exclusive to this Mirror. If the mirror is itself a directory, SpoolDir should
+	// be on the same file system. Open creates SpoolDir if necessary, and deletes spool files that a crash left behind.
 	SpoolDir string
-	// Uncompressed makes the mirror write <ad CID>.car instead of <ad CID>.car.gz. Reads always try both names,
-	// starting with the one that the mirror writes.
+	// Uncompressed makes the mirror write <ad CID>.car instead of <ad CID>.car.gz. Reads always try both file names,
+	// starting with the name that the mirror writes.
 	Uncompressed bool
 	// MaxFileBytes is the maximum uncompressed size of a file, for both reads and writes. Zero means
 	// DefaultMaxFileBytes.
@@ -89,8 +89,9 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 const (
-	// missingAds and missingFor are the capacity and the TTL of the negative cache. The TTL is long enough that a miss
-	// for an advertisement also saves the subsequent request for its entries.
+	// missingAds and missingFor are the capacity and the TTL of the cache of advertisements that the mirror does not
+	// have. The TTL is long enough that, after a miss for an advertisement, the later read of its entries needs no
+	// request.
 	missingAds = 16_384
 	missingFor = time.Minute
 )
@@ -191,8 +192,8 @@ func (m *Mirror) Has(ctx context.Context, ad cid.Cid) (bool, error) {
 	return false, nil
 }
 
-// maxName is the maximum length of a file name in bytes. An advertisement whose CID uses the longest accepted hash has
-// a name of 126 bytes.
+// maxName is the maximum length of a file name in bytes. The longest name in use has 126 bytes, for an advertisement
+// whose CID has the longest accepted hash.
 const maxName = 160
 
 const (
@@ -222,9 +223,9 @@ func (m *Mirror) knownMissing(ad cid.Cid) bool {
 	return ok && m.now().Sub(at) < missingFor
 }
 
-// When a read shows that the mirror is down, reads are suspended for restFactor times the duration of that read, and
-// for at least leastRest. A hanging mirror therefore costs the indexer a tenth of its time instead of one timeout per
-// advertisement.
+// When a read shows that the mirror is down, further reads are suspended. The pause is restFactor times the duration of
+// the failed read, and at least leastRest. The indexer therefore spends at most a tenth of its time waiting for a
+// hanging mirror, instead of one timeout per advertisement.
 const (
 	restFactor = 9
 	leastRest  = time.Second
@@ -244,7 +245,7 @@ func (m *Mirror) rests() bool {
 	return until != nil && m.now().Before(*until)
 }
 
-// rest suspends reads because a read that started at the given time found the mirror to be down.
+// rest suspends reads after a read has found the mirror to be down. The parameter is the start time of that read.
 func (m *Mirror) rest(start time.Time) {
 	now := m.now()
 	m.rested.Store(new(now.Add(max(leastRest, restFactor*now.Sub(start)))))

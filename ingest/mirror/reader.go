@@ -11,8 +11,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// adWindow is the size of the file prefix that Ad fetches first. It is enough for an advertisement with a few extended
-// providers.
+// adWindow is the number of bytes that Mirror.Ad initially fetches from the start of a file. It is enough for an
+// advertisement with a few extended providers.
 const adWindow = 16 << 10
 
 // Ad returns the advertisement's block, verified against its CID. The caller may retain it. Errors are [ErrNotFound],
@@ -38,7 +38,7 @@ func (m *Mirror) Entries(ctx context.Context, ad cid.Cid) (*Entries, error) {
 // Entries reads the blocks of an advertisement's entries sequentially, in file order. It cannot seek backward.
 type Entries struct {
 	name   string
-	ad     string            // the block of the advertisement; a string keeps Entries comparable
+	ad     string            // the advertisement's block, as a string so that the struct stays comparable
 	raw    *source           // nil when closed
 	left   *io.LimitedReader // the decompressed stream; a file that reaches the limit is too large
 	zip    *gzip.Reader      // nil if the file is uncompressed
@@ -52,8 +52,8 @@ type Entries struct {
 func (e *Entries) Next() (cid.Cid, []byte, error) { return e.seek(func(cid.Cid) bool { return true }) }
 
 // Block advances to block c and returns it, skipping any earlier blocks without verifying them. If the caller follows
-// the links of the entries in order, c is always the next block. If c is not in the rest of the file, the error matches
-// [ErrNotFound], as do the errors of all further calls.
+// the links of the entries in order, c is always the next block. If c is not in the rest of the file, this call and all
+// further calls return an error that matches [ErrNotFound].
 func (e *Entries) Block(c cid.Cid) ([]byte, error) {
 	_, block, err := e.seek(c.Equals)
 	if err == io.EOF {
@@ -62,7 +62,7 @@ func (e *Entries) Block(c cid.Cid) ([]byte, error) {
 	return block, err
 }
 
-// seek advances to the first block for which wanted returns true, and verifies that block.
+// seek advances to the first block whose CID satisfies the predicate, and verifies that block.
 func (e *Entries) seek(wanted func(cid.Cid) bool) (cid.Cid, []byte, error) {
 	for e.err == nil {
 		c, block, err := e.next()

@@ -26,8 +26,8 @@ type server struct {
 	stall  time.Duration
 }
 
-// isHTTP reports whether a mirror URL refers to an HTTP server. As for other server addresses, the scheme is optional
-// if the URL has a host and a port.
+// isHTTP reports whether a mirror URL refers to an HTTP server. The scheme may be omitted if the URL has a host and a
+// port, as in Signpost's other server addresses.
 var isHTTP = regexp.MustCompile(`(?i)^(https?://|[^/]+:[0-9]+(/|$))`).MatchString
 
 func openServer(ctx context.Context, cfg Config) (*server, error) {
@@ -83,8 +83,8 @@ func (s *server) check(ctx context.Context) (temporary bool, err error) {
 }
 
 const (
-	// checkWithin is the timeout of check. It is short because an indexer that is starting up accepts connections
-	// before it responds to them.
+	// checkWithin is the timeout of server.check. It is short because the server may be an indexer that is still
+	// starting up, and that accepts connections but does not respond yet.
 	checkWithin = 5 * time.Second
 	// maxKind is the maximum length of a media type in an error message.
 	maxKind = 60

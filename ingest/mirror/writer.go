@@ -38,8 +38,8 @@ type Writer struct {
 	err     error // the first error; errEnded after Commit or Abort
 }
 
-// Create starts writing the file for an advertisement. entries is the CID of the first block of its entries. If it is
-// [schema.NoEntries] or undefined, the file contains only the advertisement.
+// Create starts writing the file for an advertisement. The parameter entries is the CID of the first entries block. If
+// that CID is [schema.NoEntries] or undefined, the file contains only the advertisement.
 //
 // Other implementations interpret a file without entries to mean that the entries are not available anywhere. Write
 // such a file only if the advertisement has no entries or its context ID was later removed. If the entries were skipped
@@ -126,8 +126,9 @@ func maxBlockBytes(n int) int {
 }
 
 // Commit makes the file visible and closes the writer. It replaces an existing file for the advertisement, unless the
-// new file has no entries. On error the mirror is unchanged, except that a bucket may report an error after it has
-// stored the file.
+// new file has no entries.
+//
+// On error, the mirror is normally unchanged. However, a bucket may report an error although it has stored the file.
 func (w *Writer) Commit(ctx context.Context) error {
 	err := w.commit(ctx)
 	w.Abort()
