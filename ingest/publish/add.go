@@ -62,7 +62,7 @@ type Added struct {
 	Multihashes, Blocks int
 	Bytes               int64
 	// Skipped counts special files, such as pipes and devices, and excluded directories. Unreadable counts files that
-	// could not be read. Neither kind is published, and each is reported in a Progress.Note.
+	// could not be read. None of these files is published, and each is reported in a Progress.Note.
 	Skipped, Unreadable int
 	// Unchanged reports whether the content was already advertised, so that it needed no new advertisement.
 	Unchanged bool
@@ -105,8 +105,8 @@ func (p *Publisher) AddWith(ctx context.Context, path string, o Options, progres
 // blocks themselves. The multihashes replace any that the context ID had before. To withdraw them, pass the context ID
 // to [Publisher.Remove].
 //
-// The multihashes may be in any order, and are streamed to disk. If list yields an error, AddMultihashes stops and
-// returns it. Other errors match [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from ctx.
+// The multihashes may be in any order, and are streamed to disk. If the iterator yields an error, AddMultihashes stops
+// and returns that error. Other errors match [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from ctx.
 func (p *Publisher) AddMultihashes(
 	ctx context.Context, contextID, metadata []byte, list iter.Seq2[multihash.Multihash, error],
 ) (a Added, err error) {
@@ -155,7 +155,8 @@ func (p *Publisher) AddMultihashes(
 	return a, err
 }
 
-// work calls add with a new temporary directory. When add returns, work cancels its context and deletes the directory.
+// work calls the function add with a new temporary directory. Afterwards it cancels the context that it passed to the
+// function, and deletes the directory.
 func (p *Publisher) work(ctx context.Context, name string, add func(ctx context.Context, work string) error) error {
 	return p.operate("publish "+name, func() error {
 		dir, err := os.MkdirTemp(p.tmp, "add-")
@@ -169,9 +170,11 @@ func (p *Publisher) work(ctx context.Context, name string, add func(ctx context.
 	})
 }
 
-// read imports src. It builds an index if src is a CAR file, and a new CAR otherwise, and writes that file to the
-// directory work. The returned content has src, not yet opened, as its only source. read returns ErrEmpty if there is
-// nothing to advertise.
+// read imports the file or directory src. For a CAR file it builds an index, and for anything else it builds a new CAR.
+// The new file is written to the given work directory.
+//
+// The only source of the returned content is src, which is not opened yet. read returns ErrEmpty if there is nothing to
+// advertise.
 func (p *Publisher) read(ctx context.Context, src *source, work string, o Options, m *meter) (*content, error) {
 	info, err := os.Stat(src.place)
 	if err != nil {

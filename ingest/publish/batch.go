@@ -15,11 +15,11 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// defaultCommitEvery is how long AddAll reads before it commits what it has read. It limits how much work is lost if a
-// batch that takes hours is interrupted.
+// defaultCommitEvery is the interval at which AddAll commits the paths that it has read so far. It limits how much work
+// is lost if a batch that takes hours is interrupted.
 const defaultCommitEvery = time.Minute
 
-// An AddResult is the outcome of one path of [Publisher.AddAll].
+// An AddResult is the result of [Publisher.AddAll] for one of the given paths.
 type AddResult struct {
 	// Path is the path as it was given.
 	Path string
@@ -35,7 +35,7 @@ type AddResult struct {
 type pendingAdd struct {
 	AddResult
 	meter   *meter
-	work    string   // temporary directory for the files of content
+	work    string   // temporary directory for the CAR or index that is built
 	content *content // nil if there is nothing to commit
 }
 
@@ -43,10 +43,10 @@ type pendingAdd struct {
 // faster than adding them one by one. If reading takes longer than a minute, it commits the paths read so far about
 // once a minute. Each commit is atomic.
 //
-// AddAll calls done, which may be nil, for each path in order, once its change is durable. A path that cannot be read
-// is reported through done and does not affect the others.
+// AddAll calls the optional callback done for each path in order, once the path's change is durable. A path that cannot
+// be read is reported to the callback too, and does not affect the other paths.
 //
-// If AddAll returns an error, the paths for which done has not been called are not published. The error matches
+// If AddAll returns an error, the paths that it has not reported to the callback are not published. The error matches
 // [ErrNoAddress] or [ErrClosed], or comes from ctx or from writing to the state directory.
 func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progress func(Progress), done func(AddResult)) error {
 	for len(paths) > 0 {
@@ -75,8 +75,8 @@ func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progr
 	return nil
 }
 
-// addBatch reads paths until none are left or p.commitEvery has passed, and commits those as one change. It locks the
-// chain only after it has read them.
+// addBatch reads paths until none are left or the interval p.commitEvery has passed. It then commits the paths that it
+// has read as one change. The chain is not locked while the paths are read.
 func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, progress func(Progress)) ([]*pendingAdd, error) {
 	work, err := os.MkdirTemp(p.tmp, "add-")
 	if err != nil {
@@ -148,13 +148,14 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 	return err
 }
 
-// A Removal is the outcome of one name of [Publisher.RemoveAll].
+// A Removal is the result of [Publisher.RemoveAll] for one of the given names.
 type Removal struct {
 	// Name is the name as it was given.
 	Name string
 	// Ad is the advertisement that removes the content. It is cid.Undef if the content stays published.
 	Ad cid.Cid
-	// KeptBy lists the other paths that have the same content and keep it published. The caller must not modify it.
+	// KeptBy lists other published paths that have the same content, and because of which the content stays published.
+	// The caller must not modify the slice.
 	KeptBy []string
 }
 

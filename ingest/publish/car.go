@@ -32,13 +32,14 @@ const (
 // A car describes the roots and the data region of a CAR file. It is stored in the manifest.
 type car struct {
 	Roots      []cid.Cid `json:"roots,omitempty"` // only roots whose blocks are present
-	DataOffset int64     `json:"dataOffset"`      // section offsets are relative to this
+	DataOffset int64     `json:"dataOffset"`      // the file offset to which section offsets are relative
 	DataSize   int64     `json:"dataSize"`
 }
 
-// looksLikeCAR reports whether begin is the start of a CAR file. Any other file is published as a plain file, so the
-// test accepts only unambiguous CAR headers: the CARv2 pragma, or a length followed by a two-element CBOR map whose
-// first key is "roots" or "version".
+// looksLikeCAR reports whether the given bytes are the start of a CAR file. Any other file is published as a plain
+// file, so the test accepts only two unambiguous CAR headers:
+//   - the CARv2 pragma;
+//   - a length, followed by a two-element CBOR map whose first key is "roots" or "version".
 func looksLikeCAR(begin []byte) bool {
 	if bytes.HasPrefix(begin, carv2.Pragma) {
 		return true
@@ -65,7 +66,7 @@ func isCAR(f *os.File) (bool, error) {
 var carName = regexp.MustCompile(`(?i)\.car(\.(gz|zst|xz|bz2|lz4|zip))?$`)
 
 // unpaddedUnit is the number of payload bytes in each 128 bytes of a Filecoin piece. Each part of a piece starts at a
-// multiple of it, and so does the index that some aggregators append after the last part.
+// multiple of unpaddedUnit. The same is true of the index that some aggregators append after the last part.
 const unpaddedUnit = 127
 
 // A carReader reads the blocks of a CAR file sequentially. The file may contain several CARs, either concatenated
@@ -78,7 +79,7 @@ type carReader struct {
 	block []byte            // the most recently read section
 
 	inside     bool  // a CAR header has been read, so blocks are expected next
-	end, after int64 // end offsets of the current CARv2's data and of its index; otherwise both equal size
+	end, after int64 // where the current CARv2's data and index end; the file size outside a CARv2
 	unfinished bool  // the CARv2 header is blank because its writer was interrupted
 
 	roots  []cid.Cid
@@ -156,7 +157,7 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 	}
 }
 
-// begin reads the header of the CAR that starts at offset. ahead holds the first bytes at that offset.
+// begin reads the header of the CAR that starts at the given offset. The slice contains the first bytes at that offset.
 func (r *carReader) begin(ahead []byte, offset int64) error {
 	if bytes.HasPrefix(ahead, carv2.Pragma) {
 		var h carv2.Header
@@ -194,8 +195,8 @@ func (r *carReader) begin(ahead []byte, offset int64) error {
 	return nil
 }
 
-// found returns the roots whose blocks are present. If there are no roots, or one is missing or a placeholder, odd
-// describes the problem for the user.
+// found returns the CAR's roots whose blocks are present. The second result is a warning for the user if the CAR has no
+// roots, or if a root is missing or is a placeholder.
 func (r *carReader) found() (roots []cid.Cid, odd string) {
 	if len(r.roots) == 0 {
 		odd = "it names no root"

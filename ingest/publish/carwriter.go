@@ -13,8 +13,8 @@ import (
 	"github.com/multiformats/go-varint"
 )
 
-// seenBlocks is the maximum number of blocks that a carWriter remembers for deduplication, which takes about 50 MB.
-// Beyond that, a block may be written more than once, which only wastes space.
+// seenBlocks is the maximum number of block hashes that a carWriter remembers for deduplication. They take about 50 MB.
+// Beyond the limit, a block may be written more than once, which only wastes space.
 const seenBlocks = 1 << 20
 
 // A carWriter writes a CARv2 file sequentially. The index, which has one entry per distinct multihash, is built with an

@@ -19,9 +19,9 @@ import (
 
 // chain stores the blocks of the advertisement chain, one per file, at dir/<last two characters of the CID>/<CID>.
 //
-// The blocks of a change are synced together when it commits. A power failure before that may leave an incomplete file,
-// which is harmless: nothing refers to it, it is never served because it does not match its CID, and it is replaced if
-// the block is written again.
+// The blocks of a change are synced together when the change commits. A power failure before the commit may leave an
+// incomplete file. Such a file is harmless: nothing refers to it, and it is never served because it does not match its
+// CID. It is replaced if the block is written again.
 type chain struct{ dir string }
 
 func (c chain) path(k cid.Cid) string {
@@ -61,7 +61,7 @@ func (c chain) block(k cid.Cid) ([]byte, error) {
 	return b, nil
 }
 
-// write writes a block, unless an intact copy exists, and returns its CID. commit makes it durable.
+// write writes a block, unless an intact copy exists, and returns its CID. The block becomes durable in draft.commit.
 func (d *draft) write(block []byte) (cid.Cid, error) {
 	k := schema.LinkOf(d.p.cfg.Codec, block)
 	path := d.p.chain.path(k)
@@ -72,7 +72,7 @@ func (d *draft) write(block []byte) (cid.Cid, error) {
 		}
 		d.unsynced[dir] = true
 	}
-	d.unsynced[path] = true // even if the file exists, because an interrupted change may have left it unsynced
+	d.unsynced[path] = true // even if the file exists: an interrupted change may not have synced it
 	if _, err := d.p.chain.block(k); err == nil {
 		return k, nil
 	}
@@ -88,8 +88,8 @@ func (d *draft) write(block []byte) (cid.Cid, error) {
 	return k, nil
 }
 
-// entries writes entry chunks for the multihashes that the iterator each yields. It starts a new list of chunks after
-// every MaxAdEntries multihashes, and returns the head of each list, one per advertisement.
+// entries writes entry chunks for the multihashes from the given iterator. It starts a new linked list of chunks after
+// every Config.MaxAdEntries multihashes. It returns the head of each list, one per advertisement.
 //
 // A chunk is written as soon as it is full and links to the chunk written before it, so only one chunk is in memory at
 // a time. As a result, the head of a list is its last-written chunk, and is the only one that may be partly full.

@@ -25,8 +25,8 @@ type draft struct {
 	p        *Publisher
 	before   *state
 	next     *state
-	catalog  *catalog        // of next; built by the first call of advertise
-	dirty    bool            // next differs from what is on disk
+	catalog  *catalog        // an index of draft.next; built by the first call of draft.advertise
+	dirty    bool            // draft.next differs from the state on disk
 	unsynced map[string]bool // paths of the files and directories that commit must sync
 }
 
@@ -47,12 +47,13 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	return nil
 }
 
-// change runs edit as a complete operation (see operate). Errors are prefixed with what.
+// change calls Publisher.edit within Publisher.operate, so that Close waits for the change. The first parameter is the
+// prefix for errors.
 func (p *Publisher) change(what string, fn func(d *draft) error) error {
 	return p.operate(what, func() error { return p.edit(fn) })
 }
 
-// set stores c in the draft, replacing any content with the same context ID.
+// set stores the content c in the draft, replacing any content with the same context ID.
 func (d *draft) set(c *content) {
 	d.dirty = true
 	d.next.contents[string(c.ContextID)] = c
@@ -90,8 +91,8 @@ func (d *draft) remove(c *content) (cid.Cid, error) {
 	return d.ad(schema.Advertisement{Entries: schema.NoEntries, ContextID: c.ContextID, IsRm: true})
 }
 
-// drop removes the source src from c. If no source remains that could serve the content, it appends a removal
-// advertisement and returns its CID. Otherwise it returns cid.Undef.
+// drop removes the source src from the content c. If no source remains that could serve the content, it appends a
+// removal advertisement and returns the advertisement's CID. Otherwise it returns cid.Undef.
 func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 	rest := c.without(src)
 	if !slices.ContainsFunc(rest.Sources, func(s *source) bool { return !s.vanished() }) {
@@ -101,8 +102,8 @@ func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 	return cid.Undef, nil
 }
 
-// concurrentSyncs is how many files commit syncs concurrently. File systems combine concurrent syncs into one journal
-// commit and one flush of the disk's cache.
+// concurrentSyncs is the number of files that draft.commit syncs concurrently. Concurrent syncs are faster, because
+// file systems combine them into one journal commit and one flush of the disk's cache.
 const concurrentSyncs = 64
 
 // commit makes the draft take effect. It first syncs all blocks and files, and then appends the manifest line that
@@ -133,10 +134,10 @@ func (d *draft) commit() error {
 	return nil
 }
 
-// tidy deletes the files in cars/ that s does not refer to. It keeps chain blocks, which are reused if the same content
-// is added again. The caller must hold p.changing.
+// tidy deletes the files in cars/ that the state s does not refer to. It keeps chain blocks, which are reused if the
+// same content is added again. The caller must hold p.changing.
 func (p *Publisher) tidy(s *state) error {
-	if p.manifest.err != nil { // the failed manifest line may still take effect after a restart, and need its files
+	if p.manifest.err != nil { // a failed append may still take effect after a restart, so keep its files
 		return nil
 	}
 	entries, err := os.ReadDir(p.cars)
@@ -149,9 +150,10 @@ func (p *Publisher) tidy(s *state) error {
 	return err
 }
 
-// advertise adds content b, whose files are in the directory work, to the draft. It drops the content that the same
-// path had before. It also forgets CAR files with the same content that no longer exist, on the assumption that they
-// were moved to this path.
+// advertise adds the content b to the draft. The files of b are in the given work directory.
+//
+// Any content that the same path had before is dropped. If the same content was published from CAR files that no longer
+// exist, advertise assumes that they were moved to the new path, and forgets their old paths.
 func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter) (a Added, err error) {
 	read, known := b.Sources[0], d.next.contents[string(b.ContextID)]
 	if known != nil && read.CAR != "" {
@@ -213,7 +215,7 @@ func (d *draft) put(c *content) error {
 	return nil
 }
 
-// added returns the result of adding c from src.
+// added returns the Added value that reports the addition of the content c from the source src.
 func (c *content) added(src *source, unchanged bool) Added {
 	return Added{
 		ContextID: c.ContextID, Roots: src.Roots, Ad: c.Ads[len(c.Ads)-1], Ads: slices.Clone(c.Ads),
@@ -221,8 +223,8 @@ func (c *content) added(src *source, unchanged bool) Added {
 	}
 }
 
-// adopt moves the CAR or index file of b's source from work into cars/, and returns the opened source. If a CAR was
-// already built for the same content from another path, adopt reuses that CAR instead.
+// adopt moves the newly built CAR or index file of the content b from the work directory into cars/, and returns the
+// opened source. If a CAR was already built for the same content from another path, adopt reuses that CAR instead.
 func (d *draft) adopt(b *content, work string, known *content) (*source, error) {
 	src, file := b.Sources[0], &b.Sources[0].Index
 	if src.CAR != "" {
@@ -252,9 +254,9 @@ func (d *draft) adopt(b *content, work string, known *content) (*source, error) 
 
 // Remove withdraws content and returns the CID of the removal advertisement.
 //
-// Given a published path, which need not exist any more, it removes the content unless another path has the same
-// content. In that case it only forgets the path, creates no advertisement and returns cid.Undef. A CAR file that no
-// longer exists is not considered another path.
+// Given a published path, Remove removes the path's content. The path need not exist any more. If another path has the
+// same content, Remove only forgets the given path, creates no advertisement and returns cid.Undef. CAR files that no
+// longer exist are ignored in this check.
 //
 // Given a root CID or a context ID (verbatim, or in base64 or hexadecimal), it removes the content with all its paths.
 // A context ID with the prefix "base64:" is removed even if the publisher does not know it, because its record may have
@@ -273,8 +275,8 @@ func (p *Publisher) Remove(ctx context.Context, pathOrContext string) (ad cid.Ci
 // UpdateMetadata atomically sets the metadata of all existing contexts and the default for new ones. It returns the
 // CIDs of the new advertisements in chain order.
 //
-// Metadata applies to a context as a whole, so each context needs only one advertisement, which repeats its newest
-// Entries link. Contexts that already have the metadata are skipped.
+// Metadata applies to a context as a whole, so each context needs only one advertisement. That advertisement repeats
+// the context's newest Entries link. Contexts that already have the metadata are skipped.
 func (p *Publisher) UpdateMetadata(ctx context.Context, md []byte) (ads []cid.Cid, err error) {
 	if len(md) == 0 || len(md) > schema.MaxMetadataBytes {
 		return nil, fmt.Errorf("update metadata: %d bytes, want 1 to %d", len(md), schema.MaxMetadataBytes)
@@ -306,9 +308,9 @@ func (p *Publisher) UpdateMetadata(ctx context.Context, md []byte) (ads []cid.Ci
 	return ads, err
 }
 
-// SetAddrs sets the provider addresses for future advertisements. If they differ from those in the newest
-// advertisement, it appends an advertisement that contains only the addresses, and returns its CID. If they are the
-// same or the chain is empty, it returns cid.Undef.
+// SetAddrs sets the provider addresses for future advertisements. If the addresses differ from those in the newest
+// advertisement, SetAddrs appends an advertisement that contains only the addresses, and returns its CID. If the
+// addresses are unchanged or the chain is empty, it returns cid.Undef.
 func (p *Publisher) SetAddrs(ctx context.Context, addrs []multiaddr.Multiaddr) (ad cid.Cid, err error) {
 	if len(addrs) == 0 {
 		return cid.Undef, fmt.Errorf("set addresses: %w", ErrNoAddress)

@@ -74,8 +74,8 @@ func (e *FetchError) Unwrap() []error {
 // of each in order. It skips providers whose metadata does not include transport-ipfs-gateway-http. A response is
 // accepted only if it matches c, which must use a secure hash function. If hc is nil, Fetch uses [http.DefaultClient].
 //
-// Fetch returns the block and the URL that served it. For an identity CID it makes no request, and from is the string
-// "the CID". The error is a [*FetchError] or the error of ctx.
+// Fetch returns the block and the URL that served it. For an identity CID it makes no request, and returns the string
+// "the CID" in place of a URL. The error is a [*FetchError] or the error of ctx.
 func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchProvider) (block []byte, from string, err error) {
 	if isIdentity(c) {
 		dec, err := multihash.Decode(c.Hash())

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// listed is the maximum number of contents that the index page shows.
+// listed is the maximum number of published content items that the index page shows.
 const listed = 1000
 
 // Handler returns an HTTP handler that serves the publisher's chain and content:
@@ -103,7 +103,7 @@ var errUnreadableBlock = errors.New("the block is published, but the publisher c
 // blockReader adapts the published blocks to the Blockstore interface. It implements only the read methods that the
 // gateway uses.
 type blockReader struct {
-	blockstore.Blockstore // nil
+	blockstore.Blockstore // nil; embedded only to satisfy the interface
 	p                     *Publisher
 }
 

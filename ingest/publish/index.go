@@ -24,8 +24,8 @@ const indexCodec = 0x0401
 // (verifcid.DefaultMaxDigestSize).
 const maxDigest = 128
 
-// maxBuckets is a sanity limit on the buckets of an index. It exceeds the number of combinations of hash function and
-// digest length in use.
+// maxBuckets is a sanity limit on the number of buckets in an index. An index has one bucket per combination of hash
+// function and digest length, and far fewer combinations are in use.
 const maxBuckets = 1000
 
 // absentPass is the false-positive rate of the Bloom filter.
@@ -61,7 +61,8 @@ type bucket struct {
 
 func (b bucket) digestLen() int { return int(b.width) - 8 }
 
-// The sizes in bytes of the headers of an index, of the buckets for one hash function, and of one bucket.
+// The header sizes in bytes: indexHead for the whole index, codeHead for the group of buckets with one hash function,
+// and bucketHead for one bucket.
 const (
 	indexHead  = 2 + 4
 	codeHead   = 8 + 4

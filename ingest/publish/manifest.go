@@ -18,8 +18,8 @@ import (
 // manifestFormat is the format version, stored in the first line of the manifest. Open rejects any other version.
 const manifestFormat = 1
 
-// A change is one line of the manifest, and records one atomic operation. Put and Drop are deltas against the previous
-// state. All other fields hold their complete current value.
+// A change is one line of the manifest, and records one atomic operation. The fields Put and Drop are deltas against
+// the previous state. All other fields hold their complete current value.
 type change struct {
 	Format    int        `json:"format,omitempty"` // first line only
 	Time      time.Time  `json:"time"`
@@ -37,12 +37,13 @@ type change struct {
 //
 //	[crc32c of the JSON, 8 hex digits] [JSON] \n
 //
-// The current state is the result of replaying all complete lines. A crash can leave a partial last line, which open
-// discards. A corrupt line that is followed by valid ones cannot result from a crash, so open returns an error.
+// The current state is the result of replaying all complete lines. A crash can leave a partial last line, which is
+// discarded when the manifest is opened. A corrupt line that is followed by valid lines cannot result from a crash, so
+// it makes opening the manifest fail.
 type manifest struct {
 	path string
 	f    *os.File
-	err  error // set by a failed write; blocks further appends, because the file may end in a partial line
+	err  error // a write error; blocks further appends, because the file may end in a partial line
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -78,7 +79,7 @@ func (m *manifest) reopen() (err error) {
 }
 
 // parseManifest returns the changes in data and the total length of the valid lines. The first line must be valid. A
-// crash cannot truncate it, because it is written to a temporary file that is then renamed.
+// crash cannot truncate that line, because a new manifest is written to a temporary file and then renamed.
 func parseManifest(data []byte) (changes []change, whole int, err error) {
 	cut := false // whether an earlier line was invalid
 	for line := range bytes.Lines(data) {
@@ -130,7 +131,7 @@ func (m *manifest) append(c change) error {
 		err = m.f.Sync()
 	}
 	if err != nil {
-		m.err = fmt.Errorf("write manifest %s: %w", m.path, err) // the next open discards a partial line
+		m.err = fmt.Errorf("write manifest %s: %w", m.path, err) // manifest.open discards a partial line
 	}
 	return m.err
 }

@@ -16,11 +16,12 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// A catalog indexes the contents of a state by path, so that the cost of a batch is not quadratic in its size.
+// A catalog is an index from paths to the content that is published from them. Without the index, each path of a batch
+// would need a scan of all published content.
 type catalog struct {
 	*state
-	// byPath maps the paths of sources, as given and with symbolic links resolved, to context IDs. If the state is that
-	// of a draft, it may also list contexts that no longer have the path.
+	// byPath maps each published path to context IDs. A path is listed both as it was given and with symbolic links
+	// resolved. While a change is being drafted, the map may also list contexts from which the path has been removed.
 	byPath map[string][]string
 }
 
@@ -34,7 +35,7 @@ func newCatalog(s *state) *catalog {
 	return x
 }
 
-// add records that src is a source of c.
+// add records that the content c is published from the path of src.
 func (x *catalog) add(c *content, src *source) {
 	if src.Path == "" {
 		return
@@ -47,7 +48,7 @@ func (x *catalog) add(c *content, src *source) {
 	}
 }
 
-// holders returns the contents that have a source at the same file or directory as probe.
+// holders returns all content that is published from the same file or directory as the given source.
 func (x *catalog) holders(probe *source) []*content {
 	var found []*content
 	for _, id := range slices.Concat(x.byPath[probe.Path], x.byPath[probe.place]) {
@@ -58,7 +59,7 @@ func (x *catalog) holders(probe *source) []*content {
 	return found
 }
 
-// Named resolves a comma-separated list to names that [Publisher.Remove] accepts.
+// Named splits a comma-separated list and resolves its items to names that [Publisher.Remove] accepts.
 //
 // A published path that contains commas is recognized and not split. A directory that is not published itself expands
 // to all published paths below it. A context ID is accepted even if it is not published. For any other name that is not
@@ -72,7 +73,7 @@ func init() {
 	}
 }
 
-// namedIn is like Named for several lists, with paths that are relative to dir.
+// namedIn is like Named, but accepts several lists and resolves relative paths against dir.
 func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err error) {
 	x := newCatalog(p.now.Load())
 	maxCommas := 0 // the most commas in any published path
@@ -99,7 +100,8 @@ func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err er
 	return names, nil
 }
 
-// named resolves one name, relative to dir, to the names to pass to Remove.
+// named resolves one name from the user to the names that must be passed to Remove. A relative path is resolved against
+// dir.
 func (x *catalog) named(dir, name string) (names []string, err error) {
 	_, src, err := x.find(dir, name)
 	if src != nil {
@@ -140,9 +142,9 @@ func absolute(dir, path string) string {
 
 const lostPrefix = "base64:"
 
-// lostContext parses text as a context ID that the publisher may have no record of. With lostPrefix, it accepts any
-// base64. Without it, it accepts only forms that are unlikely to be a file path: padded base64, hexadecimal of at least
-// 16 bytes, or a CID or multihash in base64.
+// lostContext parses text as a context ID, even if the publisher has no record of that ID. After the prefix "base64:"
+// (lostPrefix), any base64 is accepted. Without the prefix, only forms that are unlikely to be a file path are
+// accepted: padded base64, hexadecimal of at least 16 bytes, or a CID or multihash in base64.
 func lostContext(text string) (id []byte, ok bool) {
 	text, given := strings.CutPrefix(text, lostPrefix)
 	if id, err := hex.DecodeString(text); err == nil && len(id) >= 16 && !given {
@@ -157,13 +159,15 @@ func lostContext(text string) (id []byte, ok bool) {
 	return id, given || strings.HasSuffix(text, "=") || noCID == nil || noHash == nil
 }
 
-// find looks up a content by path (relative to dir), context ID or root CID. src is nil unless name is a path.
+// find looks up published content by path (relative to dir), context ID or root CID. The returned source is nil unless
+// the name is a path.
 func (x *catalog) find(dir, name string) (c *content, src *source, err error) {
 	if name == "" { // filepath.Abs would return the working directory
 		return nil, nil, ErrNotPublished
 	}
 	probe := sourceAt(absolute(dir, name))
-	// If a symbolic link has been changed, several contents can match. Prefer the one published under this exact path.
+	// If a symbolic link has been changed, the path can match more than one content item. Prefer the item that was
+	// published under this exact path.
 	for _, holder := range x.holders(probe) {
 		if match := holder.source(probe); src == nil || match.Path == probe.Path {
 			c, src = holder, match
@@ -175,7 +179,7 @@ func (x *catalog) find(dir, name string) (c *content, src *source, err error) {
 	return c, src, err
 }
 
-// byName finds a content by context ID or root.
+// byName finds published content by context ID or root CID.
 func (s *state) byName(name string) (*content, error) {
 	asIs := func(name string) ([]byte, error) { return []byte(name), nil }
 	for _, decode := range []func(string) ([]byte, error){

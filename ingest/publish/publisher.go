@@ -43,7 +43,8 @@ var (
 	ErrEmpty = errors.New("no blocks to advertise")
 	// ErrNotPublished means that no content matches the given path, context ID or root CID.
 	ErrNotPublished = errors.New("not published")
-	// ErrAmbiguous means that several contents have the given root CID. Use a context ID or a path instead.
+	// ErrAmbiguous means that the given root CID was published under several context IDs. Use a context ID or a path
+	// instead.
 	ErrAmbiguous = errors.New("more than one content")
 	// ErrNoAddress means that no provider address is configured. Indexers reject a provider without an address.
 	ErrNoAddress = errors.New("no provider address")
@@ -151,10 +152,10 @@ type Publisher struct {
 	commitEvery time.Duration           // see defaultCommitEvery
 
 	life   sync.RWMutex // read-locked by every operation, write-locked by Close
-	closed bool         // guarded by life
+	closed bool         // guarded by Publisher.life
 
 	changing sync.Mutex // serializes changes
-	manifest manifest   // guarded by changing
+	manifest manifest   // guarded by Publisher.changing
 
 	now atomic.Pointer[state]
 }
@@ -221,7 +222,7 @@ func (p *Publisher) openDir(dir string) error {
 		return fmt.Errorf("publish: %s: %w by process %s", dir, ErrLocked, strings.TrimSpace(string(holder)))
 	}
 	_ = p.lock.Truncate(0)
-	_, _ = fmt.Fprintln(p.lock, os.Getpid()) // only for the error message above
+	_, _ = fmt.Fprintln(p.lock, os.Getpid()) // the PID is used only in the error message above
 	return err
 }
 
@@ -251,7 +252,7 @@ func (p *Publisher) load(dir string) error {
 		updated: last.Metadata, contents: contents}
 	for _, c := range contents {
 		for _, src := range c.Sources {
-			src.open(p.cars) // Contents reports any failure
+			src.open(p.cars) // a failure is reported later, by Publisher.Contents
 		}
 	}
 	if err := p.start(s, last, len(changes)); err != nil {
@@ -263,8 +264,8 @@ func (p *Publisher) load(dir string) error {
 	return errors.Join(os.Mkdir(p.tmp, 0o755), p.tidy(s))
 }
 
-// start makes s the current state, after checking that its head is on disk and belongs to the configured identity. It
-// also compacts the manifest if most of its lines are obsolete.
+// start makes s the current state, after checking that the chain's head is on disk and belongs to the configured
+// identity. It also compacts the manifest if most of the manifest's lines are obsolete.
 func (p *Publisher) start(s *state, last change, lines int) error {
 	if s.head.Defined() {
 		if _, err := p.chain.block(s.head); err != nil {
@@ -309,7 +310,8 @@ func (p *Publisher) Close() error {
 	return p.release()
 }
 
-// operate runs fn and makes Close wait for it, or returns ErrClosed. Errors from fn are prefixed with what.
+// operate runs fn, and makes Close wait until fn returns. If the publisher is already closed, it returns ErrClosed
+// instead. The first parameter is the prefix for errors from fn.
 func (p *Publisher) operate(what string, fn func() error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()
@@ -358,7 +360,7 @@ func (p *Publisher) Contents() []Content {
 	return out
 }
 
-// unreadableBlocks is shared by all publishers in the process.
+// unreadableBlocks counts requests for published blocks that cannot be read. All publishers in the process share it.
 var unreadableBlocks = prometheus.NewCounter(prometheus.CounterOpts{
 	Name: "signpost_publish_unreadable_blocks_total",
 	Help: "Requests for published blocks whose CAR was moved, removed or changed.",

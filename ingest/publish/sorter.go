@@ -15,7 +15,7 @@ import (
 const sorterChunk = 64 << 10
 
 // A sorter is an external sort of (multihash, offset) pairs into the order of the CARv2 index: by hash code, then
-// digest length, then digest. Each pair is encoded as a key whose bytewise order is that order:
+// digest length, then digest. Each pair is encoded as a key that sorts correctly when it is compared bytewise:
 //
 //	[8 code][2 digest length][digest][8 offset]   integers big-endian
 //
@@ -68,5 +68,5 @@ func (s *sorter) each(fn func(code uint64, digest []byte, offset uint64) error) 
 			return err
 		}
 	}
-	return <-s.failed // closed on success
+	return <-s.failed // the channel is closed on success, which yields nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// A source is one published path that provides the blocks of a content, in the form of a CAR and its index. Once
+// A source is one published path, together with the CAR and the index from which the path's blocks are served. Once
 // opened, it is immutable and safe for concurrent use. It keeps no file open between reads.
 type source struct {
 	Path string `json:"path"` // absolute, with symbolic links unresolved; empty for AddMultihashes
@@ -27,7 +27,7 @@ type source struct {
 	Size    int64     `json:"size"` // size of the CAR file
 	ModTime time.Time `json:"modTime"`
 
-	place              string // Path with symbolic links resolved, as of when it was published or loaded
+	place              string // Path with symbolic links resolved at the time of publishing or loading
 	carPath, indexPath string
 	index              *index
 	broken             error        // the error from loading the index, if any
@@ -82,8 +82,8 @@ func (s *source) multihashes(fn func(multihash.Multihash) error) error {
 	return s.index.each(f, fn)
 }
 
-// problem returns an error if the source's blocks may not be servable, because its index could not be loaded or its CAR
-// file is missing or has changed since it was published.
+// problem returns an error if the source may be unable to serve its blocks. The possible causes are that the index
+// could not be loaded, or that the CAR file is missing or has changed since it was published.
 func (s *source) problem() error {
 	if s.broken != nil || s.Path == "" {
 		return s.broken

@@ -13,14 +13,14 @@ import (
 )
 
 // A state is a snapshot of the publisher between two changes. It is immutable once it is stored in Publisher.now, so
-// readers need no lock. A change modifies a clone.
+// readers need no lock. Each change is made to a clone of the snapshot.
 type state struct {
 	head     cid.Cid
 	signed   *schema.SignedHead // nil before the first advertisement
 	ads      int
-	addrs    []string // for new advertisements
+	addrs    []string // provider addresses for new advertisements
 	told     []string // addresses in the newest advertisement
-	metadata []byte   // for new contexts
+	metadata []byte   // default metadata for new contexts
 	updated  []byte   // the value last set by UpdateMetadata
 	contents map[string]*content
 }
@@ -54,7 +54,7 @@ func (s *state) files() map[string]bool {
 	return used
 }
 
-// change returns the manifest line that transforms before into s.
+// change returns the manifest line that transforms the previous state, before, into s.
 func (s *state) change(p *Publisher, before *state) change {
 	c := change{
 		Time: time.Now().UTC(), Head: s.head, Ads: s.ads,
@@ -78,7 +78,7 @@ func (s *state) change(p *Publisher, before *state) change {
 type content struct {
 	ContextID   []byte    `json:"context"`
 	Ads         []cid.Cid `json:"ads"`     // advertisements that carry the entries, oldest first
-	Entries     []cid.Cid `json:"entries"` // the Entries link of each of Ads
+	Entries     []cid.Cid `json:"entries"` // the Entries link of each advertisement in Ads
 	Metadata    []byte    `json:"metadata"`
 	Multihashes int       `json:"multihashes"`
 	Blocks      int       `json:"blocks"`
@@ -116,7 +116,8 @@ type Content struct {
 	ContextID []byte
 	// Since is the time at which the content was published.
 	Since time.Time
-	// Paths are the sorted absolute paths that have this content. There are none for content from AddMultihashes.
+	// Paths are the absolute paths from which this content is published, in sorted order. The slice is empty for
+	// content from AddMultihashes.
 	Paths []string
 	// Roots are the roots of the content's CARs, excluding any whose block is missing.
 	Roots []cid.Cid

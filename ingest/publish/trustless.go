@@ -82,13 +82,14 @@ func (g trustlessGateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		r.URL.RawQuery = query.Encode()
 	}
 	if root, ok := rootOf(r); ok {
-		if err := verifcid.ValidateCid(verifcid.DefaultAllowlist, root); err != nil { // such blocks cannot be published
+		// Blocks whose hash function is not allowed are never published.
+		if err := verifcid.ValidateCid(verifcid.DefaultAllowlist, root); err != nil {
 			http.Error(w, err.Error(), http.StatusNotFound)
 			return
 		}
 		if r.Header.Get("If-None-Match") != "" {
-			// boxo would respond with 304 without checking that the block exists, which keeps removed content in
-			// caches.
+			// boxo would respond with 304 without checking that the block exists. Caches would then keep serving
+			// removed content.
 			if has, _ := g.blocks.Has(r.Context(), root); !has {
 				r.Header.Del("If-None-Match")
 			}
@@ -112,7 +113,8 @@ func rootOf(r *http.Request) (root cid.Cid, ok bool) {
 	return root, err == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 }
 
-// gatewayWriter corrects error responses, and lets a response take as long as its client keeps reading.
+// gatewayWriter corrects boxo's error responses. It also extends the write deadline on each write, so that a response
+// may take any time as long as the client keeps reading.
 type gatewayWriter struct {
 	http.ResponseWriter
 	control  *http.ResponseController
@@ -135,7 +137,7 @@ func (w *gatewayWriter) WriteHeader(status int) {
 }
 
 func (w *gatewayWriter) Write(b []byte) (int, error) {
-	// This fails only for writers without deadlines, which need no extension.
+	// This call fails only if the writer does not support deadlines, in which case there is no deadline to extend.
 	_ = w.control.SetWriteDeadline(time.Now().Add(writeIdle))
 	return w.ResponseWriter.Write(b)
 }
@@ -143,7 +145,8 @@ func (w *gatewayWriter) Write(b []byte) (int, error) {
 func (w *gatewayWriter) Flush()                      { _ = w.control.Flush() }
 func (w *gatewayWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// localBackend is a backend whose CAR requests fail before streaming starts if their first blocks are unavailable.
+// localBackend is a gateway backend that checks the first blocks of a requested CAR before streaming starts. If they
+// are unavailable, the request fails with an error status.
 type localBackend struct {
 	*gateway.BlocksBackend
 	nodes format.NodeGetter

@@ -46,9 +46,9 @@ var cidBuilder = cid.V1Builder{Codec: cid.DagProtobuf, MhType: multihash.SHA2_25
 // Regular files become balanced DAGs with raw leaves, directories become basic or HAMT-sharded directories, and
 // symbolic links become UnixFS symbolic links. File modes and modification times are not preserved.
 //
-// The importer skips special files, unreadable files below the root path, and the directories in never. It reports each
-// in a note. Unless hidden is set, it also skips and counts files whose names start with a dot. The root path itself is
-// never treated as hidden.
+// The importer skips special files, unreadable files below the root path, and the directories listed in importer.never.
+// It reports each of these in a Progress.Note. Unless importer.hidden is set, it also skips and counts files whose
+// names start with a dot. The root path itself is never treated as hidden.
 type importer struct {
 	car    *carWriter
 	shape  uio.UnixFSProfile
@@ -64,7 +64,7 @@ type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }
 
-// add imports path and returns its root node, nil if it was skipped.
+// add imports a path and returns its root node, or nil if the path was skipped.
 func (im *importer) add(ctx context.Context, path string, info fs.FileInfo) (format.Node, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (im *importer) skip(path, reason string) {
 }
 
 func (im *importer) file(ctx context.Context, path string) (format.Node, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // do not block if it has become a named pipe
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // do not block if the file is now a named pipe
 	if err != nil {
 		return nil, unreadable{err}
 	}
@@ -201,8 +201,8 @@ func (im *importer) newDirectory() (uio.Directory, error) {
 	return dir, nil
 }
 
-// importSize returns the total size of the files that add would read, for progress reporting. It is only an estimate:
-// files may change, and errors are ignored.
+// importSize returns the total size of the files that importer.add would read, for progress reporting. It is only an
+// estimate: files may change, and errors are ignored.
 func (im *importer) importSize(ctx context.Context, path string) int64 {
 	var total int64
 	_ = filepath.WalkDir(path, func(p string, e fs.DirEntry, err error) error {
@@ -244,7 +244,7 @@ func (w *watchedReader) Read(b []byte) (int, error) {
 // sink is a write-only DAG service that stores the blocks from boxo's builders in a CAR. The builders never read a
 // block back, because directories are built from scratch and their shards stay in memory until they are complete.
 type sink struct {
-	format.DAGService // nil
+	format.DAGService // nil; embedded only to satisfy the interface
 	w                 *carWriter
 }
 
