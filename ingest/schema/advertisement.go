@@ -50,8 +50,8 @@ type Advertisement struct {
 	ExtendedProvider *ExtendedProvider
 }
 
-// ExtendedProvider lists additional providers of the content. It applies to the advertisement's context ID or, if that
-// is empty, to the entire chain. Its IPLD schema is:
+// ExtendedProvider lists additional providers of the content. It applies to the advertisement's context ID. If the
+// context ID is empty, it applies to the entire chain. Its IPLD schema is:
 //
 //	type ExtendedProvider struct {
 //		Providers [Provider]
@@ -60,7 +60,8 @@ type Advertisement struct {
 type ExtendedProvider struct {
 	// Providers replaces the previous set of extended providers. An empty list removes the set.
 	Providers []Provider
-	// Override makes Providers replace the chain-level set for this context ID, instead of adding to it.
+	// Override reports whether, for this context ID, Providers replaces the extended providers of the entire chain. If
+	// it is false, Providers is added to them.
 	Override bool
 }
 
@@ -80,7 +81,7 @@ type Provider struct {
 	// Metadata describes how to retrieve content from this provider. If it is empty, the metadata of the advertisement
 	// that matches a lookup is used.
 	Metadata []byte
-	// Signature is a libp2p envelope signed with the key of ID. See [Advertisement.Verify].
+	// Signature is a libp2p envelope signed with this provider's key. See [Advertisement.Verify].
 	Signature []byte
 }
 

@@ -40,8 +40,8 @@ func (c Codec) String() string {
 }
 
 // NoEntries is the Entries link of an advertisement that has no entries. It is a CIDv1 with the raw codec and the
-// sha2-256 hash of empty input, truncated to 16 bytes. Compare the entire CID with it, and never fetch it. Source: the
-// IPNI specification, Entries.
+// sha2-256 hash of empty input, truncated to 16 bytes. To detect it, compare the entire CID. It must never be fetched.
+// Source: the IPNI specification, Entries.
 var NoEntries = cid.NewCidV1(cid.Raw, multihash.Multihash("\x12\x10\xe3\xb0\xc4\x42\x98\xfc\x1c\x14\x9a\xfb\xf4\xc8\x99\x6f\xb9\x24"))
 
 // LinkOf returns the CID of a block: a CIDv1 with the given codec and a sha2-256 hash.
@@ -87,8 +87,8 @@ func Inlined(c cid.Cid) (block []byte, ok bool) {
 	return dm.Digest, true
 }
 
-// linkHash returns the decoded multihash of c, or ErrUnsupported if it is too weak to verify a block. The digest may be
-// truncated; see halved.
+// linkHash returns the decoded multihash of c, or ErrUnsupported if the hash is too weak to verify a block. The only
+// truncated digest that is accepted is sha2-256 cut to 16 bytes.
 func linkHash(c cid.Cid) (*multihash.DecodedMultihash, error) {
 	if !c.Defined() {
 		return nil, fmt.Errorf("%w: undefined CID", ErrUnsupported)

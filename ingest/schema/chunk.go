@@ -14,7 +14,7 @@ import (
 // not safe for concurrent use.
 type ChunkDecoder struct {
 	limits     Limits
-	sha256Fits bool // whether limits allows sha2-256 digests, which enables the fast paths
+	sha256Fits bool // the limits allow sha2-256 digests, so the fast paths can be used
 	r          reader
 	buf        []byte // decoded multihashes of a dag-json chunk
 	chunk      Chunk
@@ -28,7 +28,7 @@ type Chunk struct {
 	// Skipped is the number of entries that were omitted because they are invalid multihashes or violate the limits.
 	Skipped int
 
-	buf   []byte // the buffer that spans refer to
+	buf   []byte // the buffer that holds the multihashes; Chunk.spans locates them
 	spans []span
 }
 
@@ -94,8 +94,8 @@ func (d *ChunkDecoder) read() error {
 	}))
 }
 
-// entries decodes the list of multihashes. Almost all of them are sha2-256, so cborRun and jsonRun provide fast paths
-// that decode a run of those in a tight loop.
+// entries decodes the list of multihashes. Almost all multihashes are sha2-256, so cborRun and jsonRun provide fast
+// paths that decode consecutive sha2-256 multihashes in a tight loop.
 func (d *ChunkDecoder) entries() bool {
 	r := &d.r
 	if r.codec == DagJSON {
@@ -123,11 +123,11 @@ func (d *ChunkDecoder) entries() bool {
 }
 
 // cborRun decodes consecutive sha2-256 multihashes and returns their number. It stops at the first entry in another
-// form, or when n reaches the limit given by most.
+// form, or at the given maximum number.
 func (d *ChunkDecoder) cborRun(most int) (n int) {
 	const (
 		entryBytes = 2 + 34
-		entryHead  = 0x20122258 // 58 22 12 20, little endian
+		entryHead  = 0x20122258 // CBOR header 58 22 and multihash header 12 20, read as little-endian
 	)
 	b, pos, spans := d.r.b, d.r.pos, d.chunk.spans
 	for d.sha256Fits && n < most && len(b)-pos >= entryBytes && binary.LittleEndian.Uint32(b[pos:]) == entryHead {
@@ -175,8 +175,8 @@ func (d *ChunkDecoder) jsonEntries() bool {
 //	{"/":{"bytes":"EiDGOc…46 characters…"}},
 const jsonEntryBytes = 15 + 46 + 4
 
-// jsonRun decodes consecutive entries of the form shown at jsonEntryBytes, and stops at the first entry in another
-// form. It writes to d.buf at offset out and returns the new offset.
+// jsonRun decodes consecutive sha2-256 multihashes in the usual dag-json form (see jsonEntryBytes), and stops at the
+// first entry in another form. It writes to d.buf at the given offset, and returns the new offset.
 func (d *ChunkDecoder) jsonRun(out int) int {
 	const open, end = `{"/":{"bytes":"`, `"}},`
 	b, pos, buf, spans := d.r.b, d.r.pos, d.buf, d.chunk.spans

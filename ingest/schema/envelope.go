@@ -86,7 +86,8 @@ func openEnvelope(sealed []byte) (key crypto.PubKey, payload []byte, err error) 
 }
 
 // payloadMatches reports whether payload is the sha2-256 multihash of preimage. It also accepts a deprecated form that
-// still occurs in live chains, in which the multihash contains the preimage itself instead of its digest.
+// still occurs in live chains. In that form, the multihash contains the preimage itself instead of the preimage's
+// digest.
 func payloadMatches(payload, preimage []byte) bool {
 	if want := sha256Multihash(preimage); len(payload) == len(want) {
 		return bytes.Equal(payload, want)

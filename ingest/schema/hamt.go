@@ -35,9 +35,9 @@ func (l HAMTLimits) orDefault() HAMTLimits {
 // hamtBatch is the maximum number of multihashes that WalkHAMT passes to its callback in one call.
 const hamtBatch = 4096
 
-// WalkHAMT traverses the HAMT at root depth-first and passes its keys, which are multihashes, to fn. It skips keys that
-// are invalid multihashes or violate mhLimits. It ignores the values, and does not check that each key is in the
-// position that the HAMT's hash function dictates.
+// WalkHAMT traverses the HAMT with the given root depth-first, and passes its keys, which are multihashes, to fn. It
+// skips keys that are invalid multihashes or violate mhLimits. It ignores the values, and does not check that each key
+// is in the position that the HAMT's hash function dictates.
 //
 // WalkHAMT calls fetch for one block at a time and verifies each block. It calls fn with batches of up to 4096 keys. fn
 // must not retain the slice, but may retain the multihashes in it. If WalkHAMT fails, fn may already have received some
@@ -61,8 +61,8 @@ func WalkHAMT(
 	return w.flush()
 }
 
-// HAMTFetch returns the bytes of block c. The next parameter lists blocks that will be requested afterwards, or is nil
-// if they are unknown. [WalkHAMT] always passes nil.
+// HAMTFetch returns the bytes of block c. The parameter named next lists blocks that will be requested afterwards, or
+// is nil if they are unknown. [WalkHAMT] always passes nil.
 type HAMTFetch func(ctx context.Context, c cid.Cid, next []cid.Cid) ([]byte, error)
 
 // hamtWalk visits the tree depth first, left to right.

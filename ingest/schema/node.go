@@ -13,8 +13,8 @@ import (
 	"github.com/ipld/go-ipld-prime/node/basicnode"
 )
 
-// encodeMap returns the canonical encoding of the map that fill builds. Like the functions of package qp, fill may
-// report an error by panicking.
+// encodeMap returns the canonical encoding of the map that the callback builds. Like the functions of package qp, the
+// callback may report an error by panicking.
 func encodeMap(codec Codec, fill func(datamodel.MapAssembler)) ([]byte, error) {
 	n, err := qp.BuildMap(basicnode.Prototype.Map, -1, fill)
 	if err != nil {

@@ -18,8 +18,8 @@ const maxDepth = 16
 // reader is a single-pass, schema-driven parser for a block in dag-json or dag-cbor. The caller invokes the method for
 // the value that it expects next, so the reader never builds values that the schema does not allow.
 //
-// A method returns false if the input does not match. In that case err describes what was expected, and the reader must
-// not be used further.
+// A method returns false if the input does not match. In that case, reader.err describes what was expected, and the
+// reader must not be used further.
 type reader struct {
 	codec Codec
 	b     []byte // the entire block
@@ -27,8 +27,8 @@ type reader struct {
 	err   error
 }
 
-// finish returns nil if parsing succeeded, as reported by read, and consumed the entire block. Otherwise it returns the
-// parse error.
+// finish returns nil if parsing succeeded and consumed the entire block, and the parse error otherwise. Its argument is
+// the result of the top-level read method.
 func (r *reader) finish(read bool) error {
 	if read && r.last() {
 		return nil
@@ -36,7 +36,8 @@ func (r *reader) finish(read bool) error {
 	return r.err
 }
 
-// fail records that want was expected at the current position, unless there is already an error. It returns false.
+// fail records a parse error at the current position, unless there is already an error. Its argument describes what was
+// expected. It always returns false.
 func (r *reader) fail(want string) bool {
 	if r.err == nil {
 		r.err = fmt.Errorf("%w %s: want %s at byte %d", ErrMalformed, r.codec, want, r.pos)
@@ -91,7 +92,7 @@ func (r *reader) fields(fields []field) bool {
 	return ok
 }
 
-// keys reads a map and calls read for each key. The callback must consume the value.
+// keys reads a map and invokes the callback for each key. The callback must consume the key's value.
 func (r *reader) keys(read func(key []byte) bool) bool {
 	if r.codec == DagCBOR {
 		n, ok := r.cborValue(cborMap)
@@ -119,7 +120,8 @@ func (r *reader) keys(read func(key []byte) bool) bool {
 	return true
 }
 
-// list reads a list of at most limit elements, and calls read to consume each one.
+// list reads a list and invokes the callback to consume each element. It fails if the list is longer than the given
+// limit.
 func (r *reader) list(limit int, read func() bool) bool {
 	if r.codec == DagCBOR {
 		n, ok := r.cborValue(cborArray)
@@ -188,7 +190,7 @@ func plainBytes(b []byte) (n int) {
 	return n
 }
 
-// unquote is the slow path of text, for dag-json strings that contain escapes or non-ASCII characters.
+// unquote is the slow path of reader.text, for dag-json strings that contain escapes or non-ASCII characters.
 func (r *reader) unquote() ([]byte, bool) {
 	end := r.pos
 	for end < len(r.b) && r.b[end] != '"' {
@@ -338,7 +340,7 @@ func (r *reader) setLink(dst *cid.Cid, c cid.Cid, err error) bool {
 	return true
 }
 
-// skip consumes a value of any type whose nesting depth does not exceed levels.
+// skip consumes a value of any type. It fails if the value is nested more deeply than the given number of levels.
 func (r *reader) skip(levels int) bool {
 	below := func() bool { return r.skip(levels - 1) }
 	switch {
@@ -364,7 +366,8 @@ func (r *reader) skip(levels int) bool {
 	return ok || r.fail("a value")
 }
 
-// at reports whether the next value starts with char (in dag-json) or has the given major type (in dag-cbor).
+// at reports whether the next value starts with the given character (in dag-json) or has the given major type (in
+// dag-cbor).
 func (r *reader) at(char, major byte) bool {
 	if r.codec == DagCBOR {
 		return r.pos < len(r.b) && r.b[r.pos]>>5 == major
@@ -404,7 +407,7 @@ func (r *reader) token(c byte) bool {
 	return true
 }
 
-// must is like token, but records an error if c is not the next byte.
+// must consumes the byte c like reader.token, but records an error if c is not the next byte.
 func (r *reader) must(c byte) bool {
 	return r.token(c) || r.fail(string(c))
 }
@@ -412,14 +415,14 @@ func (r *reader) must(c byte) bool {
 // The CBOR major types, stored in the top three bits of a header (RFC 8949, section 3.1), and the tag and simple values
 // that the reader recognizes.
 const (
-	cborBytes  = 2 // 0 and 1 are integers
+	cborBytes  = 2 // major types 0 and 1 are integers
 	cborText   = 3
 	cborArray  = 4
 	cborMap    = 5
 	cborTag    = 6
 	cborSimple = 7
 
-	cborLink  = 42 // tag
+	cborLink  = 42 // the CBOR tag of an IPLD link
 	cborFalse = 20
 	cborTrue  = 21
 )
@@ -434,7 +437,7 @@ func (r *reader) cborHead() (major byte, arg uint64, ok bool) {
 	if info < 24 {
 		return major, uint64(info), true
 	}
-	size := 1 << (info - 24) // bytes that follow
+	size := 1 << (info - 24) // length of the argument that follows the first byte
 	if info > 27 || len(r.b)-r.pos < size {
 		return 0, 0, false
 	}

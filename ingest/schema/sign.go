@@ -35,9 +35,9 @@ func (a *Advertisement) Sign(key crypto.PrivKey) error {
 	return a.sign(key)
 }
 
-// SignWithExtended validates the advertisement, signs it with main, and sets the Signature of every extended provider.
-// It obtains the key of each extended provider by calling keyOf with the provider's ID field. It does not call keyOf
-// for the provider whose key is main.
+// SignWithExtended validates the advertisement, signs it with the main key, and sets the Signature of every extended
+// provider. It obtains the key of each extended provider by calling keyOf with the provider's ID field. It does not
+// call keyOf for the provider that owns the main key.
 func (a *Advertisement) SignWithExtended(main crypto.PrivKey, keyOf func(id string) (crypto.PrivKey, error)) error {
 	if a.ExtendedProvider == nil {
 		return errors.New("sign ad: it has no extended providers")

@@ -49,7 +49,7 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 		// advertisement instead, so no publisher can depend on it being accepted.
 		return fmt.Errorf("%w: extended providers on a removal", ErrMalformed)
 	}
-	found := len(xp.Providers) == 0 // an empty list removes the set
+	found := len(xp.Providers) == 0 // an empty list is valid: it removes all extended providers
 	for i := range xp.Providers {
 		p := &xp.Providers[i]
 		id, err := parsePeerID(p.ID)
