@@ -30,9 +30,9 @@ func (r Right) String() string {
 	return "operator"
 }
 
-// Access decides which callers an admin listener accepts, and in which role. The zero
-// value accepts the callers that [api.GuardLocal] does, as operators. That is safe on
-// a loopback listener only; see CheckListen.
+// Access decides which callers an admin listener accepts, and in which role. With the zero value, every caller that
+// [api.GuardLocal] admits is an operator. The zero value is therefore safe only on a loopback listener; see
+// CheckListen.
 type Access struct {
 	// Token is the secret that operators send as "Authorization: Bearer <token>". It may be empty.
 	Token string
@@ -45,8 +45,10 @@ type Access struct {
 }
 
 // Protect wraps h with the access control of the admin API. A request without a known token or client certificate gets
-// 401, and a viewer's request that requires MayAct gets 403. Without Token and Callers, Protect accepts every caller if
-// Insecure is set, and otherwise the callers that [api.GuardLocal] accepts. Request bodies are limited to 1 MiB.
+// 401, and a viewer's request that requires MayAct gets 403. Request bodies are limited to 1 MiB.
+//
+// If neither Token nor Callers is set, callers are not authenticated. Protect then accepts the callers that
+// [api.GuardLocal] admits, or all callers if Insecure is set.
 func Protect(h http.Handler, a Access) http.Handler {
 	return a.guard(http.MaxBytesHandler(h, maxRequestBody))
 }
@@ -62,7 +64,7 @@ func (a Access) guard(h http.Handler) http.Handler {
 	}
 }
 
-// authenticated serves h to known callers only.
+// authenticated wraps h so that only callers with a known token or certificate reach it.
 func (a Access) authenticated(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, ok := a.caller(r)
@@ -121,15 +123,15 @@ func (a Access) caller(r *http.Request) (Caller, bool) {
 	if !strings.EqualFold(scheme, "Bearer") {
 		return Caller{}, false
 	}
-	if a.Token != "" { // appended last, so that it wins if the file has the same token
+	if a.Token != "" { // appended last, to override a caller in the file with the same token
 		known = append(slices.Clip(known), Caller{Name: "token", Right: MayAct, token: sha256.Sum256([]byte(a.Token))})
 	}
 	return known.byToken(sha256.Sum256([]byte(strings.TrimSpace(given))))
 }
 
 // CheckListen returns an error if the admin address addr (host:port) is reachable from other hosts without
-// authentication. hasAuth means that callers need a token or certificate, and insecure that the operator accepts the
-// risk. The error includes the remedy.
+// authentication. It returns nil if hasAuth is true (callers need a token or certificate), or if insecure is true (the
+// operator accepts the risk). The error includes the remedy.
 func CheckListen(addr string, hasAuth, insecure bool) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

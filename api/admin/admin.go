@@ -10,7 +10,7 @@
 //   - [Operator] maintains the store: size, garbage, compaction, checks and the removal of providers.
 //   - [Registry] manages the policy, the publishers and their polling.
 //   - [Node] reports load and disk usage, and unfreezes the indexer.
-//   - [RoleKeeper] lets the assigner read and move roles and ranges.
+//   - [RoleKeeper] lets the assigner read which publishers the indexer has, and move them between indexers.
 //   - [Snapshotter] leases checkpoints of the store.
 //
 // A listener accepts either authenticated callers or, on a loopback address, all callers except web pages. See
@@ -42,21 +42,22 @@ type Indexer interface {
 	// Preferred lists the publishers that are not assigned to the indexer but have data there. It returns
 	// ErrNotAssigner if the indexer does not accept assignments.
 	Preferred(ctx context.Context) ([]peer.ID, error)
-	// Assign tells the indexer to follow publisher. The assignment is stored before Assign returns, but syncing starts
-	// only with the next announce. It may return ErrAlreadyAssigned, ErrNotAllowed, ErrFrozen or ErrNotAssigner.
+	// Assign tells the indexer to ingest the publisher's advertisements. The assignment is stored before Assign
+	// returns, but syncing starts only with the next announce. It may return ErrAlreadyAssigned, ErrNotAllowed,
+	// ErrFrozen or ErrNotAssigner.
 	Assign(ctx context.Context, publisher peer.ID) error
-	// Unassign tells the indexer to stop following publisher. The indexer keeps the publisher's data. It may return
-	// ErrNotAssigned or ErrNotAssigner.
+	// Unassign tells the indexer to stop ingesting the publisher's advertisements. The indexer keeps the publisher's
+	// data. It may return ErrNotAssigned or ErrNotAssigner.
 	Unassign(ctx context.Context, publisher peer.ID) error
-	// Handoff tells the indexer to follow publisher from where a frozen indexer stopped. It returns ErrNotFound if the
-	// frozen indexer does not know publisher, and ErrUnavailable if that indexer cannot be queried. It may also return
-	// ErrAlreadyAssigned, ErrNotAllowed or ErrNotAssigner. A failed call can be retried.
+	// Handoff tells the indexer to ingest the publisher's chain, starting where a frozen indexer stopped. It returns
+	// ErrNotFound if the frozen indexer does not know the publisher, and ErrUnavailable if the frozen indexer cannot be
+	// queried. It may also return ErrAlreadyAssigned, ErrNotAllowed or ErrNotAssigner. A failed call can be retried.
 	Handoff(ctx context.Context, publisher peer.ID, h Handoff) error
 	// Freeze stops the indexer from storing multihashes until an operator or the assigner unfreezes it. It is
 	// idempotent. It returns ErrFreezeDisabled if the indexer is configured never to freeze.
 	Freeze(ctx context.Context) error
-	// Sync starts a manual sync of publisher's chain in the background. It returns ErrSyncRunning if a manual sync of
-	// publisher is already running.
+	// Sync starts a manual sync of the publisher's chain in the background. It returns ErrSyncRunning if a manual sync
+	// of that publisher is already running.
 	Sync(ctx context.Context, publisher peer.ID, o SyncOptions) error
 	// Syncs lists the publishers with a running manual sync.
 	Syncs(ctx context.Context) ([]peer.ID, error)
@@ -74,14 +75,15 @@ type Status struct {
 	Capabilities []string `json:",omitempty"`
 }
 
-// Assignment is a publisher that an indexer follows. Continued is the frozen indexer that handed it off, if any.
+// Assignment names a publisher that is assigned to an indexer. If the publisher was handed off by a frozen indexer, the
+// Continued field is that indexer's peer ID.
 type Assignment struct {
 	Publisher peer.ID
 	Continued peer.ID `json:",omitempty"`
 }
 
-// Handoff names the indexer to take over from: its peer ID and the base URL of
-// its find API.
+// Handoff identifies the frozen indexer from which another indexer takes over a publisher. It holds the frozen
+// indexer's peer ID and the base URL of its find API.
 type Handoff struct {
 	FrozenID  peer.ID
 	FrozenURL string
@@ -96,7 +98,8 @@ type SyncOptions struct {
 	Depth int
 	// Resync also reprocesses advertisements that have already been applied.
 	Resync bool
-	// Ad, if it is defined, is an advertisement that the sync must reach. The indexer syncs to the signed head, and retries
-	// as after an announce until Ad is in the chain. Depth then counts from Ad, and Resync covers the whole chain.
+	// Ad optionally names an advertisement that the sync must reach. The indexer syncs to the signed head. If Ad is not
+	// in the chain yet, the indexer retries, as it does after an announce. If Ad is set, Depth is counted from Ad, and
+	// Resync covers the whole chain.
 	Ad cid.Cid
 }

@@ -57,7 +57,7 @@ func (a *Audit) write(level slog.Level, r *http.Request, text string, attrs ...a
 	}
 }
 
-// heard serves h, and logs each request that may change something with the caller's name.
+// heard wraps h so that each request that may change something is logged, together with the caller's name.
 func (a *Audit) heard(h http.Handler, caller Caller) http.Handler {
 	if a == nil {
 		return h
@@ -68,7 +68,7 @@ func (a *Audit) heard(h http.Handler, caller Caller) http.Handler {
 			return
 		}
 		start, m := time.Now(), httpsnoop.Metrics{Code: http.StatusOK}
-		defer func() { // also if h panics
+		defer func() { // deferred, so that the request is logged even if h panics
 			a.write(slog.LevelInfo, r, "admin action", "caller", caller.Name, "role", caller.Right.String(),
 				"status", m.Code, "elapsed", time.Since(start))
 		}()

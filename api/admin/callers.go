@@ -27,8 +27,8 @@ type Caller struct {
 
 type callers []Caller
 
-// byToken returns the last caller whose token has the hash got. It always compares all tokens, so that its timing does
-// not reveal which one matched.
+// byToken returns the last caller whose token has the given hash. It always compares all tokens, so that its timing
+// does not reveal which one matched.
 func (cs callers) byToken(got [32]byte) (found Caller, ok bool) {
 	for _, c := range cs {
 		if c.token != [32]byte{} && subtle.ConstantTimeCompare(got[:], c.token[:]) == 1 {
@@ -66,8 +66,8 @@ type Callers struct {
 	file *api.Reloaded[callers]
 }
 
-// OpenCallers reads a file of callers. If other users can read a file with tokens, it removes that permission and logs
-// a warning. log may be nil.
+// OpenCallers reads a file of callers. If the file contains tokens and other users can read it, OpenCallers removes
+// that permission and logs a warning. log may be nil.
 func OpenCallers(path string, log *slog.Logger) (*Callers, error) {
 	file, err := api.Reload("callers of the admin API", log, func() (callers, error) { return readCallers(path) }, path)
 	if err != nil {
@@ -136,7 +136,7 @@ func readCallers(path string) (callers, error) {
 	if len(cs) == 0 {
 		return nil, fmt.Errorf("token file %s: it lists no callers", path)
 	}
-	if slices.ContainsFunc(cs, func(c Caller) bool { return c.cert == "" }) { // the names of certificates are not secret
+	if slices.ContainsFunc(cs, func(c Caller) bool { return c.cert == "" }) { // tokens are secret; certificate names are not
 		secretfile.Protect(path)
 	}
 	return cs, nil

@@ -1,8 +1,11 @@
 package admin
 
-// Limit returns the usage of d, in percent, at which an indexer with the given NodeStatus.FreezePercent stops
-// storing content, and reports whether the reserve (MinFreeBytes) sets that limit. Like Usage, the limit is relative
-// to the space that the indexer can use, which excludes blocks that the file system keeps for root.
+// Limit returns the disk usage, in percent, at which an indexer stops storing content. freezePercent is the indexer's
+// NodeStatus.FreezePercent. byReserve is true if the free space falls to the reserve (MinFreeBytes) before the usage
+// reaches freezePercent.
+//
+// Like Usage, the limit is relative to the space that the indexer can use, which excludes blocks that the file system
+// keeps for root.
 func (d Disk) Limit(freezePercent float64) (percent float64, byReserve bool) {
 	if freezePercent < 0 {
 		freezePercent = 100

@@ -13,8 +13,12 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// methods maps the HTTP methods of a path to their implementations. A function's result is sent as JSON, except that an
-// int is sent as a status without a body, and nil as 200 without a body.
+// methods maps the HTTP methods of a path to their implementations. The result of an implementation determines the
+// response:
+//
+//   - nil is sent as 200 without a body;
+//   - an int is sent as the status, without a body;
+//   - any other value is sent as JSON.
 type methods map[string]func(*http.Request) (any, error)
 
 // reply is a JSON response with a status other than 200.
@@ -35,7 +39,7 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 		}
 		answer, err := call(r)
 		if err != nil {
-			if !WriteError(w, err) && r.Context().Err() == nil { // an internal error, not a canceled request
+			if !WriteError(w, err) && r.Context().Err() == nil { // log internal errors, but not canceled requests
 				h.log.Error("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 			}
 			return
@@ -52,28 +56,28 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 	}
 }
 
-// value responds with the result of f.
+// value returns an endpoint that responds with the result of f.
 func value[T any](f func(context.Context) (T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return f(r.Context()) }
 }
 
-// some responds with the list that f returns, or with 204 if it is empty.
+// The "some" function returns an endpoint that responds with the list that f returns, or with 204 if the list is empty.
 func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		list, err := f(r.Context())
 		if len(list) == 0 {
-			return reply{status: http.StatusNoContent}, err // a JSON content type, like storetheindex
+			return reply{status: http.StatusNoContent}, err // sets a JSON content type, as storetheindex does
 		}
 		return list, err
 	}
 }
 
-// act runs f, and responds with its error or an empty 200.
+// act returns an endpoint that runs f, and responds with its error or with an empty 200.
 func act(f func(*http.Request) error) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return nil, f(r) }
 }
 
-// done is like act, for an action that needs only the request's context.
+// done is like the act function, for an action that needs only the request's context.
 func done(f func(context.Context) error) func(*http.Request) (any, error) {
 	return act(func(r *http.Request) error { return f(r.Context()) })
 }
@@ -94,7 +98,7 @@ func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, e
 	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
 }
 
-// whole replaces a nil list with an empty one, so that it is not encoded as JSON null.
+// The "whole" function replaces a nil list with an empty one, so that the list is not encoded as JSON null.
 func whole[T any](list []T) []T {
 	if list == nil {
 		return []T{}
@@ -102,7 +106,8 @@ func whole[T any](list []T) []T {
 	return list
 }
 
-// put decodes the request body with read, and passes the value to set.
+// put returns an endpoint that decodes the request body with the read function, and passes the decoded value to the set
+// function.
 func put[T any](read func(*http.Request, any) error, set func(context.Context, T) error) func(*http.Request) (any, error) {
 	return act(func(r *http.Request) error {
 		var v T

@@ -16,9 +16,9 @@ const HeaderError = "X-Signpost-Error"
 var (
 	// ErrNotAssigner means that the indexer chooses its own publishers.
 	ErrNotAssigner = errors.New("not configured to work with assigner service")
-	// ErrAlreadyAssigned means that the indexer already follows the publisher.
+	// ErrAlreadyAssigned means that the publisher is already assigned to the indexer.
 	ErrAlreadyAssigned = errors.New("publisher already assigned to this indexer")
-	// ErrNotAssigned means that the indexer does not follow the publisher.
+	// ErrNotAssigned means that the publisher is not assigned to the indexer.
 	ErrNotAssigned = errors.New("peer was not assigned")
 	// ErrNotAllowed means that the indexer's policy rejects the publisher or provider.
 	ErrNotAllowed = errors.New("publisher not allowed by policy")
@@ -28,7 +28,8 @@ var (
 	ErrFreezeDisabled = errors.New("freezing disabled")
 	// ErrDiskFull means that the indexer cannot be unfrozen because its disk usage is above the limit.
 	ErrDiskFull = errors.New("disk is above the limit")
-	// ErrHeld means that the indexer must stay frozen until a hold expires. See Node.Hold.
+	// ErrHeld means that the indexer has promised to stay frozen for maintenance, and the promised time has not passed.
+	// See Node.Hold.
 	ErrHeld = errors.New("the indexer is in a maintenance hold")
 	// ErrSyncRunning means that a manual sync of the publisher is running.
 	ErrSyncRunning = errors.New("sync in progress")
@@ -76,9 +77,9 @@ var kinds = []struct {
 	{ErrForbidden, "forbidden", http.StatusForbidden},
 }
 
-// WriteError responds with the text of err, and the status and kind of the sentinel that it matches. An exceeded
-// deadline gets 504. Any other error gets 500 without details, which belong in the server's log; WriteError returns
-// false in that case only.
+// WriteError writes the response for err. If err matches a sentinel, the response has the text of err and the
+// sentinel's status and kind. An exceeded deadline gets 504. Any other error gets 500 without details, which belong in
+// the server's log. WriteError returns false only in that last case.
 func WriteError(w http.ResponseWriter, err error) (known bool) {
 	for _, k := range kinds {
 		if errors.Is(err, k.err) {
@@ -152,7 +153,7 @@ func oneLine(s string) string {
 // badRequest returns err as an ErrBadRequest.
 func badRequest(err error) error { return kindError{ErrBadRequest, err.Error()} }
 
-// kindError matches the sentinel kind but has its own message.
+// kindError is an error with its own message that matches the sentinel in its kind field.
 type kindError struct {
 	kind error
 	text string

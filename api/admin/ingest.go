@@ -32,10 +32,10 @@ type IngestOperator interface {
 	// for an unknown publisher.
 	Progress(ctx context.Context, publisher peer.ID) (Progress, error)
 	// Requeue tells the indexer to retry a rejected advertisement in the background. It returns ErrNotFound if the
-	// advertisement was not rejected, and ErrBusy while an operator's sync of the publisher is running.
+	// advertisement was not rejected, and ErrBusy while a manual sync of the publisher is running.
 	Requeue(ctx context.Context, ad cid.Cid) error
-	// Skip tells the indexer to give up on a pending advertisement, or on the gap that starts at ad, and to record the
-	// reason. It returns ErrNotFound if ad is neither.
+	// Skip tells the indexer to give up on an advertisement, and to record the reason. The advertisement must either be
+	// pending, or be the start of a gap (a missing section of the chain). Otherwise Skip returns ErrNotFound.
 	Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error
 }
 
@@ -43,15 +43,15 @@ type IngestOperator interface {
 type Progress struct {
 	Publisher peer.ID
 	Addrs     []string `json:",omitempty"` // known addresses, the primary first
-	// Mark is the newest ad such that it and all older ads have an outcome. Durable is the mark that would survive a
-	// power loss.
+	// Mark is the checkpoint of the chain: the newest ad such that it and all older ads have been processed. Durable is
+	// the checkpoint that would survive a power loss.
 	Mark     string    `json:",omitempty"`
 	MarkTime time.Time `json:",omitzero"`
 	Durable  string    `json:",omitempty"`
-	Above    int       // ads newer than Mark that have an outcome
+	Above    int       // number of processed ads that are newer than Mark
 	Pending  int       // ads waiting to be applied
-	// Delayed lists up to MaxTrouble pending ads that have failed, oldest first. Gaps lists the gaps in the chain,
-	// newest first.
+	// Delayed lists up to MaxTrouble pending ads that have failed, oldest first. Gaps lists the missing sections of the
+	// chain, newest first.
 	Delayed []Trouble `json:",omitempty"`
 	Gaps    []Trouble `json:",omitempty"`
 	// NeverFetched is true if the publisher was announced but has never served a valid head.
@@ -61,7 +61,7 @@ type Progress struct {
 	// LastError is the publisher's most recent error.
 	LastError     string    `json:",omitempty"`
 	LastErrorTime time.Time `json:",omitzero"`
-	// Running describes the current session, if any.
+	// Running describes the publisher's current sync session, if any.
 	Running *Session `json:",omitempty"`
 }
 
@@ -77,10 +77,10 @@ type Trouble struct {
 // Session holds the counters of a running sync session.
 type Session struct {
 	Since       time.Time
-	Scanned     int   // ads visited by the walk
-	Done        int   // ads that received an outcome
+	Scanned     int   // ads visited while walking the chain back from its head
+	Done        int   // ads that were processed, whatever the outcome
 	Failed      int   // failed attempts
-	Bytes       int64 // of entries fetched
+	Bytes       int64 // total size of the entries fetched
 	Multihashes int
 	CurrentAd   string `json:",omitempty"`
 }

@@ -26,13 +26,13 @@ const (
 type Node interface {
 	// Node returns the indexer's load and disk usage, and whether and why it is frozen.
 	Node(ctx context.Context) (NodeStatus, error)
-	// Unfreeze tells the indexer to resume ingestion and to fetch the content that it skipped, except for publishers
-	// that it has closed. It is idempotent. It returns ErrDiskFull if the indexer would freeze again immediately, and
-	// ErrHeld while a hold is in effect.
+	// Unfreeze tells the indexer to resume ingestion, and to fetch the content that it skipped while frozen. Publishers
+	// that it has given up with RoleKeeper.Close are excluded. Unfreeze is idempotent. It returns ErrDiskFull if the
+	// indexer would freeze again immediately, and ErrHeld during a maintenance hold (see Hold).
 	Unfreeze(ctx context.Context) error
-	// Hold freezes the indexer for the duration d, at most MaxHold. Neither a request nor a restart ends the freeze
-	// earlier. Frontends rely on that when they respond without querying the indexer, so a later call can extend the
-	// hold but not shorten it. The hold is durable when Hold returns nil.
+	// Hold starts a maintenance hold: it freezes the indexer for the duration d, at most MaxHold. Neither a request nor
+	// a restart ends the freeze earlier. Frontends rely on this promise to answer lookups without the indexer, so a
+	// later call can extend the hold but not shorten it. The hold is durable when Hold returns nil.
 	Hold(ctx context.Context, d time.Duration, reason string) error
 }
 
@@ -63,14 +63,14 @@ type NodeStatus struct {
 	// Started is the start time of the process, so it changes with each restart.
 	Started time.Time `json:",omitzero"`
 	Frozen  bool
-	// HeldSeconds is the remaining time during which the indexer cannot be unfrozen.
+	// HeldSeconds is the remaining time of a maintenance hold, during which the indexer cannot be unfrozen.
 	HeldSeconds float64 `json:",omitzero"`
-	// PoolMapVersion is the version of the pool map that the indexer stores, or 0 if it has none.
+	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the same as Coverage.Replicas.
 	Replicas int `json:",omitzero"`
-	// FrozenSince is when the indexer froze, and FrozenBy is the reason. FrozenWhy describes the reason, with current
-	// figures if it is a disk or the quota. Each is empty if it is unknown.
+	// FrozenSince is when the indexer froze, and FrozenBy is the reason. FrozenWhy describes the reason as text, which
+	// includes current figures if a disk or the quota caused the freeze. Each field is empty if its value is unknown.
 	FrozenSince time.Time `json:",omitzero"`
 	FrozenBy    FrozenBy  `json:",omitempty"`
 	FrozenWhy   string    `json:",omitempty"`
@@ -79,7 +79,8 @@ type NodeStatus struct {
 	FreezePercent float64
 	// Usage is the highest usage of any disk or the quota, in percent, or -1 if it is unknown.
 	Usage float64
-	// NearFreeze is true if the indexer will freeze within a day, or after another tenth of the disk is used.
+	// NearFreeze is true if the indexer is expected to freeze within a day, or will freeze once another tenth of the
+	// disk is used.
 	NearFreeze bool
 	// FreezeSeconds is the estimated time until the indexer freezes, at the growth rate of the last hour. It is nil if
 	// the data is not growing.
@@ -97,16 +98,19 @@ type NodeStatus struct {
 	PendingAds int
 	// Lookups describes the lookups of the last minute. It is nil if they are unknown.
 	Lookups *Lookups `json:",omitempty"`
-	// LostShare is the fraction of multihashes, from 0 to 1, whose postings may have been lost to damage. Reindexing is
-	// the number of publishers whose ads still have to be reapplied (see Operator.Reindex), or nil if that is unknown.
-	// ReindexPassedOver is the number of those that cannot be reindexed, because the indexer has become a holder or the
-	// publisher no longer serves all its advertisements.
+	// LostShare is the fraction of multihashes, from 0 to 1, whose index entries may have been lost to damage.
+	//
+	// Reindexing is the number of publishers whose ads still have to be reapplied (see Operator.Reindex), or nil if the
+	// number is unknown.
+	//
+	// ReindexPassedOver is the number of publishers that cannot be reindexed. Either the indexer no longer ingests the
+	// publisher (RoleHolder), or the publisher no longer serves all its advertisements.
 	LostShare         float64 `json:",omitzero"`
 	Reindexing        *int    `json:",omitempty"`
 	ReindexPassedOver int     `json:",omitzero"`
 	// Copies lists the running transfers to and from other indexers.
 	Copies []Copy `json:",omitempty"`
-	// Following describes the indexes that the indexer follows.
+	// Following describes the upstream indexes whose publishers the indexer also ingests (--follow).
 	Following []Followed `json:",omitempty"`
 	// Conditions are the conditions of GET /signpost/v1/health, the most severe first.
 	Conditions []health.Condition `json:",omitempty"`
@@ -121,12 +125,13 @@ type Copy struct {
 	Publishers           int
 	Since                time.Time // start of the transfer, or of the process if that is later
 	Done                 float64   // fraction of the index that has been read, 0 to 1
-	Multihashes          uint64    // number copied since that time
+	Multihashes          uint64    // number of multihashes copied after the time in Since
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`
 }
 
-// UsageOf returns what Usage refers to: "quota" if the quota is fuller than every disk, and otherwise "disk".
+// UsageOf names the resource that s.Usage measures. It returns "quota" if the quota is fuller than every disk, and
+// otherwise "disk".
 func (s NodeStatus) UsageOf() string {
 	if s.QuotaBytes > 0 && s.Usage > 0 && !slices.ContainsFunc(s.Disks, func(d Disk) bool { return d.Usage >= s.Usage }) {
 		return "quota"
@@ -136,7 +141,7 @@ func (s NodeStatus) UsageOf() string {
 
 // Disk describes a file system that a node writes to.
 type Disk struct {
-	Dirs       []string // the node's directories on it
+	Dirs       []string // the node's directories on this file system
 	UsedBytes  uint64
 	TotalBytes uint64
 	FreeBytes  uint64 // space that is available to the node

@@ -29,9 +29,10 @@ const (
 // for the assigner.
 type PoolMember struct {
 	Find, Ingest, Admin string
-	// Standby members take over from frozen ones and get no new publishers.
+	// Standby is true if the member is reserved for taking over from frozen members, and gets no new publishers.
 	Standby bool
-	// Preset lists publishers that may be assigned only to members that list them.
+	// Preset lists publishers that are restricted to certain members. Such a publisher may be assigned only to a member
+	// that has it in Preset.
 	Preset []peer.ID
 	// TokenFile is the file with the token for the member's admin API. It may be empty.
 	TokenFile string
@@ -45,7 +46,7 @@ func ReadPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path,
 // find=URL, or a name with find-port=N. Fields that a line omits are zero.
 func ReadFrontendPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path, findAPI) }
 
-// requiredAPIs says for which of an indexer's APIs a pool line must give an address.
+// requiredAPIs specifies which API addresses a line of the pool file must contain.
 type requiredAPIs int
 
 const (
@@ -53,7 +54,7 @@ const (
 	findAPI
 )
 
-// form describes a line with URLs, for error messages.
+// form returns the expected syntax of a pool line with URLs, for error messages.
 func (r requiredAPIs) form() string {
 	if r == findAPI {
 		return "find=URL [ingest=URL] [admin=URL]"
@@ -116,8 +117,8 @@ const (
 	srvForm  = "srv=NAME find-port=N ingest-port=N [admin-port=N] [standby] [preset=PEERID,...] [token-file=FILE]"
 )
 
-// PoolLine is one line of a pool file. It describes either one member, or a DNS name that resolves to several, in which
-// case the URLs are empty. Its text encoding is the line itself.
+// PoolLine is one line of a pool file. It describes either one member, or a DNS name that resolves to several members.
+// With a DNS name, the URLs are empty. The text encoding of a PoolLine is the line itself.
 type PoolLine struct {
 	PoolMember
 	// DNS is a name with an A or AAAA record for each member. SRV is a name with an SRV record for each member. At most
@@ -204,7 +205,7 @@ func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
 //	srv=NAME find-port=N ingest-port=N [admin-port=N] [standby] [preset=PEERID,...] [token-file=FILE]
 //
 // Fields are separated by white space and may be in any order. Keys are case-insensitive, and the URL scheme defaults
-// to http. A word that starts with "#" begins a comment. A URL or name must not appear in two lines, but the URLs
+// to http. A word that starts with "#" starts a comment. A URL or name must not appear in two lines, but the URLs
 // within one line may be equal, as they are behind a proxy.
 //
 // Errors give the line number and the expected syntax. If the file lists no indexer, the error matches ErrNotFound.

@@ -76,11 +76,11 @@ type Publisher struct {
 	//
 	//   - active
 	//   - polled: the publisher has not been heard from recently, so the indexer polls it
-	//   - inactive: it has been unresponsive for so long that its providers are hidden
+	//   - inactive: the publisher has been unresponsive for so long that its providers are hidden
 	//   - removed
 	//   - returning: it was removed, and is being indexed again
 	State string
-	// Allowed is true if the policy and the assignments let the indexer follow the publisher.
+	// Allowed is true if the policy and the assignments let the indexer ingest the publisher's advertisements.
 	Allowed bool
 	// Addrs lists the addresses at which the publisher was reached. They are kept after its removal.
 	Addrs []string `json:",omitempty"`
@@ -94,13 +94,13 @@ type Publisher struct {
 	NextPoll time.Time `json:",omitzero"`
 	// Polling holds the overrides for this publisher.
 	Polling Polling `json:",omitzero"`
-	// LastAd is the newest known ad of the chain. Mark is the newest ad such that it and all older ads are applied and
-	// durable. MarkTime is when Mark last advanced.
+	// LastAd is the newest known ad of the chain. Mark is the checkpoint: the newest ad such that it and all older ads
+	// are applied and durable. MarkTime is when Mark last advanced.
 	LastAd   string    `json:",omitempty"`
 	Mark     string    `json:",omitempty"`
 	MarkTime time.Time `json:",omitzero"`
-	// Pending is the number of known ads that are not yet applied. If there are any, Lag is the time for which Mark has
-	// not advanced.
+	// Pending is the number of known ads that are not yet applied. While ads are pending, Lag is the time since the
+	// checkpoint (Mark) last advanced.
 	Pending int
 	Lag     Duration `json:",omitzero"`
 	// Removed is when the publisher's content was last removed, and Removals is the number of such removals.
@@ -140,8 +140,8 @@ type Telemetry struct {
 	Samples int
 }
 
-// publisher responds with one publisher. PUT and PATCH change its polling first: PUT replaces both durations, and PATCH
-// only those in the request.
+// publisher responds with the state of one publisher. PUT and PATCH first change the publisher's polling settings: PUT
+// replaces both durations, and PATCH replaces only the durations in the request.
 func (h *handler) publisher(r *http.Request, id peer.ID) (any, error) {
 	reg := h.cfg.Registry
 	p, err := reg.Publisher(r.Context(), id)

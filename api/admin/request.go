@@ -41,8 +41,8 @@ func readBody(r *http.Request, v any) error {
 	return nil
 }
 
-// longText reports whether the JSON text b contains a string that would be decoded as base58 and is longer than any
-// peer ID. Decoding such a string takes quadratic time.
+// longText reports whether the JSON text b contains a string that looks like base58 and is longer than any peer ID.
+// Decoding such a string takes quadratic time.
 func longText(b []byte) bool {
 	for {
 		at := bytes.IndexByte(b, '"')

@@ -27,60 +27,64 @@ const (
 )
 
 // Range is the part of a publisher's chain from the ad From (exclusive) to the ad To (inclusive), both given as CID
-// strings. If From is empty, the range starts at the genesis. If To is empty, it is open and grows with the chain.
+// strings. If From is empty, the range starts at the first ad of the chain. If To is empty, the range is open and grows
+// with the chain.
 type Range struct {
 	From string `json:",omitempty"`
 	To   string `json:",omitempty"`
 }
 
-// PublisherRole is an indexer's role for one publisher, and the part of the chain that the indexer
-// has.
+// PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer
+// stores.
 type PublisherRole struct {
 	Publisher peer.ID
 	Role      Role
 	Since     time.Time // when the indexer assumed the role
 	// Addr is where the publisher was last reached, as a multiaddr.
 	Addr string `json:",omitempty"`
-	// Continued is the indexer that handed off the last range.
+	// Continued is the indexer from which this indexer last took over the publisher.
 	Continued peer.ID `json:",omitempty"`
-	// Ranges lists the ranges that the indexer stores, oldest first. Two ranges may be adjacent if the publisher was
-	// closed between them. The last range is open while the indexer owns the publisher and is not frozen.
+	// Ranges lists the parts of the chain that the indexer stores, oldest first. Two ranges may be adjacent if
+	// ingestion was stopped (RoleKeeper.Close) and later resumed. The last range is open while the indexer owns the
+	// publisher and is not frozen.
 	Ranges []Range
-	// Mark is the newest ad such that it and all older ads are done and durable. Height is the number of ads up to and
-	// including Mark, including those stored by previous owners.
+	// Mark is the checkpoint: the newest ad such that it and all older ads are processed and durable. Height is the
+	// number of ads in the chain up to and including Mark. It also counts the ads that previous owners stored.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// For a frozen owner, Mark and Height describe the moment at which it froze. Top, if it is greater than Height, is
-	// the height that another indexer must reach to have all content of this one. Unsure is true if Top is not known
-	// yet.
+	// Top is the chain height that another indexer must reach to have all of this indexer's content. It is set for a
+	// frozen owner, and only if it is greater than Height. (Mark and Height of a frozen owner keep the values that they
+	// had when it froze.) Unsure is true if Top is not known yet.
 	Top    uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
-	// Above is the number of advertisements above Mark that an owner has applied. It is an upper bound if Unsure is
-	// set.
+	// Above is the number of ads newer than Mark that an owner has already applied. If Unsure is true, the number is
+	// only an upper bound.
 	Above uint64 `json:",omitzero"`
-	// LeftOut is the number of ads whose content a frozen owner has skipped. Passed is the newest ad that it has
-	// followed, and PassedHeight is the height of that ad.
+	// LeftOut is the number of ads whose content an owner has skipped while frozen. A frozen owner still reads new ads:
+	// Passed is the newest ad that it has read, and PassedHeight is the height of that ad.
 	LeftOut      int    `json:",omitzero"`
 	Passed       string `json:",omitempty"`
 	PassedHeight uint64 `json:",omitzero"`
-	// OffChain is true if the indexer has content that other indexers may be unable to fetch from
-	// the publisher: the publisher restored a backup or restarted its chain, or the content
-	// was imported.
+	// OffChain is true if the indexer has content that other indexers may be unable to fetch from the publisher. This
+	// happens if the publisher restored a backup or restarted its chain, or if the content was imported.
 	OffChain bool `json:",omitzero"`
-	// OffChainParts identifies that content. Indexers that report the same name have the same content for that part. An
-	// empty name denotes an unidentified part, and an empty list means that there is only such a part.
+	// OffChainParts names the parts of the content that cannot be fetched from the publisher (see OffChain). Indexers
+	// that report the same name have the same content for that part. An empty name denotes an unidentified part. If
+	// OffChain is true, an empty list means that the only part is unidentified.
 	OffChainParts []string `json:",omitempty"`
-	// Pending is the number of known ads that are not done. Gaps is the number of gaps in the chain.
+	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
+	// chain.
 	Pending int
 	Gaps    int `json:",omitzero"`
-	// LeansOn lists other indexers that store content which is missing from this indexer's ranges. It is set only for
-	// data written by an older release, until the indexer has fetched that content.
+	// LeansOn lists other indexers that this indexer depends on, because they store content that is missing from its
+	// ranges. The field is set only for data written by an older release, until the indexer has fetched that content.
 	LeansOn []peer.ID `json:",omitempty"`
 	// Filling is true while the indexer is fetching missing content. See RoleKeeper.Backfill.
 	Filling bool `json:",omitzero"`
-	// MultihashesPerSecond is a decaying twelve-hour average of the ingest rate. It covers only the time in which the
-	// indexer owned the publisher and was following its new ads. RateWeight, from 0 to 1, is that time's share of the
-	// window, with the same decay. Multihashes is the total ingested since the indexer was created.
+	// MultihashesPerSecond is an exponentially decaying twelve-hour average of the ingest rate. It covers only the time
+	// during which the indexer owned the publisher and was ingesting its new ads. RateWeight, from 0 to 1, is the
+	// fraction of the twelve-hour window that the average covers, weighted with the same decay. Multihashes is the
+	// total ingested since the indexer was created.
 	MultihashesPerSecond float64
 	RateWeight           float64
 	Multihashes          uint64
@@ -88,10 +92,11 @@ type PublisherRole struct {
 	// cause.
 	NeverFetched bool   `json:",omitzero"`
 	LastError    string `json:",omitempty"`
-	// Awaited is true if the publisher has announced a new ad, and the indexer cannot fetch its head.
+	// Awaited is true if the publisher has announced a new ad, but the indexer cannot fetch the publisher's signed
+	// head.
 	Awaited bool `json:",omitzero"`
-	// IndexSeconds is the time that the newest announced ad took to be indexed, or the time for which ads have been
-	// pending if that is longer. It is zero if unknown.
+	// IndexSeconds is the indexing latency of the newest announced ad. If pending ads have been waiting for longer than
+	// that latency, IndexSeconds is their waiting time instead. It is zero if unknown.
 	IndexSeconds float64 `json:",omitzero"`
 }
 
@@ -100,15 +105,16 @@ type Roles struct {
 	// Version changes whenever a role or a range changes. Progress alone does not change it.
 	Version    string
 	Publishers []PublisherRole // sorted by publisher
-	// Unassigned is content in the store that none of the roles covers. It is absent if there is none.
+	// Unassigned describes stored content that does not belong to any of the indexer's roles. It is nil if there is no
+	// such content.
 	Unassigned *Unassigned `json:",omitempty"`
 }
 
 // MaxUnassigned is the maximum length of each list in Unassigned.
 const MaxUnassigned = 100
 
-// Unassigned describes content that lookups find at an indexer and that the pool cannot move to
-// another indexer. An indexer that reports any is never drained, and cannot be removed while it runs.
+// Unassigned describes content that an indexer serves in lookups, but that the pool cannot move to another indexer. An
+// indexer that reports such content never finishes draining, and cannot be removed from the pool while it runs.
 type Unassigned struct {
 	// Publishers lists publishers that have records in the store although the indexer has no role for them.
 	Publishers []peer.ID `json:",omitempty"`
@@ -118,12 +124,12 @@ type Unassigned struct {
 	Unreadable bool `json:",omitzero"`
 }
 
-// Offer tells the next owner of a publisher where to resume.
+// Offer is the state that an indexer hands over when it gives up a publisher. It tells the next owner where to resume.
 type Offer struct {
 	Publisher peer.ID
 	Addrs     []string `json:",omitempty"` // the publisher's addresses
-	// Mark is the ad after which the next owner resumes; everything up to it is done. If it is empty, the next owner
-	// ingests the whole chain. Height is the same as in PublisherRole.
+	// Mark is the ad after which the next owner resumes. That ad and all older ads have been processed. If Mark is
+	// empty, the next owner ingests the whole chain. Height is the same as in PublisherRole.
 	Mark   string `json:",omitempty"`
 	Height uint64
 	// Chain and ChainHeight are the position of Mark, if it is known. They are the same on all indexers; see
@@ -139,7 +145,7 @@ type Offer struct {
 	Error string `json:",omitempty"`
 }
 
-// TakeOver tells an indexer to resume publishers where the indexer From stopped.
+// TakeOver tells an indexer to continue ingesting publishers from where another indexer, named in From, stopped.
 type TakeOver struct {
 	From   peer.ID
 	Offers []Offer // at most MaxBatch
@@ -152,19 +158,21 @@ type Outcome struct {
 }
 
 // PoolMap records which indexers had which publishers when the assigner last polled them. The assigner stores it on the
-// indexers. After a restart, it uses the map to distinguish a new publisher from one whose indexer is down.
+// indexers. After a restart, the assigner uses the map to distinguish a new publisher from a publisher whose indexer is
+// down.
 type PoolMap struct {
 	Version  uint64 // increases monotonically
 	Time     time.Time
 	Assigner peer.ID `json:",omitempty"`
 	Members  []MappedMember
-	// Added holds the pool lines of members that operators have added to those in the pool file.
+	// Added lists the members that operators have added outside the pool file, each in the syntax of a pool file line.
 	Added []string `json:",omitempty"`
 	// Replicas is the number of replicas that the pool keeps of each publisher by default.
 	Replicas int `json:",omitzero"`
 	// Summary replaces Members in the map of a large pool. It lists the members without their publishers.
 	Summary []MemberSummary `json:",omitempty"`
-	// Packed accompanies Summary at a few indexers. It is the map with Members, as gzipped JSON.
+	// Packed is the full map, including Members, as gzipped JSON. In a large pool, only a few indexers store it in
+	// addition to Summary.
 	Packed []byte `json:",omitempty"`
 }
 
@@ -182,7 +190,7 @@ type MappedMember struct {
 	HeldUntil time.Time `json:",omitzero"`
 }
 
-// MemberSummary has the fields of a MappedMember that other indexers need.
+// MemberSummary is the short form of a MappedMember. It has only the fields that other indexers need.
 type MemberSummary struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  `json:",omitempty"`
@@ -195,7 +203,7 @@ type MappedPublisher struct {
 	Role      Role
 	Continued peer.ID `json:",omitempty"`
 	Ranges    []Range
-	Height    uint64    `json:",omitzero"` // as in PublisherRole, when the map was made
+	Height    uint64    `json:",omitzero"` // as in PublisherRole, at the time the map was made
 	LeansOn   []peer.ID `json:",omitempty"`
 	// The remaining fields are the same as in PublisherRole.
 	Top           uint64   `json:",omitzero"`
@@ -206,8 +214,8 @@ type MappedPublisher struct {
 	OffChainParts []string `json:",omitempty"`
 }
 
-// Coverage is the response to GET /signpost/v1/coverage. It describes which parts of which chains an indexer owned or
-// held at the time AsOf.
+// Coverage is the response to GET /signpost/v1/coverage. It describes the parts of publishers' chains that an indexer
+// stored at the time given in AsOf.
 type Coverage struct {
 	ID      peer.ID
 	Version string // as in Roles
@@ -216,9 +224,11 @@ type Coverage struct {
 	// HeldSeconds is the time after AsOf for which the indexer is guaranteed to stay frozen, whether or not it is
 	// running. See Node.Hold.
 	HeldSeconds float64 `json:",omitzero"`
-	// Replicas is the pool's number of replicas, if that is at least 2 and Publishers accounts for all of the indexer's
-	// content. The pool then reports nothing as indexed that is neither replicated nor in a recent Coverage, so a
-	// frontend may rely on this Coverage after the indexer has stopped responding.
+	// Replicas is the pool's number of replicas. It is set only if that number is at least 2, and Publishers accounts
+	// for all of the indexer's content.
+	//
+	// If Replicas is set, the pool reports content as indexed only when the content is replicated or appears in a
+	// recent Coverage. A frontend may therefore rely on this Coverage after the indexer has stopped responding.
 	Replicas   int                `json:",omitzero"`
 	Publishers []CoveredPublisher // sorted by publisher
 }
@@ -228,27 +238,31 @@ type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
 	Ranges    []Range
-	// Mark is the newest ad in Ranges such that it and all older ads are done. Height is the number of ads in the whole
-	// chain up to Mark.
+	// Mark is the checkpoint: the newest ad in Ranges such that it and all older ads are processed. Height is the
+	// number of ads from the start of the chain up to Mark.
 	Mark   string `json:",omitempty"`
 	Height uint64 `json:",omitzero"`
-	// Top is the height that another indexer must reach to have all content of a frozen owner, if that is greater than
-	// Height. Gaps lists up to MaxOfferedAds missing ads, where a missing section of the chain is represented by its
-	// newest ad. More is true if that list is truncated.
+	// Top is the chain height that another indexer must reach to have all content of a frozen owner. It is set only if
+	// it is greater than Height.
+	//
+	// Gaps lists up to MaxOfferedAds missing ads. A missing section of the chain is represented by its newest ad. More
+	// is true if Gaps is truncated.
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
 	// Above and Unsure are the same as in PublisherRole.
 	Above  uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
-	// Passed is the newest ad that the indexer has followed without its content, if that is above Mark.
+	// Passed is the newest ad that the indexer has read without storing its content. It is set only if that ad is newer
+	// than Mark.
 	Passed string `json:",omitempty"`
 	// OffChain and OffChainParts are the same as in PublisherRole.
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
 	// Lacks lists ads within Ranges whose content is stored only on another indexer. It is set only for data written by
-	// an older release, until the indexer has fetched that content. The field Also lists ads after Ranges for which
-	// this indexer has content.
+	// an older release, until the indexer has fetched that content.
+	//
+	// The field named Also lists ads that are newer than Ranges, but whose content this indexer stores.
 	Lacks []Lack   `json:",omitempty"`
 	Also  []string `json:",omitempty"`
 }
@@ -259,28 +273,30 @@ type Lack struct {
 	Ads     []string
 }
 
-// RoleKeeper lets the assigner read and move the roles of a Signpost indexer. Both the indexer and Client implement it.
-// It is safe for concurrent use, and all calls can be safely retried.
+// RoleKeeper lets the assigner read and change which publishers a Signpost indexer ingests and stores. Both the indexer
+// and Client implement it. It is safe for concurrent use, and all calls can be safely retried.
 //
 // A batch has at most MaxBatch publishers, and its results are in the same order. A returned error applies to the whole
 // batch.
 type RoleKeeper interface {
-	// Roles returns the indexer's roles, or nil if their version is still the given one.
+	// Roles returns the indexer's roles. It returns nil if the given version is still current.
 	Roles(ctx context.Context, version string) (*Roles, error)
-	// Close turns the indexer from an owner into a holder of the publishers, so that it ingests no more of their new
-	// content. It returns an offer for the next owner of each publisher, even if the indexer was already a holder. The
-	// change is durable when Close returns.
+	// Close stops the indexer from ingesting new content of the publishers: its role changes from RoleOwner to
+	// RoleHolder. For each publisher, Close returns an Offer that tells the next owner where to resume, even if the
+	// role was already RoleHolder. The change is durable when Close returns.
 	Close(ctx context.Context, publishers []peer.ID) ([]Offer, error)
-	// TakeOver makes the indexer the owner of publishers that another indexer has closed.
+	// TakeOver makes the indexer the owner of publishers that another indexer has given up with Close.
 	TakeOver(ctx context.Context, t TakeOver) ([]Outcome, error)
-	// Open makes the indexer the owner of publishers that it holds, or of new ones. The indexer
-	// then fetches the content that it skipped as a holder.
+	// Open makes the indexer the owner of the publishers, so that it ingests their new ads. Each publisher is either
+	// new to the indexer, or one that it had stopped ingesting (RoleHolder). In the second case, the indexer also
+	// fetches the content that it skipped in the meantime.
 	Open(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Backfill tells the indexer to fetch the advertisements before its ranges, back to the genesis, in the background.
+	// Backfill tells the indexer to fetch the advertisements that are older than its stored ranges, back to the start
+	// of each chain. The work runs in the background.
 	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Release tells the indexer to give up its role for the publishers and to remove their content.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-	// Coverage returns the parts of chains that the indexer owns or holds.
+	// Coverage returns the parts of publishers' chains that the indexer stores, in either role.
 	Coverage(ctx context.Context) (Coverage, error)
 	// PoolMap returns the stored pool map, or ErrNotFound. SetPoolMap stores m unless the stored map is newer.
 	PoolMap(ctx context.Context) (PoolMap, error)
@@ -293,7 +309,8 @@ const (
 	RolesPath    = "/signpost/v1/roles"
 	CoveragePath = "/signpost/v1/coverage"
 	PoolMapPath  = "/signpost/v1/poolmap"
-	// PoolStatePath serves the copy of the pool's intents that an indexer stores for the assigners.
+	// PoolStatePath serves a copy of the changes that operators have requested for the pool (intents). An indexer
+	// stores that copy on behalf of the assigners.
 	PoolStatePath = "/signpost/v1/poolstate"
 
 	closePath    = RolesPath + "/close"

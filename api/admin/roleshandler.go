@@ -35,7 +35,8 @@ func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
 	return roles, nil
 }
 
-// batch decodes a batch request, validates it with check, and responds with the results of call.
+// batch returns an endpoint that decodes a batch request and validates it with the check function. The endpoint then
+// passes the request to the call function, and responds with the results.
 func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		var in In

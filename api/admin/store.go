@@ -29,9 +29,9 @@ type Operator interface {
 	// NodeStatus.Reindexing reports the progress. The request is durable when Reindex returns nil. Calling it again
 	// restarts from the beginning. It returns ErrFrozen if the indexer is frozen.
 	Reindex(ctx context.Context) (Reindexed, error)
-	// MarkWhole declares a damaged index complete. Lookups that find nothing where postings were lost then return 404
-	// again, instead of an error. Unless force is set, it returns ErrBusy while a sync that an operator requested is
-	// running.
+	// MarkWhole declares a damaged index complete. While the index is damaged, a lookup that finds nothing in a damaged
+	// part returns an error. After MarkWhole, such a lookup returns 404 again. Unless force is true, MarkWhole returns
+	// ErrBusy while a sync that an operator requested is running.
 	MarkWhole(ctx context.Context, force bool) error
 	// RemoveProvider removes a provider and all its content. The content disappears from lookups before RemoveProvider
 	// returns, and its disk space is reclaimed later. It returns ErrNotFound for an unknown provider.
@@ -54,16 +54,17 @@ const (
 type StoreStatus struct {
 	Postings         uint64  // multihashes that were stored and not removed
 	Records          uint64  // (provider, context ID) pairs
-	Garbage          uint64  // postings of removed records that are not yet reclaimed
+	Garbage          uint64  // index entries of removed records, not yet reclaimed
 	Multihashes      uint64  // distinct, estimated
 	MultihashesError float64 // relative standard error of the estimate
 	Bytes            StoreBytes
-	RemovedProviders int       // removed providers whose records are not yet swept
-	LostShare        float64   // fraction of multihashes whose postings may be lost, 0 to 1
+	RemovedProviders int       // removed providers whose records are not yet deleted
+	LostShare        float64   // fraction of multihashes whose index entries may be lost, 0 to 1
 	Job              *StoreJob `json:",omitempty"` // the running job, or the last one
 }
 
-// StoreBytes breaks down the size of a store. Records and Ledger are estimated parts of Rows.
+// StoreBytes breaks down the size of a store. The Records and Ledger sizes are estimates, and are included in the Rows
+// size.
 type StoreBytes struct {
 	Total, Postings, Rows, Records, Ledger, Log, Obsolete int64
 }
@@ -78,12 +79,12 @@ type StoreJob struct {
 	Damage  []string  `json:",omitempty"` // one line each for the first MaxDamage problems
 }
 
-// Reindexed is the result of Reindex: the number of publishers that are reprocessed from their first advertisement, and
-// the number that are skipped. Lost content of skipped publishers cannot be restored.
+// Reindexed is the result of Reindex. It counts the publishers that are reprocessed from their first advertisement, and
+// the publishers that are skipped. Lost content of skipped publishers cannot be restored.
 type Reindexed struct {
 	Publishers int
-	// PassedOver counts the publishers that have ads here but are skipped, because they have no known address, are not
-	// assigned to this node, or were closed here and continue on other indexers.
+	// PassedOver is the number of publishers that have ads on this node but are skipped. A publisher is skipped if it
+	// has no known address, is not assigned to this node, or has moved to other indexers (see RoleKeeper.Close).
 	PassedOver int
 }
 

@@ -13,8 +13,8 @@ const (
 	maxTokenBytes = 4 << 10
 )
 
-// ReadTokenFile returns the token in a file: its text without surrounding blanks, which must be one word of at least 16
-// characters. If other users can read the file, it removes that permission and logs a warning.
+// ReadTokenFile reads a token from a file. Apart from surrounding white space, the file must contain one word of at
+// least 16 characters. If other users can read the file, ReadTokenFile removes that permission and logs a warning.
 func ReadTokenFile(path string) (string, error) {
 	b, err := userinput.ReadFile(path, maxCallersBytes)
 	if err != nil {
