@@ -23,7 +23,7 @@ type State string
 
 // The subset of storetheindex's states that a Signpost indexer reports.
 const (
-	Unknown State = "unknown" // no record of it
+	Unknown State = "unknown" // the indexer has no record of the advertisement
 	Pending State = "pending" // found in a chain, but not processed yet
 	Indexed State = "indexed" // processed, with or without its entries; see Ad.Frozen
 	Skipped State = "skipped" // rejected, and will not be retried
@@ -31,37 +31,39 @@ const (
 
 // Ad is the status of one advertisement.
 type Ad struct {
-	Ad string // its CID; in a batch, the original text if that is not a valid CID
-	// Indexed is true if it has been processed. Lookups find its content, unless a newer advertisement removed it.
+	Ad string // the advertisement's CID; in a batch, the requested text if it is not a valid CID
+	// Indexed is true if the advertisement has been processed. Lookups then find its content, unless a newer
+	// advertisement has removed that content.
 	Indexed     bool
 	State       State     `json:",omitempty"`
 	IndexedTime time.Time `json:",omitzero"`
-	// Skipped is true if no indexer of the pool has indexed it or will retry it.
+	// Skipped is true if no indexer of the pool has indexed the advertisement or will retry it.
 	Skipped     bool      `json:",omitempty"`
 	SkippedTime time.Time `json:",omitzero"`
 	SkipReason  string    `json:",omitempty"`
 	// Frozen is true if the indexer was frozen when it processed the advertisement, and so omitted the entries.
 	Frozen bool
-	Error  string `json:",omitempty"` // in a batch: why Ad is not an advertisement CID
+	Error  string `json:",omitempty"` // in a batch: why the Ad field is not a valid advertisement CID
 
 	// The remaining fields are Signpost extensions.
 
 	Verdict string `json:",omitempty"`
-	// Reason explains why it was rejected, or why it is still pending.
+	// Reason explains why the advertisement was rejected, or why it is still pending.
 	Reason   string    `json:",omitempty"`
-	Time     time.Time `json:",omitzero"` // when the outcome was recorded, or when it became pending
+	Time     time.Time `json:",omitzero"` // when the outcome was recorded, or when the ad became pending
 	Attempts uint32    `json:",omitempty"`
 	Since    time.Time `json:",omitzero"` // time of the first failed attempt
 	NextTry  time.Time `json:",omitzero"`
-	// Stages has the time of each processing stage, if that happened since the indexer started.
+	// Stages has the time of each processing stage. It covers only processing since the indexer started.
 	Stages *Stages `json:",omitempty"`
-	// Complete is true if an indexer has processed it and all older advertisements.
+	// Complete is true if an indexer has processed this advertisement and all older ones.
 	Complete bool `json:",omitempty"`
-	// Imported is true if storetheindex processed it and its index was imported. The time and the
-	// outcome are not known.
+	// Imported is true if storetheindex processed the advertisement, and the index of storetheindex was then imported.
+	// The time and the outcome of the processing are not known.
 	Imported bool `json:",omitempty"`
 	// Recent is set by an indexer of a replicated pool that has just processed the advertisement. Frontends and
-	// assigners use it to decide when the pool reports the advertisement as indexed, and omit it from their answers.
+	// assigners use the field to decide when the pool reports the advertisement as indexed, and omit the field from
+	// their answers.
 	Recent *Recent `json:",omitempty"`
 	// Replicating is true if the advertisement is Pending only because too few replicas have it yet.
 	Replicating bool `json:",omitempty"`
@@ -71,7 +73,7 @@ type Ad struct {
 type Recent struct {
 	Indexer    peer.ID
 	Replicas   int     // the pool's number of replicas
-	AgeSeconds float64 // since the indexer processed it
+	AgeSeconds float64 // time since the indexer processed the advertisement
 }
 
 // Stages holds the times at which an announced advertisement reached each processing stage.
@@ -79,13 +81,13 @@ type Stages struct {
 	Announced time.Time `json:",omitzero"`
 	Scanned   time.Time `json:",omitzero"`
 	Fetched   time.Time `json:",omitzero"`
-	Indexed   time.Time `json:",omitzero"` // when its outcome was recorded
+	Indexed   time.Time `json:",omitzero"` // when the advertisement's outcome was recorded
 }
 
 // Source reports the status of advertisements and publishers. Implementations must be safe for concurrent use.
 type Source interface {
-	// Ads returns the status of each advertisement, in order. A *find.PartialError accompanies a valid result, and
-	// means that an indexer that may know more did not respond.
+	// Ads returns the status of each advertisement, in order. If some indexers did not respond, Ads returns a valid
+	// result from the others together with a *find.PartialError.
 	Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error)
 	// Publisher returns a publisher's sync status as JSON, or nil if it has never been synced.
 	Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error)
@@ -114,8 +116,9 @@ func ParseAd(text string) (cid.Cid, error) {
 	return c, nil
 }
 
-// merge combines the statuses that several indexers reported for an advertisement. all is true if every indexer
-// responded. Only then can the result be Skipped, because a publisher treats that state as final.
+// merge combines the statuses that several indexers reported for an advertisement. The parameter all is true if every
+// indexer responded. Otherwise the result is never Skipped: publishers treat Skipped as final, and an indexer that did
+// not respond may have indexed the advertisement.
 func merge(ad cid.Cid, answers []Ad, all bool) Ad {
 	best := Ad{Ad: ad.String(), State: Unknown}
 	complete := false

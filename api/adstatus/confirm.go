@@ -8,8 +8,9 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// confirm withholds the Indexed and Complete flags of a merged status while the crash of one indexer could still make
-// frontends respond "not found" for the content. answers holds the statuses from the indexers that responded.
+// confirm clears the Indexed and Complete flags of a merged status until enough indexers confirm them. Without this
+// delay, the pool could report an advertisement as indexed, and the crash of one indexer could then make frontends
+// respond "not found" for its content. The answers parameter is the list of statuses from the indexers that responded.
 func confirm(merged Ad, answers []Ad) Ad {
 	merged.Recent = nil
 	merged.Complete = confirmed(answers, func(a Ad) bool { return a.Complete })
@@ -20,12 +21,14 @@ func confirm(merged Ad, answers []Ad) Ad {
 	return merged
 }
 
-// withheld returns the pending status of an advertisement that an indexer has, but that the pool must not report yet.
+// withheld converts a status to Pending with the given reason. It is used when an indexer has processed the
+// advertisement, but the pool must not report it as indexed yet.
 func withheld(a Ad, reason string) Ad {
 	return Ad{Ad: a.Ad, State: Pending, Verdict: string(Pending), Time: a.Time, Stages: a.Stages, Reason: reason}
 }
 
-// withholdAll changes the statuses from a joining indexer so that none is Indexed or Complete.
+// withholdAll clears the Indexed and Complete flags of all the statuses. It is used for the statuses from a new indexer
+// that some frontends may not know yet (see Indexer.Joining).
 func withholdAll(statuses []Ad) {
 	for i := range statuses {
 		if statuses[i].Indexed {
@@ -35,7 +38,8 @@ func withholdAll(statuses []Ad) {
 	}
 }
 
-// confirmed reports whether enough answers satisfy the predicate has for the pool as a whole to report that property.
+// confirmed reports whether enough indexers agree on a property of an advertisement, such as Indexed, for the pool to
+// report that property. The function argument tests one indexer's status for the property.
 func confirmed(answers []Ad, has func(Ad) bool) bool {
 	indexers := make(map[peer.ID]bool) // an indexer that answers at two addresses counts once
 	replicas, seconds, lagging := 0, 0.0, false
@@ -44,7 +48,9 @@ func confirmed(answers []Ad, has func(Ad) bool) bool {
 		case !has(a):
 			lagging = lagging || a.State == Pending
 		case a.Recent == nil:
-			return true // the advertisement is old, or frontends always require this indexer's response
+			// A status without Recent needs no confirmation. Either the advertisement is old, or frontends always
+			// require this indexer's response.
+			return true
 		default:
 			indexers[a.Recent.Indexer] = true
 			replicas = max(replicas, a.Recent.Replicas)

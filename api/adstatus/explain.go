@@ -69,13 +69,14 @@ type List struct {
 
 func (r *Report) say(line string) { r.Lines = append(r.Lines, line) }
 
-// is sets the mood and appends a line that explains it.
+// The "is" method sets the overall result (the mood) of the report, and appends a line of text that explains it.
 func (r *Report) is(m mood, line string) { r.mood, r.Lines = m, append(r.Lines, line) }
 
 func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name, value}) }
 
-// Explain reports what the indexers behind finder and source know about query, which is the peer ID of a publisher or
-// provider, or the CID of an advertisement or content. status is the matching HTTP status code.
+// Explain describes what the indexers know about the query, using the given Finder and Source. The query is the peer ID
+// of a publisher or provider, or the CID of an advertisement or of content. Explain also returns the matching HTTP
+// status code.
 func Explain(ctx context.Context, finder find.Finder, source Source, query string) (r Report, status int) {
 	id, noPeer := peer.Decode(query[:min(len(query), maxQuery)])
 	c, _, noCID := find.ParseCID(query[:min(len(query), maxQuery)])
@@ -189,7 +190,8 @@ func (s syncs) lastRun() *run {
 	return s.Scan
 }
 
-// judge adds the publisher's state to r. info is nil if none of its content is indexed, or if it is hidden.
+// judge determines the publisher's state and adds it to the report r. info is nil if none of the publisher's content is
+// indexed, or if the publisher is hidden from lookups.
 func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	readings := s.Readings
 	if !judge.Readable(readings) {
@@ -221,13 +223,13 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 func (r *Report) publisher(ctx context.Context, finder find.Finder, source Source, id peer.ID) {
 	r.Title = "Provider " + text.Short(id.String())
 	early, cancel := ctx, func() {}
-	if end, ok := ctx.Deadline(); ok { // leave half of the time for the source
+	if end, ok := ctx.Deadline(); ok { // leave half of the time for the Source.Publisher call
 		early, cancel = context.WithTimeout(ctx, time.Until(end)/2)
 	}
 	var raw json.RawMessage
 	var unread error
 	var asked sync.WaitGroup
-	asked.Go(func() { raw, unread = source.Publisher(ctx, id) }) // most providers publish for themselves
+	asked.Go(func() { raw, unread = source.Publisher(ctx, id) }) // assume that id is also the publisher, as is usual
 	info, err := finder.Provider(early, id)
 	cancel()
 	asked.Wait()

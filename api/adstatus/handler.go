@@ -32,8 +32,8 @@ type handler struct {
 }
 
 // NewHandler returns a handler that serves s below Path, and also below ProbePath if s is a Prober. A request for the
-// status of advertisements with a wait parameter, such as ?wait=30s, is a long poll: it returns as soon as all of them
-// are findable or finally refused. log may be nil.
+// status of advertisements with a wait parameter, such as ?wait=30s, is a long poll: it returns as soon as every
+// advertisement is either findable or permanently rejected. log may be nil.
 func NewHandler(s Source, log *slog.Logger) http.Handler {
 	h := handler{source: s, watcher: &watcher{source: s}, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	mux := http.NewServeMux()
@@ -163,7 +163,8 @@ func askedPeer(w http.ResponseWriter, r *http.Request, method, name string) (id 
 	return id, err == nil
 }
 
-// answered reports whether err permits a response, which may be partial. If not, it writes an error response.
+// answered reports whether the caller may send its result. That is the case if err is nil or reports only a partial
+// result. For any other error, answered writes an error response.
 func (h handler) answered(w http.ResponseWriter, err error) bool {
 	var partial *find.PartialError
 	switch {

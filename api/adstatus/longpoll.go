@@ -17,8 +17,8 @@ import (
 const (
 	// maxWait caps the duration of a long poll. It is below the 60 s after which nginx and many load balancers give up.
 	maxWait = 55 * time.Second
-	// maxWaitingBody replaces maxBody for a long poll, which keeps the request in memory while it waits. It is twice
-	// the size of maxAds CIDs of the maximum length.
+	// maxWaitingBody limits the request body of a long poll. It is lower than maxBody because a long poll keeps the
+	// request in memory while it waits. It is twice the size of maxAds CIDs of the maximum length.
 	maxWaitingBody = 2 * maxAds * maxCIDText
 )
 
@@ -58,8 +58,9 @@ func parseWait(text string) (time.Duration, error) {
 	return min(d, maxWait), nil
 }
 
-// statuses returns the status of each advertisement. If d is positive, it first waits until all of them are final, d
-// has passed, or the server stops. If ok is false, the response has been written or the client has disconnected.
+// statuses returns the status of each advertisement. If d is positive, it first waits until every advertisement is
+// indexed or permanently rejected, until d has passed, or until the server stops. If ok is false, the response has been
+// written or the client has disconnected.
 func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid, d time.Duration) (statuses []Ad, ok bool) {
 	var last *reading
 	if d > 0 {
@@ -69,7 +70,8 @@ func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid,
 			api.Error(w, http.StatusTooManyRequests, "too many requests are waiting: try again later, or ask without the wait parameter")
 			return nil, false
 		}
-		// A ResponseWriter that cannot extend its deadline must still be written to before the server's deadline.
+		// If the write deadline cannot be extended, shorten the wait so that the response is written before the
+		// server's default deadline.
 		if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d + api.WriteTimeout)); err != nil {
 			d = min(d, api.WriteTimeout-2*answerWithin)
 		}
@@ -86,15 +88,16 @@ func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid,
 	return last.statuses, h.answered(w, last.err)
 }
 
-// await waits for a reading in which all advertisements are final, or in which the source failed. It gives up after d,
-// or when the client disconnects or the server stops. It returns the last reading, or nil if there was none.
+// await waits for a poll result in which every advertisement is indexed or permanently rejected, or for a failed poll.
+// It gives up after d, or when the client disconnects or the server stops. It returns the last poll result, or nil if
+// there was none.
 func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 	timeout := time.After(d)
 	for {
 		select {
 		case next := <-w.readings:
 			last = &next
-			if !slices.ContainsFunc(last.statuses, undecided) { // a failed reading has no statuses
+			if !slices.ContainsFunc(last.statuses, undecided) { // also true for a failed poll, which has no statuses
 				return last
 			}
 		case <-timeout:
@@ -107,6 +110,6 @@ func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 	}
 }
 
-// undecided reports whether an advertisement is neither findable nor permanently rejected. That includes one that a
-// frozen indexer has skipped, because another indexer will take it over.
+// undecided reports whether an advertisement is neither findable nor permanently rejected. An advertisement that a
+// frozen indexer has skipped is undecided, because another indexer will ingest it.
 func undecided(a Ad) bool { return !a.Indexed && a.State != Skipped }

@@ -26,8 +26,9 @@ import (
 const PagePath = "/provider/"
 
 const (
-	// firstWithin is how long the first load of the page waits for indexers. If one has not responded by then, the page
-	// names it, and makes the browser reload with the waitQuery parameter, which selects a longer timeout.
+	// firstWithin is how long the first load of the page waits for indexers. If an indexer has not responded by then,
+	// the page names that indexer and makes the browser reload. The reload adds the waitQuery parameter, which selects
+	// a longer timeout.
 	firstWithin = 800 * time.Millisecond
 	waitQuery   = "wait"
 
@@ -111,7 +112,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}{
 		report, query, waits, report.mood, tried, drawIndexTimes(report.indexTimes, time.Now()),
 		webui.Top(PagePath, webui.Frontend...), webui.CopyJS,
-	}) // cannot fail: it writes to memory, and all fields exist
+	}) // cannot fail: the output is a buffer, and all fields exist
 	webui.SetHeaders(w.Header(), webui.CopyJS)
 	w.WriteHeader(status)
 	_, _ = w.Write(out.Bytes())
@@ -154,8 +155,8 @@ type indexTime struct {
 	Last, Longest float64
 }
 
-// tellIndexTimes adds the latency of the newest advertisement, and the highest latency of the last week, to r. times
-// must be ordered newest first.
+// tellIndexTimes adds the latency of the newest advertisement, and the highest latency of the last week, to the report
+// r. The list must be ordered newest first.
 func (r *Report) tellIndexTimes(times []indexTime) {
 	if len(times) == 0 {
 		return

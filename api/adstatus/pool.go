@@ -25,16 +25,18 @@ import (
 const (
 	// answerWithin is the timeout for querying the indexers. It is below Curio's timeout of 5 s.
 	answerWithin = 4 * time.Second
-	// hungWithin replaces answerWithin for an indexer whose previous request timed out.
+	// hungWithin is the short timeout that applies, instead of answerWithin, to an indexer whose previous request timed
+	// out.
 	hungWithin  = 250 * time.Millisecond
 	maxAnswer   = 8 << 20
 	askedAtOnce = 64
-	// singlesAtOnce limits the concurrent requests that replace one batch at an indexer without the batch endpoint.
+	// singlesAtOnce limits the concurrent requests to an indexer that has no batch endpoint, where a batch is sent as
+	// one request per advertisement.
 	singlesAtOnce = 4
 	// maxQuestions limits the concurrent queries to the whole pool, because the API is public.
 	maxQuestions = 16
-	// probeWithin exceeds the 15 s that an indexer may take to probe a publisher. Together with the status query that
-	// follows, it stays below api.WriteTimeout.
+	// probeWithin is the timeout of a probe. It exceeds the 15 s that an indexer may take to probe a publisher. A probe
+	// is followed by a status query, and the sum of both timeouts is below api.WriteTimeout.
 	probeWithin = 18 * time.Second
 )
 
@@ -43,12 +45,13 @@ type Indexer struct {
 	Find string // base URL of its find API
 	// Ingest is the base URL of its ingest API, where storetheindex serves the status. It is empty if unknown.
 	Ingest string
-	// Joining is true while some frontends may not know the indexer yet. They would answer "not found" for content
-	// that only this indexer has, so the pool does not report that content as indexed.
+	// Joining is true while some frontends may not know the indexer yet. Those frontends would answer "not found" for
+	// content that only this indexer has, so the pool does not report that content as indexed.
 	Joining bool
 }
 
-// errJoining makes an answer partial instead of reporting the progress of a joining indexer.
+// errJoining replaces the response of a new indexer that some frontends may not know yet (see Indexer.Joining). The
+// pool's answer is then marked partial, and does not include that indexer's progress.
 var errJoining = errors.New("the indexer is joining the pool")
 
 // Pool is a Source that queries every indexer of a pool and merges their responses.
@@ -57,13 +60,13 @@ type Pool struct {
 	client    *http.Client
 	within    time.Duration // timeout of a query
 	questions chan struct{} // semaphore for queries in progress
-	direct    bool          // there is a single frontend or indexer, whose response needs no confirmation
+	direct    bool          // true if the only server is one frontend or indexer, so confirm is skipped
 	timedOut  sync.Map      // the find URLs of indexers whose last request timed out
 }
 
 var _ Source = (*Pool)(nil)
 
-// NewPool returns a Pool that calls indexers at each query to get the current members. client may be nil.
+// NewPool returns a Pool that calls the given function for each query to get the current indexers. client may be nil.
 func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 	if client == nil {
 		client = api.NewHTTPClient()
@@ -79,7 +82,8 @@ func NewClient(url string, client *http.Client) *Pool {
 }
 
 // Ads returns the status of advertisements in the pool. With one replica, an advertisement is indexed as soon as any
-// indexer has it. With more, it stays pending until the crash of an indexer can no longer turn it into "not found".
+// indexer has it. With more replicas, the advertisement stays pending until the crash of an indexer can no longer make
+// lookups of its content return "not found".
 func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
 	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) {
 		statuses, err := p.adsAt(ctx, ix, ads)
@@ -110,9 +114,9 @@ func (p *Pool) adsAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad, erro
 	var all struct{ Statuses []Ad }
 	err := p.status(ctx, ix, fetch.Ask{Method: http.MethodPost, Path: adsPath, Body: map[string][]string{"Ads": text.All(ads)}}, &all)
 	if status := fetch.StatusOf(err); len(ads) > 0 && (status == http.StatusNotFound || status == http.StatusMethodNotAllowed) {
-		return p.adsSinglyAt(ctx, ix, ads) // an older indexer may have only the single form
+		return p.adsSinglyAt(ctx, ix, ads) // an older indexer may have no batch endpoint
 	}
-	if len(all.Statuses) != len(ads) { // this also applies to a partial answer
+	if len(all.Statuses) != len(ads) { // even a partial answer must have one status per advertisement
 		err = fmt.Errorf("%w: %d of %d advertisements: %v", find.ErrMalformed, len(all.Statuses), len(ads), err)
 	}
 	return all.Statuses, err
@@ -125,7 +129,7 @@ func (p *Pool) adsSinglyAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad
 		err := p.status(ctx, ix, fetch.Ask{Path: adsPath + "/" + ad.String()}, &a)
 		return withState(a), err
 	}
-	// The first request is sent alone, so that an indexer without a status API does not receive all of them.
+	// Send the first request alone. If the indexer has no status API, that request fails and the others are not sent.
 	first, err := ask(ads[0])
 	if _, partial := errors.AsType[*find.PartialError](err); err != nil && !partial {
 		return nil, err
@@ -225,8 +229,9 @@ func (p *Pool) mergeProvider(records []*find.ProviderInfo) find.ProviderInfo {
 	return judge.Provider(records)
 }
 
-// askAll queries all indexers concurrently, and returns the successful responses in indexer order. If any failed,
-// partial is a *find.PartialError that lists them, along with the indexers that a frontend reported as missing.
+// askAll queries all indexers concurrently, and returns the successful responses in indexer order. The error is nil or
+// a *find.PartialError. It lists the indexers whose request failed, and the indexers that a queried frontend reported
+// as missing.
 func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Indexer) (T, error)) (answers []T, partial error) {
 	ctx, cancel := context.WithTimeout(ctx, p.within)
 	defer cancel()
@@ -256,8 +261,9 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	return answers, &find.PartialError{Missing: missing}
 }
 
-// askOne asks one indexer. If its previous request timed out, askOne waits only briefly, so that a hung indexer does
-// not delay every answer. The request still runs until its deadline, to find out whether the indexer has recovered.
+// askOne queries one indexer. If the previous request to that indexer timed out, askOne waits only briefly, so that a
+// hung indexer does not delay every answer. The request continues in the background until its deadline, to find out
+// whether the indexer has recovered.
 func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Context, Indexer) (T, error)) (T, error) {
 	run := func(ctx context.Context) (T, error) {
 		start := time.Now()
@@ -293,7 +299,7 @@ func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Co
 	}
 }
 
-// provider returns nil if the indexer does not know the provider.
+// provider fetches a provider's record from one indexer. It returns nil if the indexer does not know the provider.
 func (p *Pool) provider(ctx context.Context, ix Indexer, id peer.ID) (info *find.ProviderInfo, err error) {
 	err = p.ask(ctx, ix.Find, fetch.Ask{Path: "/providers/" + id.String()}, &info)
 	if fetch.StatusOf(err) == http.StatusNotFound {

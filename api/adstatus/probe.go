@@ -16,8 +16,8 @@ import (
 // publisher.
 const ProbePath = "/signpost/v1/probe/"
 
-// Probed is the result of testing the addresses that have served the publisher's signed head. It never includes the
-// server's response, so an attacker cannot use probes to explore a network.
+// Probed is the result of probing a publisher at the addresses that have served its signed head before. It never
+// includes the response of the probed server, so an attacker cannot use probes to explore a network.
 type Probed struct {
 	OK bool
 	// Problem is the kind of problem, as in the response to an announce with probe=true. It is empty on success.

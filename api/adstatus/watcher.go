@@ -12,23 +12,27 @@ import (
 )
 
 const (
-	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the source, and is the
-	// delay with which a waiter learns of a change if all waiters fit into one poll.
+	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the source. If one poll
+	// can cover all waiting requests, each request learns of a change within this interval.
 	pollInterval = 100 * time.Millisecond
-	// maxWaiters leaves most of a listener's 8,000 connections to other requests.
+	// maxWaiters limits the number of concurrent long polls, so that most of a listener's 8,000 connections remain
+	// available for other requests.
 	maxWaiters = 1024
-	// maxWatchedAds limits the total advertisements of all waiters, and therefore the time between polls of each one.
+	// maxWatchedAds limits the total number of advertisements that all long polls are waiting for. One poll of the
+	// source covers at most maxAds advertisements, so this limit also bounds the time between two polls of the same
+	// advertisement.
 	maxWatchedAds = 4096
 )
 
 // watcher polls a Source on behalf of all long polls of one handler.
 //
-// It polls, instead of passing the wait on to the indexers, because the status of a pool also changes with time alone
-// (see confirm), and because not every indexer supports long polls.
+// It does not forward long polls to the indexers, for two reasons. The status that a pool reports can change merely
+// because time has passed (see confirm), and not every indexer supports long polls.
 //
 // One goroutine runs while there are waiters. Each poll is a single call of Source.Ads with up to maxAds distinct
-// advertisements, and the waiters take turns if they have more. However many requests wait, they therefore cost the
-// source at most one call per pollInterval, and occupy at most one of a Pool's maxQuestions slots.
+// advertisements. If the waiters have more advertisements than that, they take turns. Regardless of the number of
+// waiters, the source therefore gets at most one call per pollInterval, and the watcher occupies at most one of a
+// Pool's maxQuestions slots.
 type watcher struct {
 	source Source
 
@@ -39,19 +43,20 @@ type watcher struct {
 	stop     func() // stops the goroutine and waits for it; nil if there are no waiters
 }
 
-// waiter is one long poll.
+// waiter represents one long-polling request.
 type waiter struct {
 	ads      []cid.Cid    // at most maxAds
-	readings chan reading // holds the newest reading that the waiter has not received
+	readings chan reading // buffers the newest poll result until the waiter receives it
 }
 
-// reading is the result of Source.Ads for the advertisements of one waiter.
+// reading is the result of one poll (Source.Ads) for the advertisements of one long-polling request.
 type reading struct {
 	statuses []Ad
 	err      error
 }
 
-// add registers a waiter, which the caller must pass to remove. It returns nil if there are too many.
+// add registers a waiter, which the caller must pass to remove. It returns nil if maxWaiters or maxWatchedAds would be
+// exceeded.
 func (w *watcher) add(ads []cid.Cid) *waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -148,7 +153,8 @@ func (w *watcher) startPoll() (selected []*waiter, ads []cid.Cid) {
 	return selected, ads
 }
 
-// deliver passes r to the waiter without blocking, and discards an older reading that it has not received.
+// deliver passes a poll result to the waiter without blocking. If the waiter has not yet received the previous result,
+// deliver discards that result.
 func (w *waiter) deliver(r reading) {
 	select {
 	case <-w.readings:
