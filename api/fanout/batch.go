@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// perKey is added to the timeout of a batch for each of its keys, because a server without batch support is queried for
-// only a few keys at a time.
+// perKey is the extra time per key that is added to the timeout of a batch. Large batches need it because a server
+// without batch support is queried for only a few keys at a time.
 const perKey = 4 * time.Millisecond
 
 var _ find.Batcher = (*Finder)(nil)
@@ -71,7 +71,8 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	return all, nil
 }
 
-// askParts queries each link for its keys concurrently. answers[i] belongs to asked[i], and is nil if that link failed.
+// askParts queries the backends concurrently, each for its own keys. answers[i] is the response of the backend
+// asked[i], or nil if that backend failed.
 func (f *Finder) askParts(
 	ctx context.Context, parts map[*link][]multihash.Multihash, within time.Duration,
 ) (asked []*link, answers []*find.Batch, missing []string) {

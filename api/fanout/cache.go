@@ -18,9 +18,9 @@ const (
 	keptResults   = 32 // answers with more results are not cached
 )
 
-// answers caches recent answers. It stores only complete answers with results, so that new content is found
-// immediately. The Finder invalidates the cache by replacing it. Lookups that are still in flight then write to the old
-// cache, which later lookups do not read.
+// The answers type is a cache of recent lookup results. It stores only complete answers that have results, so that new
+// content is found immediately. The Finder invalidates the cache by replacing it. Lookups that are still in flight then
+// write to the old cache, which later lookups do not read.
 type answers struct {
 	keepFor time.Duration // 0 disables the cache
 	kept    *lru.Cache[string, kept]

@@ -13,48 +13,53 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// Coverage decides whether an answer is complete although some backends did not respond. Its invariant is that no
-// content that the pool has reported as indexed is ever answered with "not found".
+// This file decides whether an answer is complete although some backends did not respond. Its invariant is that content
+// that the pool has reported as indexed is never answered with "not found".
 //
-// The responding backends must have all the content in the unresponsive backend's report. That report is not current, so
-// there must also be a reason why newer content does not matter. There are two:
+// Each backend regularly reports which parts of which chains it stores (its holdings). The responding backends must
+// have all the content in the last report of the unresponsive backend. That backend may have ingested more since its
+// report, so one of these conditions must also be true:
 //
-//   - The backend is frozen, and has promised to stay so. It has no newer content.
+//   - The backend is frozen, and has promised to stay frozen. It has no newer content.
 //   - The backend is replicated (admin.Coverage.Replicas). The pool reports newer content as indexed only when enough
-//     other indexers have it too (holdings.Confirmed). This holds while fewer backends than there are replicas have
-//     failed recently, and responding backends continue to ingest their publishers.
+//     other indexers have it too (holdings.Confirmed). This is safe only while the number of recently failed backends
+//     is below the number of replicas, and responding backends continue to ingest the affected publishers.
 //
 // Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from
 // the previous polling round is therefore compared with the current reports of the others. As a result, no lookup fails
 // when a backend crashes during continuous ingest.
 
-// coverage is an immutable view of the backends' holdings. It is safe for concurrent use.
+// coverage is an immutable view of which content each backend stores. It is safe for concurrent use.
 type coverage struct {
-	// moved is the set of former addresses: the indexer has since responded at another address, as happens in
-	// Kubernetes.
+	// moved is the set of backend addresses that are obsolete, because the same indexer has since responded at another
+	// address. This happens in Kubernetes.
 	moved map[string]bool
-	// versions identify each backend's roles and ranges.
+	// versions maps a backend's name to the version of its roles and stored chain ranges.
 	versions map[string]string
-	// supply lists, by publisher, the content of the backends whose reports are recent.
+	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
+	// are recent.
 	supply map[peer.ID][]*holding
-	// frozen and replicated map a backend's name to the content that other backends must have to replace it.
+	// These maps give, by backend name, the content that other backends must have for a lookup to be complete without
+	// that backend. One map is for frozen backends, and the other for replicated backends.
 	frozen, replicated map[string]requirement
-	// verdicts caches a verdict for each set of unresponsive backends.
+	// verdicts caches the result of verdictOn for each set of unresponsive backends.
 	verdicts sync.Map
 }
 
-// requirement is the content of one backend that others must have.
+// requirement describes the content of one backend that other backends must have for a lookup to be complete without
+// it.
 type requirement struct {
 	content []holding
-	until   time.Time // after this time the backend cannot be replaced
+	until   time.Time // expiry; afterward, lookups are incomplete without the backend
 	// replicas is the pool's number of replicas if the backend may have newer content than its report, and otherwise 0.
 	replicas int
 }
 
-// verdict records, for each backend in a set of unresponsive ones, which of its requirements the other backends meet.
+// verdict has one element for each backend in a set of unresponsive backends. The fields tell whether the responding
+// backends meet that backend's requirement in coverage.frozen and in coverage.replicated.
 type verdict []struct{ frozen, replicated bool }
 
-// holding is the content that one backend has of one publisher.
+// holding describes the part of one publisher's content that one backend stores.
 type holding struct {
 	backend string
 	rough   bool
@@ -65,7 +70,7 @@ type holding struct {
 	*admin.CoveredPublisher
 }
 
-// content returns the backend's holding for each publisher.
+// content returns what the backend stores, with one element for each publisher.
 func (h Holdings) content() []holding {
 	content := make([]holding, len(h.Coverage.Publishers))
 	for i := range content {
@@ -76,7 +81,8 @@ func (h Holdings) content() []holding {
 	return content
 }
 
-// newCoverage computes the coverage of the given holdings at time now.
+// newCoverage builds a coverage from the backends' reports of what they store. The reports are evaluated as of the
+// given time.
 func newCoverage(all []Holdings, now time.Time) *coverage {
 	c := &coverage{
 		versions: make(map[string]string), supply: make(map[peer.ID][]*holding),
@@ -85,11 +91,12 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 	for _, h := range all {
 		if n := h.Coverage.Replicas; n > 1 {
 			if now.Sub(h.AsOf) > holdings.RelayedAfter {
-				// Even the assigner has not reached the backend for a minute. Stop counting it as a recent failure, or
-				// it would remain one until an operator removes it.
+				// Even the assigner has not reached the backend for a minute. Stop counting the backend as a recent
+				// failure. Otherwise it would count against the number of replicas until an operator removes it.
 				n = 0
 			}
-			// The expiry protects against a polling loop that has stalled, as in a process that was suspended.
+			// The requirement expires so that it is not trusted indefinitely if the polling loop stalls, as it does in
+			// a suspended process.
 			c.replicated[h.Backend] = requirement{h.baseline().content(), now.Add(ConfirmedFor), n}
 		}
 		if now.After(h.until()) {
@@ -107,7 +114,8 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 	return c
 }
 
-// dispensable reports whether an answer is complete without the unresponsive backends, which must be sorted.
+// dispensable reports whether an answer is complete without the unresponsive backends. The list of names must be
+// sorted.
 func (c *coverage) dispensable(unresponsive []string, now time.Time) bool {
 	unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return c.moved[name] })
 	if len(unresponsive) == 0 {
@@ -118,7 +126,7 @@ func (c *coverage) dispensable(unresponsive []string, now time.Time) bool {
 			return false
 		}
 	}
-	var replicas []int // of the backends that may have newer content
+	var replicas []int // replica counts of the unresponsive backends that may have newer content
 	for i, met := range c.verdictOn(unresponsive) {
 		frozen, replicated := c.frozen[unresponsive[i]], c.replicated[unresponsive[i]]
 		switch {
@@ -134,8 +142,8 @@ func (c *coverage) dispensable(unresponsive []string, now time.Time) bool {
 	return len(replicas) == 0 || len(replicas) < slices.Min(replicas)
 }
 
-// verdictOn compares the requirements of the unresponsive backends with what the others have. Concurrent lookups share
-// the work, which is linear in the number of publishers.
+// verdictOn checks, for each unresponsive backend, whether the responding backends have its content. The check is
+// linear in the number of publishers, so it runs once for each set of backends, and lookups share the result.
 func (c *coverage) verdictOn(unresponsive []string) verdict {
 	key := strings.Join(unresponsive, "\n")
 	compute, known := c.verdicts.Load(key)
@@ -153,7 +161,8 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 	return compute.(func() verdict)()
 }
 
-// meets reports whether the named backend has a requirement in kind, and the responding backends meet it.
+// meets reports whether the responding backends have all the content that the map requires for the named backend. It
+// returns false if the map has no entry for that backend.
 func (c *coverage) meets(kind map[string]requirement, name string, unresponsive []string, replaces func([]holding, holding) bool) bool {
 	r, exists := kind[name]
 	var responding []holding
@@ -171,20 +180,23 @@ func (c *coverage) meets(kind map[string]requirement, name string, unresponsive 
 	return exists
 }
 
-// replacesFrozen reports whether the responding backends have all that a frozen backend has of a publisher.
+// replacesFrozen reports whether the responding backends have all of one publisher's content that a frozen backend
+// stores.
 func replacesFrozen(responding []holding, needed holding) bool {
-	// Content above an owner's checkpoint cannot be compared exactly: another backend may have only some of it.
+	// An owner with missing ads has content that is newer than its checkpoint. That content cannot be compared exactly,
+	// and another backend may have only some of it.
 	if needed.Role == admin.RoleOwner && (needed.More || len(needed.Gaps) > 0) {
 		return false
 	}
 	return contains(responding, needed)
 }
 
-// replacesReplica reports whether the responding backends have what a replicated backend has of a publisher, and, if that
-// backend is an owner, one of them continues to ingest the publisher.
+// replacesReplica reports whether the responding backends have all of one publisher's content that a replicated backend
+// stores. If the replicated backend was ingesting the publisher (as an owner), one of the responding backends must also
+// be ingesting it.
 //
-// In a large pool some owner always has a backlog. Advertisements above the checkpoint are compared by their number,
-// because all owners apply them in the same order.
+// Advertisements newer than the checkpoint cannot simply make the check fail, because in a large pool some owner always
+// has a backlog. They are compared by count, which works because all owners apply them in the same order.
 func replacesReplica(responding []holding, needed holding) bool {
 	continues := func(h holding) bool {
 		applied := h.Height
@@ -202,8 +214,11 @@ func replacesReplica(responding []holding, needed holding) bool {
 // progress returns an upper bound of the number of a chain's advertisements that an indexer has applied.
 func progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p.Top) }
 
-// contains reports whether the responding backends have a holding's content up to its checkpoint: either the complete
-// chain, on the same branch and at least to the same height, or each of its ranges.
+// contains reports whether the responding backends have an unresponsive backend's content of one publisher, up to that
+// backend's checkpoint. There are two ways to satisfy this:
+//
+//   - They have the complete chain, on the same branch and at least to the same height.
+//   - They have each of the chain ranges that the unresponsive backend stores.
 func contains(responding []holding, needed holding) bool {
 	var parts []holdings.Part
 	var offChain []string

@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// A Finder spot-checks its filters for false negatives. For one in doubtOneIn lookups that found nothing, it also
-// queries backends that the filters excluded, at most doubtsASecond of them per second.
+// A Finder spot-checks its filters for false negatives. It samples the lookups that found nothing, at a rate of 1 in
+// doubtOneIn, and queries backends that the filters had excluded. doubtsASecond limits the number of such backend
+// queries per second.
 const (
 	doubtOneIn    = 1000
 	doubtsASecond = 32
@@ -29,8 +30,8 @@ func newDoubts() doubts {
 	return doubts{doubtOneIn, rate.NewLimiter(doubtsASecond, doubtsASecond)}
 }
 
-// doubt spot-checks the filters in a random one of oneIn calls. It queries backends whose filters exclude mh, returns
-// their results, and notifies each filter that was wrong.
+// doubt spot-checks the filters for a random sample of its calls (1 in f.doubts.oneIn). A spot check queries backends
+// whose filters exclude mh, returns their results, and notifies each filter that was wrong.
 func (f *Finder) doubt(ctx context.Context, mh multihash.Multihash) (found []find.ProviderResult) {
 	if f.filters == nil || rand.Uint32N(f.doubts.oneIn) > 0 {
 		return nil

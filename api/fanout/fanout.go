@@ -52,11 +52,11 @@ import (
 // DefaultTimeout is the default for Config.Timeout. It matches SERVER_RESULT_MAX_WAIT of the reference implementation.
 const DefaultTimeout = 5 * time.Second
 
-// noBackends is listed in Missing when there are no backends to query.
+// noBackends is a pseudo backend name that is listed in PartialError.Missing when there are no backends to query.
 const noBackends = "(no backends)"
 
-// Backend is one Finder to query. Name appears in errors, headers and metrics. Teller reports the backend's holdings,
-// and may be nil.
+// Backend is one Finder to query. Name appears in errors, headers and metrics. Teller reports which content the backend
+// stores, and may be nil.
 type Backend struct {
 	Name   string
 	Finder find.Finder
@@ -70,10 +70,11 @@ type Config struct {
 	// means DefaultTimeout.
 	//
 	// Find also applies a shorter, adaptive timeout to the first result: 32 times the median latency of all backends,
-	// and at least 200 ms. That minimum is one second for later results, and while no backend has responded.
+	// and at least 200 ms. The minimum is one second instead in two cases: for results after the first, and while no
+	// backend has responded.
 	Timeout time.Duration
 	// CacheFor is how long a complete answer with results is cached. Zero disables the cache. The cache is cleared when
-	// the holdings of a backend change (SetHoldings).
+	// a backend reports a change in the chain ranges that it stores (see SetHoldings).
 	CacheFor time.Duration
 	// Filters identifies the backends that do not have a key. If it is nil, every lookup queries all backends.
 	Filters Filters
@@ -101,13 +102,13 @@ type Filter interface {
 // Doubted is a Filter that is notified when a spot check contradicts it.
 type Doubted interface {
 	Filter
-	// Found is called when the backend returned results for a key for which Lacks was true. This need not be an error
-	// in the filter, because the backend may have just ingested the key.
+	// Found is called when the backend returned results for a key that the filter had excluded. This need not be an
+	// error in the filter, because the backend may have just ingested the key.
 	Found(key uint64)
 }
 
-// Looker is an optional interface for Filters that can test a key against all backends in one lookup. Each Filter must
-// then be comparable.
+// Looker is an optional interface for a Filters implementation that can test a key against all backends in one
+// operation. Each Filter that it returns must be comparable with ==.
 type Looker interface {
 	// Look returns the filters of all backends that may have the key. If ok is false, the caller must test each filter
 	// separately.
@@ -126,7 +127,7 @@ type Finder struct {
 	metrics  *finderMetrics
 	log      *slog.Logger
 	setting  sync.Mutex // serializes updates of links, coverage and answers
-	told     []Holdings // the last argument of SetHoldings; guarded by setting
+	told     []Holdings // the last reports passed to SetHoldings; guarded by f.setting
 
 	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed
 }
@@ -196,9 +197,11 @@ func (f *Finder) SetBackends(backends []Backend) {
 	f.metrics.backends.Set(float64(len(backends)))
 }
 
-// Ready reports whether any backend has responded within the last 10 s. If none has, why names the unresponsive
-// backends. FollowHoldings polls the backends, so readiness does not depend on lookups. One responsive backend is
-// enough, because other frontends would not reach more of them.
+// Ready reports whether any backend has responded within the last 10 s. If none has, the returned string names the
+// unresponsive backends. FollowHoldings polls the backends, so readiness does not depend on lookups.
+//
+// One responsive backend is enough. Reporting "not ready" would only send clients to other frontends, which would not
+// reach more backends.
 func (f *Finder) Ready() (ready bool, why string) {
 	silent, all := f.Silent()
 	switch {
@@ -225,8 +228,9 @@ func (f *Finder) Silent() (silent []string, all int) {
 // maxNamed is the maximum number of unresponsive backends that Ready names.
 const maxNamed = 10
 
-// observe records one request to a backend. A request that was cancelled because the client left says nothing about
-// the backend, and one that the circuit breaker skipped has no latency.
+// observe records one request to a backend in the metrics. It ignores a request that was cancelled because the client
+// disconnected, which says nothing about the backend. It records no latency for a request that the circuit breaker
+// skipped.
 func (f *Finder) observe(backend string, elapsed time.Duration, err error) {
 	if errors.Is(err, context.Canceled) {
 		return
@@ -266,8 +270,8 @@ func (f *Finder) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	return mergeProviders(slices.Concat(lists...)), f.incomplete(ctx, missing)
 }
 
-// partial returns the error that ends an answer without the missing backends. That is nil if none is missing, the cause
-// of the cancellation if ctx was cancelled, and otherwise a *find.PartialError.
+// partial returns the final error of an answer, given the backends that did not respond. It returns nil if all backends
+// responded. Otherwise it returns a *find.PartialError, or the cause of the cancellation if ctx was cancelled.
 func partial(ctx context.Context, missing []string) error {
 	if len(missing) == 0 {
 		return nil

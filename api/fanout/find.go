@@ -18,8 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// queueLen is the number of results that are buffered for the consumer of a lookup before the backends block. It is
-// enough for nearly every lookup.
+// queueLen is the number of results that a lookup buffers for its consumer. Backends block when the buffer is full, but
+// the size is enough for nearly every lookup.
 const queueLen = 32
 
 // event carries one result from a backend, or marks the end of its answer.
@@ -27,8 +27,8 @@ type event struct {
 	backend int
 	result  find.ProviderResult
 	ended   bool
-	omitted selection.Omitted // set if ended
-	err     error             // set if ended
+	omitted selection.Omitted // set in the event that ends an answer
+	err     error             // set in the event that ends an answer
 }
 
 // Find yields the results of all backends in order of arrival, without duplicates. A *find.PartialError follows if a
@@ -56,7 +56,7 @@ func (f *Finder) Select(
 	return omitted, err
 }
 
-// Selects reports whether other is f.
+// Selects reports whether the argument is this Finder itself, as opposed to a wrapper that embeds it.
 func (f *Finder) Selects(other any) bool { return other == any(f) }
 
 // CacheState tells Signpost's HTTP handlers for how long they may reuse answers that are too large for the Finder's own
@@ -76,8 +76,8 @@ func giveAll(results []find.ProviderResult, yield func(find.ProviderResult) bool
 	return true
 }
 
-// find queries the backends and yields their results. Unless yield stops it, it also returns the first keptResults+1
-// results, so that the caller can tell whether the answer is small enough to cache.
+// find queries the backends and yields their results. Unless yield returns false, find also returns the first
+// keptResults+1 results, so that the caller can tell whether the answer is small enough to cache.
 func (f *Finder) find(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (whole []find.ProviderResult, omitted selection.Omitted, err error) {
@@ -100,7 +100,7 @@ func (f *Finder) find(
 		errs:     slices.Repeat([]error{errAsked}, len(asked)),
 		omitted:  make([]selection.Omitted, len(asked)),
 	}
-	var seen map[fingerprint]struct{} // nil for a single backend, which returns no duplicates
+	var seen map[fingerprint]struct{} // nil with a single backend, because one backend returns no duplicates
 	if len(asked) > 1 {
 		seen = make(map[fingerprint]struct{})
 		g.got = make([][]find.ProviderResult, len(asked))
@@ -141,32 +141,33 @@ func (f *Finder) find(
 }
 
 // gathering is the state of one lookup in flight. Only the calling goroutine modifies it. The goroutines that query
-// backends communicate through events, arrived and finished.
+// backends communicate through the events channel and the two atomic counters.
 type gathering struct {
 	f        *Finder
-	ctx      context.Context // passed to the backends; once it is done, events is no longer read
+	ctx      context.Context // passed to the backends; when it is done, g.events is no longer read
 	backends []*link         // the backends that may have the key
 	coverage *coverage
 	wait     time.Duration      // timeout for each backend's first result
 	events   chan event         // from backends queried in the background; nil if there are none
-	cancel   context.CancelFunc // cancels ctx; set together with events
-	arrived  atomic.Int32       // number of results and ends of answers received
+	cancel   context.CancelFunc // cancels ctx; set when the events channel is created
+	arrived  atomic.Int32       // count of results and end-of-answer signals received
 	finished atomic.Int32       // number of backends that have answered completely
-	errs     []error            // by backend; nil for a denial
+	errs     []error            // each backend's error; nil for success or a denial
 	denial   denial
 
 	query   selection.Query
-	omitted []selection.Omitted     // by backend
-	got     [][]find.ProviderResult // the first checkedResults of each backend; nil if there is only one
+	omitted []selection.Omitted     // what each backend omitted from its answer
+	got     [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
 }
 
-// errAsked is the placeholder in gathering.errs for a backend that has not finished its answer.
+// errAsked is the placeholder error in gathering.errs for a backend that was queried but has not finished its answer.
 var errAsked = errors.New("asked")
 
 // lookup is a lookup that was started on a multiplexed connection.
 type lookup = pending.Lookup[find.ProviderResult]
 
-// each queries the backends and calls give with each result. It returns false as soon as give does.
+// The "each" method queries the backends and passes every result to the callback. It returns false as soon as the
+// callback does.
 //
 // Starting a goroutine and passing events costs more than a lookup on a multiplexed connection. Responses that arrive
 // promptly on such a connection are therefore read inline, and goroutines are started only for the remaining backends.
@@ -201,7 +202,8 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 			return false
 		}
 	}
-	// Wait for a backend even if others cover its holdings, because it may have indexed more since it reported them.
+	// Wait for a backend even if other backends have all the content that it last reported, because it may have indexed
+	// more since that report.
 	for open > 0 {
 		var e event
 		select {
@@ -223,7 +225,8 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 	return true
 }
 
-// askInline queries backend i in the calling goroutine. It returns false if give does. started may be nil.
+// askInline queries backend i in the calling goroutine. It returns false if the callback does. The parameter started is
+// a lookup that was already sent to that backend, or nil.
 func (g *gathering) askInline(i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool) bool {
 	more := true
 	omitted, err := g.ask(i, mh, started, func(r find.ProviderResult) bool {
@@ -235,7 +238,8 @@ func (g *gathering) askInline(i int, mh multihash.Multihash, started lookup, giv
 	return more
 }
 
-// askInBackground queries backend i in a new goroutine, which reports to g.events. started may be nil.
+// askInBackground queries backend i in a new goroutine, which reports to g.events. The parameter started is a lookup
+// that was already sent to that backend, or nil.
 func (g *gathering) askInBackground(i int, mh multihash.Multihash, started lookup) {
 	if g.events == nil {
 		g.ctx, g.cancel = context.WithCancel(g.ctx)
@@ -303,7 +307,8 @@ func (f *Finder) look(links *links, key uint64) (asked []*link, ok bool) {
 	return asked, true
 }
 
-// ask queries one backend through its circuit breaker. If started is not nil, it completes that lookup instead.
+// ask queries backend i through its circuit breaker. If the parameter started is not nil, that lookup has already been
+// sent, and ask reads its response instead of sending a new one.
 func (g *gathering) ask(
 	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
 ) (omitted selection.Omitted, err error) {
@@ -320,17 +325,24 @@ func (g *gathering) ask(
 	return omitted, err
 }
 
-// needsPatience reports whether a slow backend gets firstPatience instead of the usual wait. It does while no backend has
-// answered, because the whole pool may be slow. In a replicated pool it also does while another backend is missing, because
-// a short pause of the remaining replica would otherwise make the answer inconclusive.
+// needsPatience reports whether a slow backend gets the longer timeout firstPatience instead of the adaptive timeout.
+// It returns true in two cases:
+//
+//   - No backend has answered yet, so the whole pool may be slow.
+//   - The pool is replicated, and another backend has not finished either. A short pause of the remaining replica would
+//     otherwise make the answer inconclusive.
 func (g *gathering) needsPatience() bool {
 	missing := len(g.backends) - int(g.finished.Load())
 	return g.arrived.Load() == 0 || missing > 1 && len(g.coverage.replicated) > 0
 }
 
-// pass streams the results of backend i to give until give returns false. It returns the time that the backend took,
-// what it omitted, and its error. The first result must arrive within g.wait, each later one within g.wait or a second,
-// whichever is longer, and the complete answer within Config.Timeout. Time spent in give is excluded.
+// pass streams the results of backend i to the callback until the callback returns false. It returns the time that the
+// backend took, what the backend omitted, and its error. These timeouts apply, excluding the time spent in the
+// callback:
+//
+//   - g.wait for the first result;
+//   - g.wait or one second, whichever is longer, for each later result;
+//   - Config.Timeout for the complete answer.
 func (g *gathering) pass(
 	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
 ) (took time.Duration, omitted selection.Omitted, err error) {
@@ -344,8 +356,8 @@ func (g *gathering) pass(
 	if l.client == nil {
 		w.look() // start the timer now, because the backend may never check its context
 	}
-	// came pauses the timeout when a result or the end of the answer arrives. It returns false if the backend had
-	// already timed out.
+	// The came function is called when a result or the end of the answer arrives, and pauses the timeout. It returns
+	// false if the backend had already timed out.
 	came := func(err error) bool {
 		inTime := w.until(time.Time{})
 		took += time.Since(began)
@@ -396,8 +408,8 @@ func (g *gathering) ended(i int, omitted selection.Omitted, err error) {
 	g.errs[i] = err
 }
 
-// decided reports whether the answer is complete, that is, whether the backends that responded have all the content of
-// those that did not.
+// decided reports whether the answer is complete. It is complete if the backends that responded have all the content of
+// the backends that did not.
 func (g *gathering) decided() bool {
 	var silent []string
 	for i, err := range g.errs {

@@ -13,11 +13,13 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// ConfirmedFor is how long a backend's report is considered current. During that time a frozen backend is assumed to
-// stay frozen, and the reported content can substitute for that of another backend.
+// ConfirmedFor is how long a backend's report of its content (Holdings) is considered current. During that time a
+// frozen backend is assumed to stay frozen, and the reporting backend can substitute for another backend with the same
+// content.
 const ConfirmedFor = holdings.ReliedOn
 
-// Holdings is a report of the parts of chains that one backend has. AsOf is the time at which it was requested.
+// Holdings is one backend's report of which parts of which publishers' chains it stores. AsOf is the time at which the
+// report was requested.
 type Holdings struct {
 	Backend string // as in Backend.Name
 	AsOf    time.Time
@@ -25,13 +27,15 @@ type Holdings struct {
 	// for ConfirmedFor if HeldFor is 0.
 	HeldFor  time.Duration
 	Coverage admin.Coverage
-	// Rough is true if the assigner reported the holdings. It knows only the ranges, so only a complete replica on other
-	// backends can replace this backend.
+	// Rough is true if the report comes from the assigner instead of the backend itself. The assigner knows only the
+	// chain ranges, so other backends can replace this backend only if they have a complete replica.
 	Rough bool
 
-	known    branch.Known // chain ends of other backends that this one is known to have
-	previous *Holdings    // the report of the previous polling round, if it is recent
-	silent   bool         // the backend did not answer in this polling round
+	// known records which other backends are confirmed to be on the same branch of a chain as this backend. It
+	// identifies each by the newest ad that the other backend stores (a branch.End).
+	known    branch.Known
+	previous *Holdings // the report of the previous polling round, if it is recent
+	silent   bool      // the backend did not answer in this polling round
 }
 
 func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
@@ -59,7 +63,8 @@ func (h Holdings) heldAt(now time.Time) bool {
 	return h.Coverage.Frozen && now.Before(h.AsOf.Add(h.HeldFor))
 }
 
-// baseline returns the report that other backends must match to replace this replicated backend.
+// baseline returns the report whose content other backends must have to replace this replicated backend. That is the
+// report of the previous polling round if there is one, and otherwise h itself.
 func (h Holdings) baseline() Holdings {
 	if h.previous != nil {
 		return *h.previous
@@ -67,12 +72,13 @@ func (h Holdings) baseline() Holdings {
 	return h
 }
 
-// after returns h with the report of the previous polling round as its baseline, if that is recent enough for
-// holdings.ReportedAfter.
+// The after method returns a copy of h that remembers the report of the previous polling round, for use as its
+// baseline. The previous report is remembered only if it is recent enough for the delay that the pool allows
+// (holdings.ReportedAfter).
 func (h Holdings) after(previous Holdings) Holdings {
 	recent := h.AsOf.Sub(previous.AsOf) <= holdingsEvery+time.Second
 	if h.Rough || previous.Rough {
-		// The assigner reads the backend at its own pace, so consecutive relayed reports are unevenly spaced.
+		// The assigner polls the backend on its own schedule, so the reports that it relays are unevenly spaced.
 		recent = time.Since(previous.AsOf) <= ConfirmedFor
 	}
 	if recent && previous.Coverage.Replicas > 1 && previous.Coverage.ID == h.Coverage.ID {
@@ -82,9 +88,10 @@ func (h Holdings) after(previous Holdings) Holdings {
 	return h
 }
 
-// withProgressOf returns the assigner's report h, using the progress from the backend's own report wherever that is
-// further ahead. The assigner notices new roles promptly, but reads the progress of a large indexer less often than
-// frontends do.
+// withProgressOf merges two reports about the same backend: the receiver, which came from the assigner, and the
+// argument, which came from the backend. It returns the assigner's report, but with the backend's entry for each
+// publisher that has the same ranges and more progress there. The assigner notices new roles promptly, but reads the
+// progress of a large indexer less often than frontends do.
 func (h Holdings) withProgressOf(own Holdings) Holdings {
 	if own.Coverage.ID != h.Coverage.ID || len(own.Coverage.Publishers) == 0 {
 		return h
@@ -100,9 +107,9 @@ func (h Holdings) withProgressOf(own Holdings) Holdings {
 	return h
 }
 
-// SetHoldings replaces the known holdings of all backends. From then on, an answer is complete without a frozen or
-// replicated backend if the backends that answered have all of its content. Holdings of a backend that the Finder does not
-// ask are ignored.
+// SetHoldings replaces the reports of which content each backend stores. From then on, an answer is complete without a
+// frozen or replicated backend if the backends that answered have all of its content. Reports about backends that the
+// Finder does not query are ignored.
 func (f *Finder) SetHoldings(all []Holdings) {
 	f.setting.Lock()
 	defer f.setting.Unlock()
@@ -110,8 +117,8 @@ func (f *Finder) SetHoldings(all []Holdings) {
 	f.cover(f.links.Load())
 }
 
-// Complete reports whether at least one backend responds, and the responding backends have all the content of those
-// that Silent returns.
+// Complete reports whether answers are currently complete. At least one backend must respond, and the responding
+// backends must have all the content of the unresponsive backends (see Silent).
 func (f *Finder) Complete() bool {
 	var unresponsive []string
 	links := f.links.Load().all
@@ -124,8 +131,8 @@ func (f *Finder) Complete() bool {
 	return len(unresponsive) < len(links) && f.coverage.Load().dispensable(unresponsive, time.Now())
 }
 
-// cover computes and stores the coverage of set, which is the current set of backends or is about to become it. The
-// caller must hold f.setting.
+// cover computes and stores the coverage of the given set of backends, from their last reports. The set is either the
+// current one or about to become current. The caller must hold f.setting.
 func (f *Finder) cover(set *links) {
 	links, now := set.all, time.Now()
 	var all []Holdings
@@ -141,7 +148,8 @@ func (f *Finder) cover(set *links) {
 			h.previous = nil
 		}
 		if outdated(h) {
-			// The backend answers lookups but not polls, so the pool may have reported content that is missing from h.
+			// The backend answers lookups but not polls, so the report h is outdated. The pool may have reported
+			// content as indexed that h does not list, so do not rely on replicas to replace this backend.
 			h.Coverage.Replicas = 0
 		}
 		if id := h.Coverage.ID; id != "" && h.AsOf.After(newest[id]) {
@@ -175,18 +183,24 @@ func (f *Finder) cover(set *links) {
 	f.metrics.spare.Set(float64(spare))
 }
 
-// standsForSilent reports whether a backend is the placeholder of a lost indexer that is still accounted for at its former,
-// unresponsive address. The assigner names the placeholder after the indexer's ID, and a frontend learns of it a few
-// seconds before it has the placeholder's holdings.
+// standsForSilent reports whether the named backend is only a placeholder for an unresponsive indexer that already has
+// a report in the given list.
+//
+// When an indexer is lost, the assigner lists it under a placeholder URL that is derived from the indexer's ID. A
+// frontend receives that URL a few seconds before it receives a report of the content for that URL. In the meantime,
+// the report for the indexer's former address describes the same content, so the placeholder can be ignored.
 func standsForSilent(name string, all []Holdings) bool {
 	return slices.ContainsFunc(all, func(h Holdings) bool {
 		return h.silent && h.Coverage.ID != "" && name == holdings.LostURL(h.Coverage.ID)
 	})
 }
 
-// expected returns empty holdings for addresses that DNS has added and that have never answered, while another backend is
-// restarting or has crashed. In Kubernetes a restarted indexer has its new address before it answers there. Its content
-// is accounted for at its old address.
+// expected returns an empty report for each address that is probably the new address of a restarting indexer, so that
+// lookups are complete without that address. In Kubernetes, a restarted indexer gets its new address before it answers
+// there, and the report for its old address still describes its content.
+//
+// An address qualifies if DNS has added it and it has never answered, but only while another backend is restarting or
+// has crashed.
 func expected(links []*link, all []Holdings, moved map[string]bool, now time.Time) (empty []Holdings) {
 	var valid time.Duration
 	for _, h := range all {

@@ -5,20 +5,21 @@ import (
 	"time"
 )
 
-// The timeout for a backend adapts to the pool: it is patience times the median latency of all backends, and at least
-// leastPatience. A single slow backend therefore adds little delay, while a pool that is slow overall gets the time
-// that it needs.
+// The timeout for a backend adapts to the pool. It is the median latency of all backends multiplied by the constant
+// patience, but at least leastPatience. A single slow backend therefore adds little delay, while a pool that is slow
+// overall gets the time that it needs.
 const (
 	patience      = 32
 	leastPatience = 200 * time.Millisecond
 	firstPatience = time.Second // applies until a latency has been measured
 )
 
-// pace estimates the median of the backends' mean latencies, in nanoseconds. It is 0 until the first measurement.
+// pace is a running estimate of typical backend latency, in nanoseconds: the median of the backends' mean latencies. It
+// is 0 until the first measurement.
 type pace struct{ atomic.Int64 }
 
 // took moves the estimate toward the mean latency of the backend that has just responded. The estimate falls faster
-// than it rises, so if half of the responses are slow, it follows the fast half.
+// than it rises. If half of the responses are slow, the estimate therefore stays near the latency of the fast half.
 func (p *pace) took(mean time.Duration) {
 	switch median := p.Load(); {
 	case median == 0:

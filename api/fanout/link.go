@@ -12,12 +12,13 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// link is a backend with its filter and health state. SetBackends preserves the state of a backend whose name remains.
+// link is a backend with its filter and health state. SetBackends preserves that state if the new list has a backend
+// with the same name.
 type link struct {
 	Backend
 	filter Filter // nil if the backend has none
-	// client is Finder if that is a *find.Client, and otherwise nil. A *find.Client is known to return as soon as its
-	// context is done.
+	// client is Backend.Finder as a *find.Client, or nil if the Finder has another type. A *find.Client is known to
+	// return as soon as its context is done.
 	client *find.Client
 	*state
 }
@@ -28,8 +29,8 @@ type links struct {
 	plain []*link          // backends without a filter
 	by    map[Filter]*link // backends with a filter, if the filters are a Looker
 
-	// coverage is computed for exactly this set of backends. A lookup that used the coverage of a newer or older set
-	// would miss a backend that has just joined or left.
+	// coverage describes the content of exactly this set of backends. If a lookup used the coverage of a newer or older
+	// set, it would overlook a backend that has just joined or left.
 	coverage atomic.Pointer[coverage]
 }
 
@@ -78,16 +79,17 @@ func (l *link) heardWithin(d time.Duration) bool {
 	return at != nil && time.Since(*at) <= d
 }
 
-// lately is the period after a response during which a timeout does not count against the backend's circuit breaker.
-// Otherwise one client with slow queries could trip the breaker for all clients.
+// The constant lately is a grace period after each response from a backend. A timeout within that period does not count
+// as a failure for the backend's circuit breaker. Otherwise one client with slow queries could trip the breaker for all
+// clients.
 const lately = 250 * time.Millisecond
 
-// Each backend has a circuit breaker. After the breaker trips, the backend is not queried for retryFailed, and then a
-// single request probes it. While the breaker is open, lookups report the backend as missing without waiting for a
-// timeout.
+// Each backend has a circuit breaker. After the breaker trips, the backend is not queried until the delay retryFailed
+// has passed. A single request then probes the backend. While the breaker is open, lookups report the backend as
+// missing without waiting for a timeout.
 const (
 	tripAfter   = 5   // consecutive failures that trip the breaker
-	tripShare   = 0.5 // share of failed requests within tripLately that trips it
+	tripShare   = 0.5 // fraction of failures within the window tripLately that trips the breaker
 	tripLeast   = 20  // minimum number of requests for tripShare to apply
 	tripLately  = 10 * time.Second
 	retryFailed = time.Second
@@ -113,8 +115,8 @@ func newLink(b Backend, trips func(name string, from, to gobreaker.State, failur
 }
 
 // failed reports whether err indicates a failure of the backend. A denied or rejected query is not a failure, because
-// otherwise one client with bad queries could trip the circuit breaker for all clients. Neither is a partial answer
-// from a backend that is itself a fan-out.
+// otherwise one client with bad queries could trip the circuit breaker for all clients. A partial answer from a backend
+// that is itself a fan-out is not a failure either.
 func failed(err error) bool {
 	if err == nil {
 		return false
@@ -130,8 +132,8 @@ func failed(err error) bool {
 	return true
 }
 
-// ask calls do, which queries the backend, and reports the outcome to the circuit breaker. If the breaker is open, it
-// returns errOpen instead.
+// ask calls the given function, which queries the backend, and reports the outcome to the circuit breaker. If the
+// breaker is open, ask returns errOpen without calling the function.
 func (l *link) ask(do func() error) error {
 	done, err := l.breaker.Allow()
 	if err != nil {
@@ -139,8 +141,8 @@ func (l *link) ask(do func() error) error {
 	}
 	err = do()
 	if errors.Is(err, errLate) && l.heardWithin(lately) {
-		// The backend responds to other requests, so the query is slow, not the backend. The breaker ignores
-		// cancellations.
+		// The backend responds to other requests, so the query is slow, not the backend. Report a cancellation, which
+		// the breaker ignores.
 		done(context.Canceled)
 		return err
 	}

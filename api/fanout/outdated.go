@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// checkedResults is the number of results of each backend that newerVersions considers. Backends send the results that
-// clients try first at the start of their answers.
+// checkedResults is the number of results of each backend that newerVersions considers. Checking a prefix is enough for
+// most clients, because backends put the results that clients try first at the start of their answers.
 const checkedResults = 1024
 
 // recordID identifies a record across its versions.
@@ -27,11 +27,12 @@ func recordIDOf(r *find.ProviderResult) recordID {
 	return recordID{r.Provider.ID, string(r.ContextID), r.Position.Chain, r.Position.Extended}
 }
 
-// newerVersions returns records that supersede results of the lookup, but that a backend omitted because of the query's
-// limit or filters. Without them, a lagging replica's outdated record would appear current.
+// newerVersions fetches newer versions of the records that the lookup has returned. A backend may have omitted the
+// newer version because of the query's limit or filters. If a lagging replica returned the old version, that outdated
+// record would then appear current.
 //
-// It asks each backend that omitted anything about up to selection.MaxListed contexts that only other backends
-// returned. If that request fails, the lookup keeps the results that it has.
+// newerVersions queries each backend that omitted anything. It asks about the context IDs that only other backends
+// returned, up to selection.MaxListed of them. If that request fails, the lookup keeps the results that it has.
 func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (newer []find.ProviderResult) {
 	if g.got == nil || len(g.query.Contexts) > 0 || g.query.AllOrNothing {
 		return nil
@@ -60,8 +61,8 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 	return slices.Concat(answers...)
 }
 
-// suspects returns the results of other backends of which backend i may have omitted a newer version. Results of
-// providers that backend i has too come first.
+// suspects returns the results that other backends returned and backend i did not. Backend i may have omitted a newer
+// version of each of them. A result is listed first if its provider also appears in the answer of backend i.
 func (g *gathering) suspects(i int) []*find.ProviderResult {
 	seen := make(map[recordID]bool)
 	providers := make(map[peer.ID]bool)
@@ -92,7 +93,7 @@ func (g *gathering) suspects(i int) []*find.ProviderResult {
 	return all[:min(len(all), selection.MaxListed)]
 }
 
-// askVersions returns the records of f that supersede one of suspects.
+// askVersions queries the Finder f, and returns the records that are newer versions of the given results.
 func askVersions(
 	ctx context.Context, f find.Finder, mh multihash.Multihash, suspects []*find.ProviderResult,
 ) ([]find.ProviderResult, error) {

@@ -15,37 +15,44 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// The interval, the timeout and the concurrency limit for polling the backends' holdings.
+// The interval, the timeout and the concurrency limit for polling which content the backends store.
 const (
 	holdingsEvery  = 3 * time.Second
 	holdingsWithin = 2 * time.Second
 	holdingsAtOnce = 32
 )
 
-// Teller reports a backend's holdings. An admin.Client for the backend's find URL implements it.
+// Teller reports which parts of which chains a backend stores. An admin.Client for the backend's find URL implements
+// it.
 type Teller interface {
 	Coverage(ctx context.Context) (admin.Coverage, error)
 }
 
-// FollowHoldings polls the backends for their holdings every few seconds until ctx ends, and calls SetHoldings.
+// FollowHoldings asks the backends every few seconds which content they store, and passes their reports to SetHoldings.
+// It runs until ctx ends.
 //
-// more may be nil. It returns what the assigner knows of the same backends. That is used for a backend that does not
-// answer, if it is newer than the backend's last report and the backend has not promised to stay frozen.
+// The function argument, which may be nil, returns the assigner's reports about the same backends. The assigner's
+// report about a backend is used only if all of these conditions are true:
+//
+//   - The backend does not answer.
+//   - The assigner's report is newer than the backend's last report.
+//   - The backend has not promised to stay frozen.
 func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) []Holdings) error {
 	tick := time.Tick(holdingsEvery)
 	var own, previous map[string]Holdings
 	for {
 		began := time.Now()
-		// The relayed reports are read first. An unresponsive backend prolongs the round, and a report from its end would be
-		// ahead of those that the replicas gave at its start.
+		// Read the assigner's reports before polling the backends. An unresponsive backend prolongs the poll. If the
+		// assigner's report about it were read afterward, that report would be newer than those of its replicas, and
+		// the replicas would appear to be missing content.
 		var relayed []Holdings
 		if more != nil {
 			relayed = more(ctx)
 		}
 		own = f.askHoldings(ctx, own)
 		previous = f.apply(ctx, combine(own, relayed, previous, began), previous)
-		// Mark the backends as responsive only now, so that the frontend does not become ready before it knows their
-		// coverage.
+		// Mark the backends as responsive only now, so that the frontend does not become ready before it knows which
+		// content they store.
 		for _, l := range f.links.Load().all {
 			if !own[l.Name].AsOf.Before(began) {
 				l.noteAnswer()
@@ -59,8 +66,9 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 
 // awaitRound waits until the next polling round is due, and returns false if ctx ends first.
 //
-// A round starts early when a backend recovers that did not answer in the last round. Its old report is no longer valid
-// once it answers lookups, so without a new one a second failure would turn misses into errors.
+// A round starts early if a circuit breaker closes and some backend did not answer in the last round. Once a recovered
+// backend answers lookups, its old report is no longer valid. If the backend then failed again before sending a new
+// report, misses would turn into errors.
 func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map[string]Holdings) bool {
 	for {
 		select {
@@ -78,7 +86,8 @@ func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map
 	}
 }
 
-// apply adds branch information to the reports of a round, installs them as the Finder's holdings, and returns them.
+// apply adds branch information (see askBranches) to the reports of a polling round, passes the reports to SetHoldings,
+// and returns them.
 func (f *Finder) apply(ctx context.Context, current, previous map[string]Holdings) map[string]Holdings {
 	for name, known := range f.askBranches(ctx, current, previous) {
 		if h, ok := current[name]; ok {
@@ -90,8 +99,9 @@ func (f *Finder) apply(ctx context.Context, current, previous map[string]Holding
 	return current
 }
 
-// combine chooses one report for each backend, from the backends' own last reports, those that the assigner relayed,
-// and the choice of the previous round. began is the start time of the current round.
+// combine chooses one report for each backend. The candidates are the backend's own last report, the report that the
+// assigner relayed, and the report chosen in the previous round. The last parameter is the start time of the current
+// round.
 func combine(own map[string]Holdings, relayed []Holdings, previous map[string]Holdings, began time.Time) map[string]Holdings {
 	answered := func(name string) bool { return !own[name].AsOf.Before(began) }
 	current := make(map[string]Holdings)
@@ -115,7 +125,8 @@ func combine(own map[string]Holdings, relayed []Holdings, previous map[string]Ho
 		case h.Coverage.Replicas > 1 && h.AsOf.Sub(known.AsOf) > holdingsEvery:
 			current[name] = h // the assigner no longer relays this newer report
 		case !reported:
-			// The assigner may forget a former address, and which indexer was there, before the frontend stops asking it.
+			// The assigner may forget a former address before the frontend stops querying it. Keep the ID of the
+			// indexer that was at that address.
 			current[name] = Holdings{Backend: name, AsOf: h.AsOf, Coverage: admin.Coverage{ID: h.Coverage.ID}}
 		}
 	}
@@ -136,7 +147,8 @@ func askAll[A any](f *Finder, ask func(*link) A) map[string]A {
 	return byName
 }
 
-// askHoldings polls all backends concurrently. A backend that does not respond keeps its report from last.
+// askHoldings polls all backends concurrently. A backend that does not respond keeps its previous report, from the
+// given map.
 func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[string]Holdings {
 	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
 	defer cancel()
@@ -159,8 +171,9 @@ func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[
 	})
 }
 
-// askBranches asks the responding backends whether they are on the same branches as the backends that they may have to
-// replace. It returns what is known of each backend that can be asked.
+// askBranches checks that backends have the same version of each chain, because a publisher's chain can fork. It asks
+// each responding backend whether it is on the same branch as the backends that it may have to replace. It returns the
+// results by backend name, for the backends that support such questions.
 func (f *Finder) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]branch.Known {
 	needed := make(map[peer.ID][]branch.End)
 	add := func(h Holdings) {
@@ -183,13 +196,15 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 			return nil
 		}
 		h, was := current[l.Name], previous[l.Name]
-		known, _ := was.known.Ask(ctx, w, h.questions(needed, was)) // no response is treated as a different branch
+		// If the backend does not respond, it is treated as being on a different branch.
+		known, _ := was.known.Ask(ctx, w, h.questions(needed, was))
 		return known
 	})
 }
 
-// questions returns the queries that check whether this backend has the chain ends of other indexers, where those
-// differ from its own. was is its report from the previous round.
+// questions returns the queries that check whether this backend has the newest advertisement that another indexer has
+// in a chain. No query is needed if both have the same newest advertisement. The parameter was is this backend's report
+// from the previous round.
 func (h Holdings) questions(ends map[peer.ID][]branch.End, was Holdings) []branch.Question {
 	var questions []branch.Question
 	previous := sync.OnceValue(was.byPublisher)
@@ -200,7 +215,8 @@ func (h Holdings) questions(ends map[peer.ID][]branch.End, was Holdings) []branc
 			if other.Indexer == own.Indexer || other.Ad == own.Ad {
 				continue
 			}
-			// Replicas were usually at the same advertisement in the previous round, which answers the question without a request.
+			// Replicas were usually at the same advertisement in the previous round. In that case the previous report
+			// answers the question without a request.
 			if q := previous()[p.Publisher]; q != nil && was.Coverage.ID == own.Indexer {
 				questions = append(questions, branch.Question{Own: was.end(q), Other: other, Unasked: true})
 			}

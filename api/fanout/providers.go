@@ -33,7 +33,7 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	var first denial
 	for _, k := range found {
 		if k.denied != nil {
-			first.add(k.denied.Reason, k.denied) // the order of reasons makes the choice deterministic
+			first.add(k.denied.Reason, k.denied) // comparing reasons instead of names keeps the choice deterministic
 		}
 		if k.info != nil {
 			records = append(records, k.info)
@@ -49,7 +49,8 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	return new(judge.Provider(records)), err
 }
 
-// incomplete returns the error that ends an answer without the missing backends, or nil if the others replace them.
+// incomplete returns the final error of an answer, given the backends that did not respond. It returns nil if the other
+// backends have all of their content.
 func (f *Finder) incomplete(ctx context.Context, missing []string) error {
 	if ctx.Err() == nil && f.coverage.Load().dispensable(slices.Sorted(slices.Values(missing)), time.Now()) {
 		return nil

@@ -15,9 +15,9 @@ import (
 // errLate is the error of a backend that did not answer in time.
 var errLate = fmt.Errorf("%w: no answer in time", find.ErrUnavailable)
 
-// scatter runs call for all links concurrently, with the timeout within. It returns the values in the order of links,
-// and the names of the backends that failed or timed out. Those have the zero value, except that a value returned with
-// a *find.PartialError is kept. Outcomes are not reported to the circuit breakers.
+// scatter runs the given function for all backends concurrently, with a common timeout. It returns the values in the
+// order of the backends, and the names of the backends that failed or timed out. The value for such a backend is zero,
+// unless its error was a *find.PartialError. Outcomes are not reported to the circuit breakers.
 func scatter[T any](
 	ctx context.Context, f *Finder, links []*link, within time.Duration, call func(context.Context, *link) (T, error),
 ) (values []T, missing []string) {

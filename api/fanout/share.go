@@ -15,11 +15,12 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// keyRegions is the number of regions into which frontends partition the key space. A key's region is its first byte.
+// keyRegions is the number of regions into which frontends partition the key space. A key's region is the first byte of
+// its fingerprint.
 const keyRegions = 256
 
-// shareWithin is the timeout for a lookup that is forwarded to another frontend. After it, this frontend queries the
-// backends itself.
+// shareWithin is the timeout for a lookup that is forwarded to another frontend. After the timeout, this frontend
+// queries the backends itself.
 const shareWithin = time.Second
 
 // Shared is the Finder of a frontend that partitions the key space with other frontends. Each frontend keeps filters
@@ -27,7 +28,7 @@ const shareWithin = time.Second
 // backends itself if the owner does not respond.
 type Shared struct {
 	*Finder
-	owners atomic.Pointer[[keyRegions]*link] // by region; nil means this frontend
+	owners atomic.Pointer[[keyRegions]*link] // the owner of each region; nil means this frontend
 }
 
 var _ find.Batcher = (*Shared)(nil)
@@ -35,9 +36,9 @@ var _ find.Batcher = (*Shared)(nil)
 // Share returns a Shared that wraps f and initially has no other frontends. Sharing requires Config.Filters.
 func (f *Finder) Share() *Shared { return &Shared{Finder: f} }
 
-// SetFrontends sets the other frontends, and the name that they use for this one. It returns the regions that this
-// frontend owns. If self is empty and there are other frontends, it owns none. Frontends that are given the same names
-// partition the regions in the same way.
+// SetFrontends sets the other frontends, and the name (self) by which they know this frontend. It returns the regions
+// that this frontend owns. If self is empty and there are other frontends, this frontend owns no regions. Frontends
+// that are given the same names partition the regions in the same way.
 func (s *Shared) SetFrontends(self string, others []Backend) (own [keyRegions]bool) {
 	links := make([]*link, len(others))
 	for n, b := range others {
@@ -112,11 +113,11 @@ func (s *Shared) Select(
 	return omitted, err
 }
 
-// Selects reports whether other is s.
+// Selects reports whether the argument is this Shared itself, as opposed to a wrapper that embeds it.
 func (s *Shared) Selects(other any) bool { return other == any(s) }
 
-// FindBatch forwards to each other frontend the keys that it owns. It then queries the backends for this frontend's own
-// keys, and for those of any frontend that failed.
+// FindBatch forwards each key to the frontend that owns the key's region. It then queries the backends for the keys
+// that this frontend owns, and for the keys of any frontend that failed.
 func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (all find.Batch, err error) {
 	parts := make(map[*link][]multihash.Multihash)
 	for _, mh := range keys {

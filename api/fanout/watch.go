@@ -11,7 +11,7 @@ import (
 // out. Unlike a deadline, the timeout can be paused and extended.
 //
 // Most responses on a multiplexed connection arrive before the client checks its context, so the underlying context and
-// its timer are created lazily, by the first call to look.
+// its timer are created lazily, by the first call of the look method.
 type watch struct {
 	context.Context // the context of the lookup
 	g               *gathering
@@ -22,7 +22,7 @@ type watch struct {
 	mu     sync.Mutex
 	due    time.Time // the deadline; zero while the consumer handles a result
 	late   bool
-	real   context.Context // nil until look is first called
+	real   context.Context // created by the look method; nil until then
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 }
@@ -49,8 +49,8 @@ func (w *watch) look() context.Context {
 	return w.real
 }
 
-// until sets the deadline to due, or pauses the timeout if due is zero. It returns false if the backend has already
-// timed out.
+// The until method sets the deadline, or pauses the timeout if the given time is zero. It returns false if the backend
+// has already timed out.
 func (w *watch) until(due time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -71,7 +71,7 @@ func (w *watch) ExpectLarge() {
 }
 
 // ring is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
-// The timeout is at least a second while the lookup needsPatience.
+// While gathering.needsPatience returns true, the timeout is extended to at least a second.
 func (w *watch) ring() {
 	w.mu.Lock()
 	left := time.Until(w.due)
