@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	openWithin   = time.Minute // long, because the indexer has to flush
+	openWithin   = time.Minute // long, because the indexer first flushes its fingerprints
 	regionWithin = time.Minute
-	tailWithin   = 2 * time.Second // a later response would carry an expired lease
+	tailWithin   = 2 * time.Second // the lease in any later response would already have expired
 	maxTailBytes = 4 << 20
 	maxOpenBytes = 4 << 10
 	maxPageBytes = 64 << 20 // four times the largest page; about 40 million fingerprints
@@ -34,7 +34,8 @@ func (c client) body(ctx context.Context, path string, query url.Values, limit i
 	return b, h, err
 }
 
-// open subscribes a follower. If at is set, it asks the indexer to resume from there.
+// open subscribes this frontend to the indexer's new fingerprints, under the given follower name. If the given position
+// is not zero, open asks the indexer to resume from that position.
 func (c client) open(ctx context.Context, follower string, at place) (o Opened, err error) {
 	ctx, cancel := context.WithTimeout(ctx, openWithin)
 	defer cancel()
@@ -50,8 +51,8 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 	return o, err
 }
 
-// page fetches one page of a region, starting at offset from. next is the offset of the following page, or the
-// region's width after the last page. An indexer that does not support paging sends the whole region.
+// page fetches one page of a region, starting at the given offset. It also returns the offset of the following page, or
+// the region's width if this page is the last. An indexer that does not support paging sends the whole region.
 func (c client) page(ctx context.Context, space keyset.Space, region int, from uint64) (p *keyset.Part, next uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, regionWithin)
 	defer cancel()
@@ -71,9 +72,9 @@ func (c client) page(ctx context.Context, space keyset.Space, region int, from u
 	return p, next, err
 }
 
-// tail fetches new fingerprints in the given regions, and returns them with the next sequence number and a lease.
-// For the duration of the lease, measured from the start of the call, the indexer does not report content as
-// indexed unless this follower has received its fingerprints.
+// tail fetches new fingerprints in the given regions, and returns them with the next sequence number and a lease. For
+// the duration of the lease, measured from the start of the call, the indexer does not report content as indexed unless
+// this frontend has received its fingerprints.
 func (c client) tail(
 	ctx context.Context, o Opened, follower string, from uint64, of regions,
 ) (keys []uint64, next uint64, lease time.Duration, err error) {

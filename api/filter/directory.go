@@ -12,8 +12,9 @@ import (
 	"github.com/signpost-index/signpost/api/filter/internal/keymap"
 )
 
-// directory manages the on-disk map of all indexers' fingerprints. It assigns each indexer a number in the map and
-// tracks its progress. Both are saved with the map, so that a restarted frontend can resume its subscriptions.
+// directory manages the on-disk map of all indexers' fingerprints. It assigns each indexer a number that identifies the
+// indexer in the map, and tracks the position up to which the indexer's fingerprints have been received. The numbers
+// and positions are saved with the map, so that a restarted frontend can resume its subscriptions.
 type directory struct {
 	path   string
 	memory int64
@@ -25,11 +26,13 @@ type directory struct {
 
 	mu    sync.Mutex // guards the fields below, and changes to m
 	nodes map[string]*member
-	until time.Time // after this time, saved indexers that are not followed are dropped
+	until time.Time // after this time, saved indexers that are not in the pool are dropped
 }
 
-// member is the state of an indexer in one map. A new map gets new members. So does an indexer that leaves the pool
-// and returns, and its number may then differ.
+// member is the state of one indexer in the on-disk map. The map's entries identify the indexer by the Number field.
+//
+// All member values are recreated when the map is replaced. An indexer that leaves the pool and returns also gets a new
+// member value, possibly with a different Number.
 type member struct {
 	URL      string
 	Number   uint16
@@ -38,23 +41,23 @@ type member struct {
 	followed bool
 }
 
-// keepUnfollowed is how long after startup the directory keeps saved indexers that the pool does not follow. It
-// equals the time for which indexers retain new fingerprints for a disconnected frontend.
+// keepUnfollowed is how long after startup the directory keeps the saved state of an indexer that is not in the pool's
+// current list. It equals the time for which indexers retain new fingerprints for a disconnected frontend.
 const keepUnfollowed = 10 * time.Minute
 
 func newDirectory(path string, memory int64, log *slog.Logger) *directory {
 	return &directory{path: path, memory: memory, log: log, nodes: make(map[string]*member), until: time.Now().Add(keepUnfollowed)}
 }
 
-// join marks an indexer as followed, adding it if necessary.
+// join marks an indexer as being in the pool's current list, and adds it to the directory if necessary.
 func (d *directory) join(url string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.member(url).followed = true
 }
 
-// member returns the member for url, creating it with the lowest free number if necessary. The caller must hold
-// d.mu.
+// member returns the state of the indexer at url. If there is none, it creates the state, with the lowest unused
+// indexer number. The caller must hold d.mu.
 func (d *directory) member(url string) *member {
 	if m := d.nodes[url]; m != nil {
 		return m
@@ -70,15 +73,15 @@ func (d *directory) member(url string) *member {
 	return d.nodes[url]
 }
 
-// leave removes an indexer. Its entries are dropped when the map merges their runs.
+// leave removes an indexer. Its entries are dropped later, when the map merges the files that contain them.
 func (d *directory) leave(url string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.nodes, url)
 }
 
-// reached returns the member for url, or nil, and the position up to which the map is complete for the returned
-// regions.
+// reached returns the state of the indexer at url, or nil if there is none. It also returns a position and a set of
+// regions: the map has all of the indexer's fingerprints in those regions, up to that position.
 func (d *directory) reached(url string) (m *member, at place, of regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -89,8 +92,8 @@ func (d *directory) reached(url string) (m *member, at place, of regions) {
 	return m, at, of
 }
 
-// reach records that the map has all of m's fingerprints in the given regions up to position at. It returns the
-// previously recorded regions.
+// reach records that the map has all fingerprints of the indexer m in the given regions, up to the given position. It
+// returns the previously recorded regions.
 func (d *directory) reach(m *member, at place, of regions) (before regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -157,8 +160,8 @@ func (d *directory) open(entries uint64) (*keymap.Map, error) {
 	return m, nil
 }
 
-// take replaces the members with the saved ones, and adds new members for any other indexers that are followed. The
-// caller must hold d.mu.
+// take replaces the state of all indexers with the given saved state. Indexers that are in the pool's current list but
+// not in the saved state get new, empty state. The caller must hold d.mu.
 func (d *directory) take(saved []member) {
 	before := d.nodes
 	d.nodes = make(map[string]*member)
@@ -172,7 +175,8 @@ func (d *directory) take(saved []member) {
 	}
 }
 
-// keys returns an indexer's set, in a map that is large enough for the given total number of entries.
+// keys returns the fingerprint set of the indexer at url. The set is stored in an on-disk map that is large enough for
+// the given total number of entries.
 func (d *directory) keys(url string, entries uint64) (keys, error) {
 	m, err := d.open(entries)
 	if err != nil {

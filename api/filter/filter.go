@@ -5,8 +5,8 @@
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.
 //
-// A frontend that has the pool's index secret subscribes to an indexer as a follower. It downloads the existing
-// fingerprints once, region by region, into a [keyset.Set], and long-polls for new ones:
+// A frontend that has the pool's index secret subscribes to an indexer, and is then called a follower. It downloads the
+// existing fingerprints once, region by region, into a [keyset.Set], and long-polls for new ones:
 //
 //	frontend ── POST /signpost/v1/keys/open ─────────► node   epoch, sequence number
 //	         ── GET  /signpost/v1/keys/region ×256 ──►        one region of the set
@@ -87,49 +87,51 @@ const (
 	headerNext  = "X-Signpost-Next"
 )
 
-// ErrGone means that the indexer no longer retains the requested fingerprints. The follower must open a new
+// ErrGone means that the indexer no longer retains the requested fingerprints. The frontend must open a new
 // subscription.
 var ErrGone = errors.New("the indexer has discarded the requested fingerprints")
 
 // Opened is the response to an open request.
 type Opened struct {
-	Epoch   string // identifies the current run of the indexer; sequence numbers are valid only within it
+	Epoch   string // changes when the indexer restarts; sequence numbers are valid only within one epoch
 	From    uint64 // sequence number for the first tail request
 	Entries uint64 // approximate number of fingerprints
 }
 
 // Source provides the fingerprints of an indexer. It is backed by a store.Store.
 type Source interface {
-	// OpenKeys subscribes a follower, and starts retaining new fingerprints for it.
+	// OpenKeys subscribes the named frontend (a follower), and starts retaining new fingerprints for it.
 	OpenKeys(ctx context.Context, follower string) (Opened, error)
 	// ScanKeys calls fn with the fingerprints of a region in ascending order.
 	ScanKeys(region int, fn func(key uint64)) error
-	// FollowKeys waits briefly for fingerprints with sequence number from or higher, and returns them with a lease.
-	// It returns ErrGone if they are no longer retained.
+	// FollowKeys waits briefly for fingerprints with the given sequence number or a higher one, and returns them with a
+	// lease. It returns ErrGone if those fingerprints are no longer retained.
 	FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error)
 }
 
 // pager is implemented by Sources that can start a scan in the middle of a region.
 type pager interface {
-	// ScanKeysFrom calls fn with the fingerprints in ascending order, starting at from, until the region ends or fn
-	// returns false.
+	// ScanKeysFrom calls fn for each fingerprint in ascending order, starting at the given fingerprint. It stops at the
+	// end of the region, or when fn returns false.
 	ScanKeysFrom(from uint64, fn func(key uint64) bool) error
 }
 
-// resumer is implemented by Sources that let a follower resume an earlier subscription.
+// resumer is implemented by Sources that let a frontend resume an earlier subscription.
 type resumer interface {
 	ResumeKeys(epoch, follower string, from uint64) (Opened, error)
 }
 
-// Ratio is the number of values per fingerprint in the space of a new set, which gives a false-positive rate of 1
-// in Ratio. A set is rebuilt when it has grown so much that the rate exceeds 1 in worstRatio.
+// Ratio determines the false-positive rate of a new set, which is 1 in Ratio. The set hashes its fingerprints into a
+// space that has Ratio possible values for each fingerprint. A set is rebuilt when it has grown so much that the rate
+// exceeds 1 in worstRatio.
 const (
 	Ratio      = 128
 	worstRatio = 50
 )
 
-// As long as all sets together use at most 1/sharpShare of Config.MemoryBytes, a new set uses sharpRatio instead of
-// Ratio. That costs three more bits per fingerprint, and at most 3% of the memory budget in total.
+// While memory is plentiful, a new set gets the lower false-positive rate of 1 in sharpRatio. Memory is plentiful as
+// long as all sets together use at most Config.MemoryBytes/sharpShare. The lower rate costs three more bits per
+// fingerprint, and at most 3% of the memory budget in total.
 const (
 	sharpRatio = 8 * Ratio
 	sharpShare = 8
@@ -147,8 +149,8 @@ func scanFrom(src Source, from uint64, fn func(key uint64) bool) error {
 	return src.ScanKeys(int(from>>56), func(key uint64) { more = more && (key < from || fn(key)) })
 }
 
-// page returns up to most values of a region, starting at offset from. next is the offset of the following page, or
-// 0 if this page is the last.
+// page returns one page of a region's values, starting at the given offset. The last parameter limits the number of
+// values. page also returns the offset of the following page, or 0 if this page is the last.
 func page(src Source, space keyset.Space, region int, from uint64, most int) (p *keyset.Part, next uint64, err error) {
 	var values []uint64
 	err = scanFrom(src, space.First(uint64(region)*space.Width()+from), func(key uint64) bool {

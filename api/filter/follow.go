@@ -21,11 +21,13 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// This file keeps the set of one indexer up to date. Filter.run runs one session after another, and each session is
-// one subscription. Within a session, one goroutine downloads the missing regions while another polls for new
-// fingerprints, so that nothing added during the download is missed. The poller publishes the set to lookups, as
-// Filter.held, only for complete regions and only with a lease. Whenever there is no valid lease, lookups query the
-// indexer, so a failure here costs performance but not correctness.
+// This file keeps the fingerprint set of one indexer up to date. Filter.run runs one session after another, and each
+// session is one subscription. Within a session, one goroutine downloads the missing regions while another polls for
+// new fingerprints, so that nothing added during the download is missed.
+//
+// The polling goroutine makes the set available to lookups by storing it in Filter.held. It does so only for complete
+// regions, and only with a lease from the indexer. Without a valid lease, lookups query the indexer, so a failure here
+// costs performance but not correctness.
 
 // Filter is a frontend's approximate set of the fingerprints that one indexer has.
 type Filter struct {
@@ -46,11 +48,12 @@ type Failure struct {
 	Err   error
 }
 
-// held is a set together with its lease. It is immutable, and is replaced on each renewal.
+// The held type is a fingerprint set together with its lease, which limits how long lookups may rely on the set. It is
+// immutable, and is replaced whenever the lease is renewed.
 type held struct {
 	keys
 	regions regions       // the regions for which the set is complete
-	until   time.Duration // end of the lease, as a value of clock
+	until   time.Duration // end of the lease, comparable with the result of clock()
 	found   chan<- uint64 // reports suspected false negatives to the session
 }
 
@@ -71,7 +74,7 @@ func (f *Filter) Lacks(key uint64) bool {
 	return h != nil && h.regions.has(key) && clock() < h.until && !h.Has(key)
 }
 
-// Found reports to the filter that the indexer returned results for key although Lacks was true. If the content is
+// Found tells the filter that the indexer returned results for a key that the filter had excluded. If the content is
 // new, the next poll delivers its fingerprint. Otherwise the set has a false negative, and is downloaded again.
 func (f *Filter) Found(key uint64) {
 	if h := f.held.Load(); h != nil && h.regions.has(key) && !h.Has(key) {
@@ -82,8 +85,12 @@ func (f *Filter) Found(key uint64) {
 	}
 }
 
-// Delays before the next session: after an indexer turns out not to serve fingerprints, after its set did not fit,
-// after a repeated false negative, and the bounds of the backoff after other errors.
+// Delays before the next session, depending on why the previous session ended:
+//
+//   - notOffered: the indexer does not serve fingerprints;
+//   - noRoom: the indexer's set did not fit in memory;
+//   - wrongAgain: the set had a false negative, and not for the first time;
+//   - retryFirst and retryMost: the minimum and maximum backoff after other errors.
 const (
 	notOffered = 30 * time.Second
 	noRoom     = time.Minute
@@ -92,8 +99,8 @@ const (
 	retryMost  = 15 * time.Second
 )
 
-// run follows the indexer until ctx is done, starting a new session whenever one fails. Lookups query the indexer
-// between sessions and while its fingerprints are being downloaded.
+// run keeps the indexer's fingerprint set up to date until ctx is done, and starts a new session whenever one fails.
+// Between sessions, and while the fingerprints are being downloaded, lookups query the indexer without filtering.
 func (f *Filter) run(ctx context.Context) {
 	retry, distrust := retryFirst, time.Duration(0)
 	for ctx.Err() == nil {
@@ -132,7 +139,7 @@ func (f *Filter) run(ctx context.Context) {
 	}
 }
 
-// fail records why the indexer cannot be followed. Only the first of consecutive failures is logged.
+// fail records why the indexer's fingerprints cannot be loaded. Only the first of consecutive failures is logged.
 func (f *Filter) fail(err error) {
 	now := Failure{f.url, time.Now(), err}
 	if before := f.failed.Load(); before != nil {
@@ -149,8 +156,8 @@ var errWrong = errors.New("the filter lacked a multihash that the indexer has")
 // errAnew ends a session because the pool's regions have changed or the on-disk map was replaced.
 var errAnew = errors.New("the filter's regions or on-disk map have changed")
 
-// session runs one subscription until it fails. It downloads all wanted regions, except those that the on-disk map
-// already has up to a position from which the indexer can resume.
+// session runs one subscription until it fails. It downloads the regions that the pool tracks. A region is skipped if
+// the on-disk map already has it and the indexer can resume from the saved position.
 func (f *Filter) session(ctx context.Context) error {
 	s := &session{Filter: f, follower: rand.Text(), wanted: f.pool.keeps(), found: make(chan uint64, 16)}
 	known, err := s.begin(ctx)
@@ -170,9 +177,9 @@ func (f *Filter) session(ctx context.Context) error {
 	return g.Wait()
 }
 
-// begin subscribes to the indexer and returns the regions that earlier sessions already loaded. If other regions
-// are needed, it makes the indexer flush first, so that their download includes every fingerprint before the start
-// of the tail.
+// begin starts the session: it subscribes to the indexer and returns the regions that earlier sessions have already
+// loaded. If other regions must be downloaded, it first makes the indexer flush its fingerprints. The download then
+// includes every fingerprint that is older than the subscription.
 func (s *session) begin(ctx context.Context) (known regions, err error) {
 	var m *member
 	var at place
@@ -180,7 +187,8 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		m, at, known = s.pool.dir.reached(s.url)
 		known = known.and(s.wanted)
 	}
-	if known != s.wanted || known == (regions{}) { // resuming does not flush, so open without it first
+	// A request to resume does not make the indexer flush, so first open without a position.
+	if known != s.wanted || known == (regions{}) {
 		if s.opened, err = s.client.open(ctx, s.follower, place{}); err != nil {
 			return known, err
 		}
@@ -244,11 +252,11 @@ func (s *session) read(ctx context.Context, missing regions) error {
 }
 
 // tailRetries is how many consecutive requests for new fingerprints may time out before the session ends. A dropped
-// connection costs one. Ending the session is expensive, because the next one may have to read all fingerprints
-// again.
+// connection causes one such timeout. Ending the session is expensive, because the next session may have to read all
+// fingerprints again.
 const tailRetries = 2
 
-// follow receives the node's new fingerprints and renews the lease, until a request fails.
+// follow receives the indexer's new fingerprints and renews the lease, until a request fails.
 func (s *session) follow(ctx context.Context) error {
 	from, saved := s.opened.From, s.opened.From
 	var found []uint64
@@ -263,7 +271,7 @@ func (s *session) follow(ctx context.Context) error {
 		asked := clock()
 		added, next, lease, err := s.client.tail(ctx, s.opened, s.follower, from, s.wanted)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && timeouts < tailRetries {
-			timeouts++ // the lease has expired, so lookups query the node in the meantime
+			timeouts++ // the lease has expired, so lookups query the indexer in the meantime
 			continue
 		}
 		if err != nil {
@@ -280,8 +288,8 @@ func (s *session) follow(ctx context.Context) error {
 			continue
 		}
 		if lease > 0 {
-			// A lease means that the set has everything that the indexer had when the request was sent. Any
-			// fingerprint that Found reported before then must be in it.
+			// A lease means that the set has every fingerprint that the indexer had when the request was sent. The set
+			// must therefore contain each suspected false negative that Filter.Found reported before the request.
 			if slices.ContainsFunc(found, func(key uint64) bool { return whole.has(key) && !s.known.Has(key) }) {
 				return errors.Join(errWrong, s.forget())
 			}
@@ -314,6 +322,6 @@ func (s *session) forget() error {
 	return k.m.Save()
 }
 
-// saveEvery is the number of new fingerprints from one indexer after which the map is saved. An indexer retains
-// four times as many for a frontend that restarts.
+// saveEvery is the number of new fingerprints from one indexer after which the map is saved. An indexer retains four
+// times that number of fingerprints, so a frontend that restarts can resume from the saved position.
 const saveEvery = 1 << 20

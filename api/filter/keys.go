@@ -11,13 +11,13 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// keys is a frontend's set of the fingerprints of one indexer.
+// The keys interface is a frontend's set of the fingerprints of one indexer.
 type keys interface {
 	// Has reports whether the indexer may have key. If it returns false, the key was never added.
 	Has(key uint64) bool
 	// Add adds fingerprints. They are visible to Has when it returns nil.
 	Add(keys []uint64) error
-	// Space returns the space that the parts passed to AddPart must use.
+	// Space returns the value space of the set. The parts passed to AddPart must be encoded in that space.
 	Space() keyset.Space
 	// AddPart adds part of a region during the initial download. Its fingerprints are guaranteed to be visible only
 	// after Loaded has returned nil.
@@ -74,8 +74,8 @@ func (k *memoryKeys) AddPart(region int, p *keyset.Part) error {
 	return k.fits()
 }
 
-// fits extends the set's memory reservation if the set has outgrown it. It returns errNoRoom if the budget is
-// exhausted.
+// fits checks that the set fits in its reserved memory, and reserves more if necessary. It returns errNoRoom if the
+// memory budget is exhausted.
 func (k *memoryKeys) fits() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -140,7 +140,7 @@ var allRegions = regions(slices.Repeat([]bool{true}, keyset.Regions))
 // has reports whether the region of key is in r.
 func (r *regions) has(key uint64) bool { return r[key>>56] }
 
-// and returns the intersection of r and o.
+// The "and" method returns the intersection of the sets r and o.
 func (r regions) and(o regions) regions {
 	for n := range r {
 		r[n] = r[n] && o[n]

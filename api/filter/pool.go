@@ -77,8 +77,8 @@ func (p *Pool) MemoryBytes() int64 { return p.cfg.MemoryBytes }
 // Key returns the fingerprint of a multihash, for use with Look and with any Filter of the pool.
 func (p *Pool) Key(mh multihash.Multihash) uint64 { return p.secret.Key(mh) }
 
-// Set replaces the list of indexers to follow, given by the URLs of their find listeners. Indexers that are already
-// followed keep their state.
+// Set replaces the list of indexers for which the pool maintains filters. Each indexer is given by the URL of its find
+// listener. Indexers that were already in the list keep their state.
 func (p *Pool) Set(urls []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +94,8 @@ func (p *Pool) Set(urls []string) {
 		p.nodes[u] = f
 		p.start(f)
 	}
-	// Remove indexers after adding the new ones, so that a new indexer cannot get the number of a removed one.
+	// Remove indexers only after adding the new ones. Otherwise a new indexer could reuse the number that identifies a
+	// removed indexer's entries in the on-disk map.
 	for u, f := range p.nodes {
 		if slices.Contains(urls, u) {
 			continue
@@ -108,7 +109,7 @@ func (p *Pool) Set(urls []string) {
 		}
 		delete(p.nodes, u)
 	}
-	p.judged.Store(nil) // so that lookups include the new indexers immediately
+	p.judged.Store(nil) // clear the cache, so that lookups include the new indexers immediately
 }
 
 // Keep restricts the pool to the given regions, which are indexed by the first byte of a fingerprint. Lookups in
@@ -126,7 +127,7 @@ func (p *Pool) keeps() regions {
 	return p.kept
 }
 
-// start starts following f's indexer if the pool is running. The caller must hold p.mu.
+// start starts the goroutine that keeps the filter f up to date, if the pool is running. The caller must hold p.mu.
 func (p *Pool) start(f *Filter) {
 	if p.ctx == nil || p.ctx.Err() != nil {
 		return
@@ -136,14 +137,14 @@ func (p *Pool) start(f *Filter) {
 	p.running.Go(func() { f.run(ctx) })
 }
 
-// Of returns the Filter of the indexer with URL u, or nil if the pool does not follow it.
+// Of returns the Filter of the indexer with URL u, or nil if that indexer is not in the pool's list.
 func (p *Pool) Of(u string) *Filter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.nodes[u]
 }
 
-// Run follows the indexers until ctx is done.
+// Run keeps the filters of all indexers up to date until ctx is done.
 func (p *Pool) Run(ctx context.Context) error {
 	if p.dir != nil {
 		if _, err := p.dir.open(0); err != nil {
@@ -206,7 +207,8 @@ func (p *Pool) sums() (followed, keys, bytes float64) {
 	return followed, keys, bytes
 }
 
-// keysFor returns the set to use for f's indexer, which has about the given number of entries.
+// keysFor returns the fingerprint set for the filter f. The filter's indexer has approximately the given number of
+// fingerprints.
 func (p *Pool) keysFor(f *Filter, entries uint64) (keys, error) {
 	if p.dir == nil {
 		kept := uint64(0)
@@ -223,14 +225,14 @@ func (p *Pool) keysFor(f *Filter, entries uint64) (keys, error) {
 	return p.dir.keys(f.url, entries*nodes)
 }
 
-// judged is a cached summary of which indexers have valid leases, so that the on-disk map can be trusted for them.
-// It is rebuilt at least every judgedFor while there are lookups. This makes the cost of a lookup independent of
-// the number of indexers.
+// The judged type caches which indexers have valid leases. Lookups may rely on the on-disk map only for those indexers.
+// The cache makes the cost of a lookup independent of the number of indexers. A lookup rebuilds it when it is older
+// than judgedFor, or when a lease has ended.
 type judged struct {
 	m     *keymap.Map
-	until time.Duration // expiry: the end of the first lease, or judgedFor if that is sooner
+	until time.Duration // expiry: when the first lease ends, but at most judgedFor after creation
 	of    regions
-	by    []*Filter // indexers that are queried only if the map names them, by member number
+	by    []*Filter // indexers with a valid lease, indexed by their number in the map
 	open  []*Filter // all other indexers, which every lookup queries
 }
 
@@ -264,7 +266,7 @@ func (p *Pool) Look(key uint64) (may []*Filter, ok bool) {
 	return may, true
 }
 
-// judge builds and caches a new judged from the current leases.
+// judge determines which indexers currently have valid leases, and caches the result.
 func (p *Pool) judge(m *keymap.Map, now time.Duration) *judged {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -284,8 +286,8 @@ func (p *Pool) judge(m *keymap.Map, now time.Duration) *judged {
 	return j
 }
 
-// Behind returns the number of indexers that every lookup queries because they have no valid lease, and the total
-// number of indexers.
+// Behind returns the number of indexers whose filter has no valid lease, and the total number of indexers. Every lookup
+// must query an indexer whose filter has no valid lease.
 func (p *Pool) Behind() (behind, all int) {
 	followed, _, _ := p.sums()
 	p.mu.Lock()
@@ -299,7 +301,8 @@ func (p *Pool) Failures() []Failure {
 	return p.failures(func(f *Filter) *Failure { return f.failed.Load() })
 }
 
-// Wrong returns the indexers whose filter has produced a false negative, each with the most recent occurrence.
+// Wrong returns the indexers whose filter has produced a false negative. Each element describes the indexer's most
+// recent false negative.
 func (p *Pool) Wrong() []Failure {
 	return p.failures(func(f *Filter) *Failure { return f.wrong.Load() })
 }

@@ -5,9 +5,9 @@ import "encoding/binary"
 // groupBlocks is the number of blocks between two checkpoints of a blockIndex.
 const groupBlocks = 64
 
-// blockIndex locates the blocks of a run. It holds their lengths as uvarints, exactly as the file does, and a
-// checkpoint for each group of blocks. A typical block therefore takes 2.25 bytes of memory, and finding it decodes
-// half a group of lengths on average.
+// blockIndex locates the blocks of a run file. It stores the block lengths as uvarints, exactly as the file does. For
+// each group of blocks, it also stores a checkpoint with the group's offset. A typical block therefore takes 2.25 bytes
+// of memory. Locating a block requires decoding the lengths of half a group, on average.
 type blockIndex struct {
 	lengths []byte
 	groups  []checkpoint
@@ -17,7 +17,7 @@ type blockIndex struct {
 
 // checkpoint locates the first block of a group.
 type checkpoint struct {
-	offset uint64 // of the block in the file
+	offset uint64 // the block's offset in the file
 	length int    // index of the block's length in blockIndex.lengths
 }
 

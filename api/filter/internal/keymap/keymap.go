@@ -28,14 +28,14 @@ const manifestName = "manifest.json"
 // Config configures a Map.
 type Config struct {
 	Dir string // must not be shared with anything else
-	// MemoryBytes is the memory budget: up to an eighth for the hash table, and the rest for the indexes and
-	// blocks of runs. The indexes are kept in memory even if they exceed it. 0.03 bytes per entry are enough.
+	// MemoryBytes is the memory budget: up to an eighth for the hash table, and the rest for the indexes and blocks of
+	// runs. The indexes are kept in memory even if they exceed the budget. A budget of 0.03 bytes per entry is enough.
 	MemoryBytes int64
 	// Entries is the expected number of entries, which determines the size of a new map.
 	Entries uint64
 	// State returns the caller's state, which is saved atomically with all entries added before the call. live[n]
-	// reports whether the entries of node n are still needed, now or by that state. Merges drop the entries of
-	// other nodes. State must not call the map.
+	// reports whether the entries of node n are still needed, either by the running caller or by the returned state.
+	// Merges drop the entries of all other nodes. State must not call the map.
 	State  func() (state []byte, live []bool)
 	Logger *slog.Logger
 }
@@ -64,7 +64,7 @@ type Map struct {
 
 	mu      sync.Mutex // guards changes to runs and the manifest; acquired after adding
 	state   []byte     // Config.State's result at the last flush
-	live    []bool     // the nodes that state needs
+	live    []bool     // the nodes whose entries the saved state needs
 	merging bool
 	closing atomic.Bool
 	merges  sync.WaitGroup
@@ -94,7 +94,7 @@ func Open(cfg Config) (*Map, []byte, error) {
 	return m, m.state, nil
 }
 
-// load reads the manifest and opens its runs. If there is no manifest, or on error, m is left unchanged.
+// load reads the manifest and opens its runs. If there is no manifest, or on error, the map is left unchanged.
 func (m *Map) load() error {
 	var f *manifest
 	if err := durable.ReadJSON(filepath.Join(m.cfg.Dir, manifestName), &f); err != nil || f == nil {
@@ -116,7 +116,7 @@ func (m *Map) load() error {
 	return nil
 }
 
-// sweep removes run files that are not part of the map.
+// sweep deletes the run files in the directory that are not part of the map.
 func (m *Map) sweep() {
 	files, _ := os.ReadDir(m.cfg.Dir)
 	for _, f := range files {
@@ -157,7 +157,8 @@ func (m *Map) AppendNodes(dst []uint16, key uint64) ([]uint16, error) {
 		return dst, err
 	}
 	value := m.value(key)
-	// Read the table before the runs, because a flush installs the new run before it replaces the table.
+	// Read the table before the runs. A flush installs the new run before it replaces the table, so in this order a
+	// concurrent flush cannot hide an entry.
 	dst = m.table.Load().AppendTags(dst, value<<nodeBits)
 	for _, r := range *m.runs.Load() {
 		var err error
@@ -188,8 +189,8 @@ func (m *Map) Add(node uint16, keys []uint64) error {
 	return nil
 }
 
-// AppendPart converts p, one region of a node's set, to entries for AddEntries and appends them to dst. p must use
-// the map's Space.
+// AppendPart converts one region of a node's key set, given as p, to the entries that AddEntries accepts. It appends
+// the entries to dst. p must be encoded in the map's Space.
 func (m *Map) AppendPart(dst []uint64, node uint16, region int, p *keyset.Part) []uint64 {
 	from, first := len(dst), uint64(region)*m.Space().Width()
 	dst = p.AppendValues(dst)
@@ -264,7 +265,7 @@ func (m *Map) write(entries []uint64) error {
 	return nil
 }
 
-// install atomically adds r to the map and removes the runs in instead.
+// install atomically adds the run r to the map and removes the listed runs, which r replaces.
 func (m *Map) install(r *run, instead []*run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -283,9 +284,9 @@ func (m *Map) save() error {
 	return durable.ReplaceJSON(filepath.Join(m.cfg.Dir, manifestName), f)
 }
 
-// warm loads the blocks of runs into memory, smallest run first, until they and the indexes of all runs use up the
-// budget. It leaves the other runs to the page cache. That includes any run larger than half the budget, because a
-// run's entries are in memory twice while it is being replaced.
+// warm loads the blocks of runs into memory, smallest run first, until the memory budget is used up. The indexes of all
+// runs count toward the budget. The remaining runs are left to the page cache. A run larger than half the budget is
+// never loaded, because its entries would be in memory twice while the run is being replaced.
 func (m *Map) warm() {
 	runs := *m.runs.Load()
 	limit := m.cfg.MemoryBytes - int64(m.table.Load().Bytes())
@@ -361,15 +362,16 @@ const MaxNodes = 1 << nodeBits
 func nodeOf(entry uint64) uint16 { return uint16(entry % MaxNodes) }
 
 const (
-	// With the expected number of entries, the false-positive rate is at most 1 in 2^spareBits. The map is outgrown
-	// when the rate reaches 1 in 2^outgrownBits.
+	// With the expected number of entries, the false-positive rate is at most 1 in 2^spareBits. The map is too small
+	// (ErrOutgrown) when the rate reaches 1 in 2^outgrownBits.
 	spareBits    = 8
 	outgrownBits = 4
 	leastBits    = 28
 	mostBits     = 51
 )
 
-// outgrown reports whether values of the given number of bits are too short for that many entries.
+// outgrown reports whether a map that stores the given number of bits per key would have too many false positives with
+// the given number of entries.
 func outgrown(bits uint8, entries uint64) bool {
 	return bits < mostBits && entries>>(bits-outgrownBits) > 0
 }

@@ -9,14 +9,18 @@ import (
 	"slices"
 )
 
-// diskRatio is how many times larger than all smaller runs together a run must be to stay unmerged, if it is not in
-// memory. Each such run costs every lookup a read. With 0.03 bytes of memory per entry, a ratio of 4 leaves 2.6 of
-// them on average. A ratio of 1 would leave 4.3, and write half as much.
+// diskRatio controls how eagerly runs that are not in memory are merged. Such a run stays unmerged only if it is more
+// than diskRatio times as large as all smaller runs together.
+//
+// Every lookup needs one disk read for each run that is not in memory. With 0.03 bytes of memory per entry, a ratio of
+// 4 leaves 2.6 such runs on average. A ratio of 1 would leave 4.3 runs, but write half as much data.
 const diskRatio = 4
 
-// due returns the runs to merge next: the longest prefix of the size-ordered runs whose last run is no larger than
-// the others combined, or than diskRatio times that if it is not in memory. With this policy, a map of 2^n flushed
-// tables has at most n runs.
+// due returns the runs to merge next. It finds the largest run that is too small to stay unmerged, and returns that run
+// together with all smaller runs.
+//
+// A run is too small if it has no more entries than all smaller runs combined. For a run that is not in memory, this
+// threshold is multiplied by diskRatio. With this policy, a map of 2^n flushed tables has at most n runs.
 func (m *Map) due() []*run {
 	runs := *m.runs.Load()
 	n, sum := 0, uint64(0)
@@ -33,7 +37,7 @@ func (m *Map) due() []*run {
 	return runs[:n]
 }
 
-// merge merges runs until none are due. It runs in the background.
+// merge merges runs until Map.due selects no more of them. It runs in the background.
 func (m *Map) merge() {
 	for {
 		m.warm()
@@ -63,8 +67,8 @@ func (m *Map) merge() {
 // atOnce is the approximate number of entries that a merge holds in memory at a time.
 const atOnce = 1 << 19
 
-// unite merges runs into one. It drops the entries of nodes that are needed neither now nor by the saved state,
-// whose nodes are given by live.
+// unite merges the given runs into one. It drops the entries of a node unless the caller currently needs that node, or
+// the saved state does. live[n] is true if the saved state needs node n.
 func (m *Map) unite(runs []*run, live []bool) error {
 	n, wide := uint64(0), uint8(0)
 	for _, r := range runs {

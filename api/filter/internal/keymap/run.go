@@ -18,8 +18,8 @@ import (
 // ErrDamaged means that a run file is corrupt or unreadable.
 var ErrDamaged = errors.New("filter file is corrupt")
 
-// perBlock is the minimum average number of entries per block. The average is less than twice that. A lookup
-// decodes half a block, and the in-memory index takes 0.009 to 0.018 bytes per entry.
+// perBlock is the minimum average number of entries per block. The actual average is less than 2*perBlock. A lookup
+// decodes half a block on average, and the in-memory index takes 0.009 to 0.018 bytes per entry.
 const perBlock = 128
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -35,17 +35,17 @@ type run struct {
 	mem   atomic.Pointer[[]byte] // all blocks, or nil if they are read from the file
 }
 
-// runWriter writes a run. The file survives a restart only if the manifest lists it.
+// runWriter writes a run (a file of sorted entries). The file survives a restart only if the manifest lists it.
 type runWriter struct {
 	*run
-	buf    *bufio.Writer // write errors are sticky, and are checked by end
+	buf    *bufio.Writer // write errors are sticky; runWriter.end checks for them
 	blocks uint64        // total number of blocks in the run
 	block  []byte        // the current block: space for the checksum, then entries
 	last   uint64        // the previous entry in packed form, the base of the next delta
 }
 
-// newRun creates a run for up to n entries whose values have valueBits bits and whose node numbers fit in wide
-// bits.
+// newRun creates a run for up to n entries. Each value has valueBits bits, and the parameter wide is the number of bits
+// in a node number.
 func newRun(dir string, valueBits, wide uint8, n uint64) (*runWriter, error) {
 	f, err := os.CreateTemp(dir, "keys-*")
 	if err != nil {
@@ -166,7 +166,8 @@ func (r *run) readIndex(valueBits uint8) error {
 // size returns the total size of the blocks in bytes.
 func (r *run) size() int64 { return int64(r.index.size) }
 
-// read returns the bytes [begin, end) of the file, reusing buf if it is large enough.
+// read returns the bytes of the file between two offsets, excluding the end offset. It reuses buf if buf is large
+// enough.
 func (r *run) read(buf []byte, begin, end uint64) ([]byte, error) {
 	b := slices.Grow(buf[:0], int(end-begin))[:end-begin]
 	if n, err := r.file.ReadAt(b, int64(begin)); n < len(b) {
