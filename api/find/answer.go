@@ -23,11 +23,11 @@ const HeaderLeftOut = "X-Signpost-Left-Out"
 // LeftUncounted is the value of HeaderLeftOut if the number of omitted items is unknown.
 const LeftUncounted = "uncounted"
 
-// headerFiltered tells a frontend that the multihash has records that its query does not want. One of them may be a
-// newer version of a record that another indexer returned.
+// headerFiltered tells a frontend that the query's filters excluded some records of the multihash. An excluded record
+// may be a newer version of a record that another indexer returned.
 const headerFiltered = "X-Signpost-Filtered"
 
-// varyHit lists the request headers that the body of a hit depends on. All responses share it, so it must not be modified.
+// varyHit is the Vary header of a response with results. All responses share the slice, so it must not be modified.
 var varyHit = []string{"Accept, " + HeaderPosition}
 
 // answerFind looks up mh and writes the response, in JSON or NDJSON.
@@ -50,7 +50,8 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		Query:     q,
 		QueryKey:  key,
 		Format:    format{h, ndjson, wantsPosition(r)},
-		// HTTP/1.0 lacks the trailers that a stream may need, and a frontend gains nothing from a stream.
+		// Do not stream to HTTP/1.0 clients, which cannot receive trailers. Do not stream to frontends (whose queries
+		// have a seed) either, because they gain nothing from it.
 		Stream: ndjson && r.ProtoAtLeast(1, 1) && q.Seed == 0,
 	})
 	h.metrics.results.Add(float64(a.Count))
@@ -114,7 +115,7 @@ func (h *handler) missed(w http.ResponseWriter) {
 type format struct {
 	h         *handler
 	ndjson    bool
-	positions bool // the client requested positions
+	positions bool // the client requested each result's Position
 }
 
 func (f format) Encode(mh multihash.Multihash, results []ProviderResult, _ selection.Filter) (body []byte, sent, leftOut int) {

@@ -17,8 +17,8 @@ var base58Digits = func() (digits [256]byte) {
 }()
 
 // decodeShortBase58 decodes up to 64 characters of base58 that do not start with a zero digit, which covers the usual
-// multihashes. It returns nil for any other input. It exists because the library's decoder, which handles one digit at a
-// time, takes almost half of the handler's time for a miss.
+// multihashes. It returns nil for any other input. The library's decoder handles one digit at a time, and would take
+// almost half of the handler's time for a miss.
 func decodeShortBase58(s string) []byte {
 	if s == "" || len(s) > 64 || s[0] == base58Alphabet[0] {
 		return nil

@@ -17,7 +17,7 @@ const MaxBatch = 1000
 // batchAtOnce is the number of concurrent lookups when the keys of a batch are looked up individually.
 const batchAtOnce = 16
 
-// tooMuch is listed in Batch.Missing when a key's results exceed the size limit.
+// tooMuch is a pseudo backend name that is listed in Batch.Missing when a key's results exceed the size limit.
 const tooMuch = "too-many-results"
 
 // Batch is the result of looking up several keys.
@@ -43,8 +43,8 @@ type Denied struct {
 }
 
 // Batcher is implemented by Finders that can look up several keys in one operation. The caller passes at most MaxBatch
-// distinct keys. An error applies to all of them. The returned lists may be in any order, and a key may appear in more
-// than one; the function [FindBatch] normalizes them.
+// distinct keys. An error applies to all keys. The lists in the returned Batch may be in any order, and a key may
+// appear in more than one list; the function [FindBatch] normalizes them.
 type Batcher interface {
 	FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error)
 }
@@ -58,7 +58,8 @@ func FindBatch(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch
 		return oneByOne(ctx, f, keys)
 	}
 	if !selection.IsSource(f) {
-		ctx = selection.WithBatchQuery(ctx, selection.Query{}) // f may not pass on Batch.Truncated
+		// Clear the query, because f may drop Batch.Truncated and so hide a truncation.
+		ctx = selection.WithBatchQuery(ctx, selection.Query{})
 	}
 	answer, err := b.FindBatch(ctx, keys)
 	return answer.inOrder(keys), err
@@ -121,7 +122,8 @@ func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch,
 	return b, nil
 }
 
-// inOrder returns b with at most one entry per key, in the order of keys. The keys must be distinct.
+// inOrder returns a copy of the batch with at most one entry per key, in the same order as the given keys. The keys
+// must be distinct.
 func (b Batch) inOrder(keys []multihash.Multihash) Batch {
 	place := make(map[string]int, len(keys))
 	for n, mh := range keys {
@@ -159,9 +161,14 @@ func keySet(keys []multihash.Multihash) map[string]bool {
 	return set
 }
 
-// NewBatch assembles a Batch from slices that are parallel to keys. found holds each key's results, open is true if a
-// backend that may have more results did not respond, and denied holds the key's denial or nil. A denial of a provider
-// or context, as opposed to the key itself, is reported only if the key has no results and is not open.
+// NewBatch assembles a Batch from slices that have one element per key:
+//
+//   - found[i] holds the results of keys[i];
+//   - open[i] is true if a backend that may have more results did not respond;
+//   - denied[i] is the denial of keys[i], or nil.
+//
+// A denial of the key itself is always reported. A denial of a provider or context is reported only if found[i] is
+// empty and open[i] is false.
 func NewBatch(keys []multihash.Multihash, found [][]ProviderResult, open []bool, denied []*DeniedError, missing []string) Batch {
 	b := Batch{}
 	for n, mh := range keys {

@@ -71,11 +71,11 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	return all.inOrder(keys), nil
 }
 
-// maxReason is the maximum number of characters kept of a denial reason in a batch response. It matches the limit for
-// error bodies.
+// maxReason is the maximum length, in characters, of a denial reason that the client keeps from a batch response. It
+// matches the limit for error bodies.
 const maxReason = 1 << 10
 
-// errNoBatches reports that the server does not support batches, so its 404 does not mean "not found".
+// errNoBatches reports that the server does not support batches, so a 404 from that server does not mean "not found".
 var errNoBatches = errors.New("the server does not support batch lookups")
 
 // post sends a batch request. If it returns a response, the status is 200 and the caller must close the body.

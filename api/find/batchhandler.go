@@ -89,8 +89,8 @@ func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, q any) bool 
 	return err == nil
 }
 
-// answerBatch looks up n keys and writes the response. key(i) returns the multihash of key i and its text in the
-// request.
+// answerBatch looks up n keys and writes the response. The call key(i) returns the multihash of the i-th key, and that
+// key's text as it appears in the request.
 func (h *handler) answerBatch(w http.ResponseWriter, r *http.Request, n int, key func(int) (multihash.Multihash, string, error)) {
 	if n == 0 || n > MaxBatch {
 		api.Error(w, http.StatusBadRequest, fmt.Sprintf("%d keys: want 1 to %d", n, MaxBatch))

@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	// batchFirstLimit is the number of records per key that a batch asks for at first. With it, MaxBatch popular keys
-	// stay within maxResults.
+	// batchFirstLimit is the number of records per key that the first pass of a batch requests. With this limit, even a
+	// full batch of keys with many records stays within maxResults.
 	batchFirstLimit = 64
-	// batchCompleteWithin limits the time that a batch spends on the keys that have more records.
+	// batchCompleteWithin limits the time that a batch spends on fetching the remaining records of keys that the first
+	// pass truncated.
 	batchCompleteWithin = 5 * time.Second
 )
 
@@ -65,7 +66,8 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 		if omitted == selection.Truncated {
 			truncated[string(r.Multihash)] = true
 		}
-		// A frontend repeats the lookup even then, because only a single lookup checks for outdated records.
+		// An indexer need not look up a key again if it already has the maximum number of results. A frontend must,
+		// because only the lookup of a single key checks for outdated records.
 		if !h.cfg.Frontend && len(chosen) == q.Max() {
 			delete(incomplete, string(r.Multihash))
 		}
@@ -94,7 +96,8 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 		}
 	}
 
-	// A key is not a miss if it lost its results to q while other results were unavailable or truncated.
+	// The query may have filtered out all results of a key. If other results were unavailable or truncated, some of
+	// those might have matched, so report the key as unknown instead of as a miss.
 	partial := len(b.Missing) > 0
 	previous := b.Results
 	b.Results = nil

@@ -36,9 +36,12 @@ const (
 
 // Client is a [Finder] that queries a server over HTTP. It is safe for concurrent use.
 //
-// Its errors match ErrUnavailable if the response is missing or incomplete or has status 5xx or 429, and ErrMalformed
-// if the response violates the protocol. The error for an unsuccessful status also matches *api.StatusError, and that
-// for status 410 matches *DeniedError.
+// An error from the client matches:
+//
+//   - ErrUnavailable if the response is missing or incomplete, or has status 5xx or 429;
+//   - ErrMalformed if the response violates the protocol;
+//   - *api.StatusError if the status is unsuccessful;
+//   - *DeniedError if the status is 410.
 //
 // The client treats a 404 as "not found" only after it has confirmed that the server implements the find API; see
 // [Client.Identify].
@@ -46,7 +49,7 @@ type Client struct {
 	base   *url.URL
 	http   *http.Client
 	single atomic.Bool // the server does not support batches
-	// lookups is set once the server is confirmed to implement the find API.
+	// The lookups flag is set once the server is confirmed to implement the find API.
 	lookups atomic.Bool
 	line    *lineKeeper // nil if all lookups use HTTP
 	// byHTTP selects the lookups that bypass the multiplexed connection. It may be nil.
@@ -74,8 +77,9 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// LeaveLine makes a lookup use HTTP instead of the multiplexed connection if when returns true for its context, for
-// example because the lookup needs headers. Call LeaveLine before the first lookup.
+// LeaveLine sets a predicate that selects the lookups that use HTTP instead of the multiplexed connection, for example
+// because they need headers. The predicate is called with the context of each lookup. Call LeaveLine before the first
+// lookup.
 func (c *Client) LeaveLine(when func(context.Context) bool) { c.byHTTP = when }
 
 // String returns the base URL with any password redacted.
@@ -105,7 +109,7 @@ func (c *Client) Select(
 	return selected(c.find(ctx, c.sendOnLine(ctx, mh), mh, q, yield))
 }
 
-// selected converts the outcome of Client.find to that of Select.
+// selected converts the return values of Client.find to the return values of Client.Select.
 func selected(omitted selection.Omitted, err error) (selection.Omitted, error) {
 	switch {
 	case errors.Is(err, errStopped):
@@ -116,7 +120,7 @@ func selected(omitted selection.Omitted, err error) (selection.Omitted, error) {
 	return omitted, err
 }
 
-// Selects reports whether f is c.
+// Selects reports whether the argument is this Client itself, as opposed to a wrapper that embeds it.
 func (c *Client) Selects(f any) bool { return f == any(c) }
 
 // errTooLong reports that an NDJSON response exceeds maxFindBytes.
@@ -125,7 +129,8 @@ var errTooLong = fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)
 // errStopped aborts the reading of a response when the consumer stops iterating.
 var errStopped = errors.New("consumer stopped")
 
-// find calls emit for each result, until emit returns false. sent is the lookup on the multiplexed connection, or nil.
+// find passes each result to the callback, until the callback returns false. The parameter sent is a lookup that was
+// already started on the multiplexed connection, or nil to use HTTP.
 func (c *Client) find(
 	ctx context.Context, sent *lineLookup, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool,
 ) (selection.Omitted, error) {
@@ -168,7 +173,7 @@ func (c *Client) find(
 	return selection.Nothing, err
 }
 
-// addQuery adds the parameters of q to those of the base URL.
+// addQuery adds the parameters of q to the request's URL, keeping any parameters that it already has.
 func addQuery(req *http.Request, q *selection.Query) {
 	req.URL.RawQuery = strings.Trim(req.URL.RawQuery+"&"+q.Encode(), "&")
 }
@@ -199,7 +204,7 @@ func (c *Client) readResults(resp *http.Response, mh multihash.Multihash, emit f
 	return partialOf(resp)
 }
 
-// readLines decodes an NDJSON response and calls take for each result.
+// readLines decodes an NDJSON response and passes each result to the callback.
 func readLines(body io.Reader, take func(ProviderResult) error) error {
 	limited := &io.LimitedReader{R: body, N: maxFindBytes}
 	lines := bufio.NewScanner(limited)
@@ -230,8 +235,8 @@ func readLines(body io.Reader, take func(ProviderResult) error) error {
 	return cutOff(lines.Err(), nil)
 }
 
-// cutOff returns readErr wrapped in ErrUnavailable, or otherwise if readErr is nil. A read error takes precedence
-// because it is the likely cause of any decoding error.
+// cutOff returns readErr wrapped in ErrUnavailable. If readErr is nil, it returns its second argument, which is a
+// decoding error or nil. A read error takes precedence because it is the likely cause of any decoding error.
 func cutOff(readErr, otherwise error) error {
 	if readErr != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, readErr)
@@ -269,8 +274,8 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return stats, err
 }
 
-// getJSON sends a GET request and decodes the response into v. If the error is a *PartialError for a successful
-// response, v is still set.
+// getJSON sends a GET request and decodes the response into v. If the response is successful but partial, getJSON sets
+// v and also returns a *PartialError.
 func (c *Client) getJSON(ctx context.Context, limit int64, v any, path ...string) error {
 	resp, err := c.get(ctx, api.MediaJSON, path...)
 	if err != nil {
@@ -373,7 +378,8 @@ func partialOf(resp *http.Response) error {
 	return &PartialError{Missing: names}
 }
 
-// requestError has the message of err, and matches both err and kind.
+// requestError has the message of its err field. errors.Is matches it with both that error and the error in its kind
+// field.
 type requestError struct{ kind, err error }
 
 func (e *requestError) Error() string   { return e.err.Error() }
@@ -388,8 +394,8 @@ var ErrNoLookups = errors.New(
 const identifyWithin = 2 * time.Second
 
 // Identify probes a server with an invalid key and an unsupported Accept type. Signpost and indexstar respond with 400,
-// and storetheindex responds with a 406 that lists its media types. Other servers do not know the path. The unsupported
-// type keeps storetheindex from logging the invalid key as an error.
+// and storetheindex responds with a 406 that lists its media types. Other servers do not know the path. Sending the
+// unsupported Accept type keeps storetheindex from logging the invalid key as an error.
 const (
 	notAMultihash = "0"
 	notAForm      = "text/plain"
@@ -427,7 +433,7 @@ func (c *Client) nothingKnown(ctx context.Context) error {
 	return nil
 }
 
-// readResponse decodes a JSON response and calls take for each result of mh.
+// readResponse decodes a JSON response and passes each result for the multihash mh to the callback.
 func readResponse(body io.Reader, mh multihash.Multihash, take func(ProviderResult) error) error {
 	var all struct {
 		MultihashResults []struct {

@@ -13,7 +13,7 @@ import (
 // denial occurs after a stream has started, it is sent as a trailer that holds the kind followed by the reason.
 const HeaderDenied = answer.HeaderDenied
 
-// cacheDenied has a short lifetime because a denylist can change at any time.
+// cacheDenied is the Cache-Control value of a denial. The lifetime is short because a denylist can change at any time.
 const cacheDenied = "public, max-age=60"
 
 // DenyKind identifies what a denylist entry blocks.
@@ -42,9 +42,9 @@ func (e *DeniedError) Error() string {
 	return "denied: " + e.Reason
 }
 
-// Whole reports whether the requested multihash or provider is itself denied, which blocks the results of all nodes.
-// Otherwise the denial covers only this node's results, because of their providers or contexts, and other nodes may
-// have results that are allowed.
+// Whole reports whether the requested multihash or provider is itself denied. Such a denial blocks the results of all
+// nodes. If Whole returns false, only this node's results are denied, because of their providers or contexts. Other
+// nodes may then have results that are allowed.
 func (e *DeniedError) Whole() bool { return e.Kind != DenyProvider && e.Kind != DenyContext }
 
 // Answer writes the 410 response for e. It may be cached for a minute, unless the caller has set Cache-Control.

@@ -49,8 +49,10 @@ type Config struct {
 	// the pool's index secret. If it is empty, no token is accepted.
 	LineToken string
 	// AllowAnonymousLines reports whether clients without LineToken may use multiplexed connections, which serve the
-	// same results as HTTP. Their lookups bypass HTTP middleware, so it must return false while a rate limit is in
-	// force; open connections are then closed at their next request. If it is nil, the token is required.
+	// same results as HTTP. If it is nil, the token is required.
+	//
+	// Lookups on a multiplexed connection bypass HTTP middleware, so the function must return false while a rate limit
+	// is in force. When it returns false, each open anonymous connection is closed at its next request.
 	AllowAnonymousLines func() bool
 	// Version is shown by /health and on the search page.
 	Version string
@@ -70,8 +72,9 @@ type handler struct {
 	log     *slog.Logger
 	metrics *handlerMetrics
 
-	// These semaphores have one element per open multiplexed connection. They are separate, so that anonymous clients
-	// cannot displace frontends that have the token.
+	// These semaphores limit the open multiplexed connections, with one element per connection. Clients with and
+	// without the token have separate semaphores, so that anonymous clients cannot displace frontends that have the
+	// token.
 	lines, anonymousLines chan struct{}
 }
 
@@ -124,7 +127,8 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 // ServeHTTP dispatches lookups directly and passes other requests to the mux. Nearly all requests are lookups, and
 // routing one through the mux would take as long as serving it.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// The mux would also redirect a path that contains a pasted URL, to remove its double slash.
+	// Bypassing the mux also preserves a URL that was pasted into the path. The mux would redirect such a request to
+	// remove the double slash.
 	p := r.URL.Path
 	if r.Method != http.MethodGet && r.Method != http.MethodHead || strings.Contains(p, "/.") {
 		h.mux.ServeHTTP(w, r)
@@ -260,7 +264,7 @@ func (h *handler) serveStats(w http.ResponseWriter, r *http.Request) {
 }
 
 // answerKnown writes v as JSON, or an error response if err is not nil. As an exception, if err is a *PartialError and
-// v holds some data, it writes v and marks the response as partial.
+// the Boolean argument says that v holds data, answerKnown writes v and marks the response as partial.
 func (h *handler) answerKnown(w http.ResponseWriter, r *http.Request, v any, some bool, err error) {
 	var partial *PartialError
 	switch {

@@ -14,8 +14,8 @@ import (
 
 // A line is a multiplexed connection from a frontend to an indexer. It carries lookups without the overhead of HTTP: a
 // lookup costs each side a few microseconds instead of about 40. The client opens it with a GET of linePath, the header
-// "Upgrade: " + lineProtocol, and the bearer token of the index secret if it has that. The two sides then exchange
-// these frames, in which fixed-size integers are big-endian:
+// "Upgrade: " + lineProtocol, and the bearer token derived from the index secret, if the client has that secret. The
+// two sides then exchange these frames, in which fixed-size integers are big-endian:
 //
 //	find    ┌───────┬───────┬───────────┐    answer ┌───────┬───────┬───────┬─────────┐
 //	        │ id 4B │ len 2B│ multihash │           │ id 4B │ len 4B│ kind 1│ results │
@@ -26,7 +26,7 @@ import (
 //   - kindResults carries the number of results, followed by the results. Each consists of the provider ID, the context
 //     ID, the metadata, the number of addresses, the addresses, and the position (see appendBinaryPosition). Counts are
 //     uvarints, and each byte string is prefixed with its length as a uvarint. An empty address marks a result as
-//     Unreachable; clients that do not know this skip it as invalid.
+//     Unreachable; clients that do not know this convention skip the address as invalid.
 //   - kindByHTTP has no payload. It tells the client to repeat the lookup over HTTP, because the lookup failed or its
 //     results are too large.
 //
@@ -44,8 +44,9 @@ const (
 	// maxLineAnswer is the maximum size of an answer's payload. It fits about 30 results of the maximum size, or
 	// several hundred typical ones.
 	maxLineAnswer = 64 << 10
-	// maxLineResults is the number of records above which a server may answer with kindByHTTP without reading them. The
-	// HTTP request has the query, which lets the server omit most of them.
+	// maxLineResults limits the records in an answer on a multiplexed connection. If a key has more records, the server
+	// may answer with kindByHTTP without reading them. The repeated request over HTTP includes the query, which lets
+	// the server omit most of the records.
 	maxLineResults = 256
 )
 
@@ -67,7 +68,8 @@ func (r *ProviderResult) appendBinary(b []byte) []byte {
 	return appendBinaryPosition(b, r.Position)
 }
 
-// lineReader decodes the format that appendBinary writes. After an error, bad is set and all reads return zero values.
+// lineReader decodes the format that appendBinary writes. After an error, the field bad is set and all reads return
+// zero values.
 type lineReader struct {
 	b   []byte
 	bad bool
@@ -124,8 +126,8 @@ func readBinary(b []byte) ([]ProviderResult, error) {
 	return results, nil
 }
 
-// readProviders caches decoded providers, keyed by their encoding if that is at most 512 bytes. Most answers contain
-// the same few providers.
+// readProviders caches decoded providers, because most answers contain the same few providers. The cache key is the
+// provider's encoding. Encodings longer than 512 bytes are not cached.
 var readProviders, _ = lru.New[string, *peer.AddrInfo](4096) // fails only if the size is below 1
 
 // readProvider decodes a provider's ID and address list.
@@ -165,7 +167,7 @@ type outbox struct {
 	mu      sync.Mutex
 	out     []byte // queued data
 	spare   []byte
-	writing bool        // a goroutine is writing, and continues until out is empty
+	writing bool        // a goroutine is writing, and continues until the queue is empty
 	stuck   *time.Timer // closes the connection if a write exceeds lineWriteLimit
 	broken  bool
 }
@@ -175,7 +177,8 @@ func (o *outbox) send(b []byte) {
 	o.flush()
 }
 
-// queue adds b to the queued data. It reports whether the caller must call flush, because no other goroutine will.
+// queue adds b to the queued data. It returns true if no other goroutine is going to write the data, in which case the
+// caller must call flush.
 func (o *outbox) queue(b []byte) (first bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

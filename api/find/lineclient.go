@@ -22,8 +22,8 @@ const (
 	lineRetry  = 10 * time.Second
 	lineRedial = time.Second
 	lineDial   = 5 * time.Second
-	// lineNudge is the longest time for which a lookup waits for its answer without also watching its context.
-	// Selecting on the context costs as much as the rest of the lookup, so only slow lookups do it.
+	// lineNudge is the longest time for which a lookup waits for its answer without also watching its context. A select
+	// statement that includes the context costs as much as the rest of the lookup, so only slow lookups use one.
 	lineNudge = 20 * time.Millisecond
 )
 
@@ -33,9 +33,9 @@ var errByHTTP = errors.New("the lookup must be retried over HTTP")
 // errLineRefused reports that the server responded, but did not accept a multiplexed connection.
 var errLineRefused = errors.New("the server refused a multiplexed connection")
 
-// UseLine makes the client send lookups over one multiplexed connection, provided that the server accepts token, which
-// may be empty, or allows anonymous connections. Lookups that fail or have large results are retried over HTTP. A
-// connection that is unresponsive for two seconds is replaced. Call UseLine before the first lookup.
+// UseLine makes the client send lookups over one multiplexed connection. This requires a server that accepts the token
+// or allows anonymous connections. The token may be empty. Lookups that fail or have large results are retried over
+// HTTP. A connection that is unresponsive for two seconds is replaced. Call UseLine before the first lookup.
 func (c *Client) UseLine(token string) { c.line = &lineKeeper{c: c, token: token} }
 
 // lineKeeper maintains the multiplexed connection to one server, and redials it when necessary.
@@ -74,8 +74,8 @@ func (k *lineKeeper) replace(silent *line) {
 	}
 }
 
-// startDial starts a dial and returns true, unless one is in progress, the retry delay has not elapsed, or k is closed.
-// The caller must hold mu.
+// startDial starts a dial and returns true. It returns false instead if a dial is in progress, the retry delay has not
+// elapsed, or the keeper is closed. The caller must hold k.mu.
 func (k *lineKeeper) startDial(silent *line) bool {
 	if k.dialing || k.closed || time.Now().Before(k.after) {
 		return false
@@ -85,8 +85,8 @@ func (k *lineKeeper) startDial(silent *line) bool {
 	return true
 }
 
-// dial opens a connection and makes it the current one. silent is the connection to replace, or nil. If the dial fails,
-// that connection stays in use only if the server has answered on it in the meantime.
+// dial opens a connection and makes it the current one. The argument is the unresponsive connection to replace, or nil.
+// If the dial fails, the old connection stays in use only if the server has answered on it in the meantime.
 func (k *lineKeeper) dial(silent *line) {
 	l, err := k.open(silent != nil)
 	k.mu.Lock()
@@ -110,8 +110,9 @@ func (k *lineKeeper) dial(silent *line) {
 	k.now = l
 }
 
-// open requests a multiplexed connection. With fresh set, it discards the idle HTTP connections to the server instead
-// of using one, because they were probably dropped together with the connection that is being replaced.
+// open requests a multiplexed connection. The parameter fresh is true when an unresponsive connection is being
+// replaced. In that case open discards the idle HTTP connections to the server instead of using one, because the
+// network has probably dropped them too.
 func (k *lineKeeper) open(fresh bool) (*line, error) {
 	req, err := http.NewRequest(http.MethodGet, k.c.base.JoinPath(linePath).String(), nil)
 	if err != nil {
@@ -144,7 +145,7 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 		cancel()
 		return nil, errLineRefused
 	}
-	deadconn.AllowBackpressure(socket) // an overloaded server stops reading
+	deadconn.AllowBackpressure(socket) // do not disconnect an overloaded server that stops reading
 	// It is safe to bypass resp.Body. It has buffered nothing, because the server sends nothing before the first
 	// request.
 	if raw := fastpath.RawConn(socket); raw != socket {
@@ -173,7 +174,7 @@ type line struct {
 	conn   io.ReadWriteCloser
 	out    outbox
 	cancel context.CancelFunc
-	done   chan struct{} // closed when read returns
+	done   chan struct{} // closed when the read method returns
 
 	mu      sync.Mutex
 	next    uint32
@@ -219,7 +220,7 @@ func (l *line) end() {
 }
 
 // nudge wakes all pending lookups, so that they start to watch their contexts. It also writes any queued requests,
-// because the lookup that leads them may be blocked on another connection.
+// because the lookup that is responsible for writing them may be blocked on another connection.
 func (l *line) nudge() {
 	l.mu.Lock()
 	l.nudging = false
@@ -239,7 +240,8 @@ func (l *line) giveUp(id uint32) {
 	delete(l.waiting, id)
 }
 
-// expect assigns a request ID to p and registers it for the answer. It returns false if the connection has ended.
+// expect assigns a request ID to the lookup p, and registers p to receive the answer. It returns false if the
+// connection has ended.
 func (l *line) expect(p *lineLookup) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,7 +6,7 @@ import "time"
 // connection:
 //
 //  1. After a tick without an answer, it sends a heartbeat. A heartbeat is a lookup of an empty multihash, which
-//     servers of all releases answer.
+//     servers of every release answer.
 //  2. After silentTicks consecutive ticks without an answer, it opens another connection, and sends new lookups there
 //     once it is ready.
 //  3. It closes the old connection when no more lookups are pending on it.
@@ -17,17 +17,19 @@ import "time"
 const (
 	monitorTick = 500 * time.Millisecond
 	silentTicks = 3
-	// drainTimeout is how long lookups may wait on a replaced connection before they are retried by HTTP.
+	// drainTimeout is how long lookups may keep waiting on a connection that has been replaced. After that they are
+	// retried over HTTP.
 	drainTimeout = 30 * time.Second
-	// heartbeatTimeout is how long a server waits for the next message from a client that sends heartbeats.
+	// heartbeatTimeout is how long a server waits for the next message from a client that sends heartbeats. The server
+	// then closes the connection.
 	heartbeatTimeout = 15 * time.Second
 	// heartbeatID is the request ID of heartbeats. No lookup uses it.
 	heartbeatID = 0
 )
 
 // monitor sends heartbeats until the connection ends, and calls onSilence on each tick while the server is
-// unresponsive. It closes the connection once it has been replaced and has drained, or when no lookup has used it for
-// lineIdle.
+// unresponsive. It closes the connection in two cases: the connection has been replaced and its pending lookups have
+// ended, or no lookup has used it for the duration lineIdle.
 func (l *line) monitor(onSilence func(*line)) {
 	ticker := time.NewTicker(monitorTick)
 	defer ticker.Stop()
@@ -69,7 +71,7 @@ func (l *line) monitor(onSilence func(*line)) {
 	}
 }
 
-// isSilent reports whether the server has sent nothing for silentTicks.
+// isSilent reports whether the server has sent nothing for at least silentTicks ticks of the monitor.
 func (l *line) isSilent() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

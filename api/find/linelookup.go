@@ -51,10 +51,12 @@ type lineLookup struct {
 	id      uint32
 	leads   bool
 	started time.Time // zero if Elapsed will not be called
-	// signals receives true once the outcome is known, and false for a nudge. It has room for both.
+	// The signals channel receives true once the outcome is known. It receives false when the lookup is slow and should
+	// start to watch its context (see line.nudge). Its buffer has room for both values.
 	signals chan bool
 
-	// These fields are set before true is sent. frame is the answer's kind and payload, or nil if the connection ended.
+	// These fields are set before true is sent on the signals channel. The frame field holds the answer's kind and
+	// payload, or nil if the connection ended.
 	frame []byte
 	took  time.Duration
 
@@ -127,7 +129,8 @@ func (p *lineLookup) Select(
 	return selected(p.client.find(ctx, p, mh, q, yield))
 }
 
-// finish waits for the answer until ctx ends. After any other error, the caller must retry over HTTP.
+// finish waits for the answer until ctx ends. If it fails for any reason other than the end of ctx, the caller must
+// retry over HTTP.
 func (p *lineLookup) finish(ctx context.Context) ([]ProviderResult, error) {
 	p.Wait()
 	for !p.done {

@@ -26,13 +26,15 @@ const (
 	maxTogether = 16   // maximum number of lookups in a batch, which is answered with one write
 	lineIdle    = 2 * time.Minute
 	workerIdle  = time.Second // a worker exits after being idle for this long
-	// If two consecutive inline batches each take longer than lineSlow, the store is probably reading from disk, so the
-	// next lineAside lookups go to workers individually. One slow batch is not enough evidence, because the process may
-	// just have been descheduled.
+	// The goroutine that reads a connection normally answers lookups itself (inline). If two consecutive inline batches
+	// each take longer than lineSlow, the store is probably reading from disk. The next lookups are then passed to
+	// workers one at a time, and lineAside is their number. One slow batch is not enough evidence, because the process
+	// may just have been descheduled.
 	lineSlow  = time.Millisecond
 	lineAside = 256
-	// maxAnonymousLines is the maximum number of open connections without the token, and maxAnonymousBacklog replaces
-	// maxLineBacklog for them. Together they run fewer concurrent lookups than a listener allows over HTTP.
+	// maxAnonymousLines is the maximum number of open multiplexed connections from clients without the token. All these
+	// connections together run fewer concurrent lookups than a listener allows over HTTP. maxAnonymousBacklog limits
+	// the bytes queued for each such connection, in place of maxLineBacklog.
 	maxAnonymousLines   = 32
 	maxAnonymousBacklog = 1 << 20
 )
@@ -103,8 +105,9 @@ func isProxied(r *http.Request) bool {
 
 // servedLine is the server's end of a multiplexed connection.
 //
-// One goroutine reads lookups in batches. If no further input is waiting, it answers the batch inline, which avoids a
-// goroutine switch. If more input is waiting, or recent lookups were slow, it passes the batch to a pool of workers.
+// One goroutine reads lookups in batches. If no further input is waiting, that goroutine answers the batch itself,
+// which avoids a goroutine switch. If more input is waiting, or recent lookups were slow, it passes the batch to a pool
+// of workers.
 type servedLine struct {
 	h       *handler
 	conn    net.Conn
@@ -113,7 +116,7 @@ type servedLine struct {
 	finds   sync.WaitGroup
 	// anonymous is set if the client has not presented the token.
 	anonymous bool
-	// heartbeats is set once the client has sent a heartbeat. Clients of earlier releases send none.
+	// The heartbeats flag is set once the client has sent a heartbeat. Clients of earlier releases send none.
 	heartbeats atomic.Bool
 	outbox
 }
@@ -172,8 +175,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 	}
 }
 
-// worker answers finds, and then further batches until it has been idle for workerIdle. Reusing a worker avoids the
-// cost of growing a new goroutine's stack.
+// worker answers the given batch of lookups, and then further batches until it has been idle for the duration
+// workerIdle. Reusing a worker avoids the cost of growing a new goroutine's stack.
 func (l *servedLine) worker(ctx context.Context, finds []byte) {
 	defer func() { <-l.workers }()
 	for idle := time.NewTimer(workerIdle); finds != nil; {
@@ -188,7 +191,7 @@ func (l *servedLine) worker(ctx context.Context, finds []byte) {
 }
 
 // readFinds blocks until one request arrives. It returns the raw frames of that request and of any complete requests
-// buffered after it, up to a total of most.
+// that are buffered after it. The parameter most limits the total number of requests.
 func readFinds(r *bufio.Reader, most int) ([]byte, error) {
 	end := 0
 	for n := 0; n < most && (n == 0 || r.Buffered() >= end+findHeader); n++ {
@@ -234,7 +237,7 @@ func (l *servedLine) answer(ctx context.Context, finds []byte) {
 	}
 }
 
-// appendAnswer performs one lookup and appends its answer frame to before.
+// appendAnswer performs one lookup and appends its answer frame to the given buffer.
 func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, key []byte) (b []byte) {
 	defer observe(h.metrics.line, time.Now())
 	byHTTP := func() []byte { return lineAnswer(before, id, kindByHTTP) }

@@ -13,10 +13,10 @@ import (
 // outdated if another one has the same provider and context ID and a higher Position in the same chain. Results without
 // a Position are never outdated. A result combined from several chains loses its Position.
 //
-// The output does not depend on the order of the input, on duplicates, or on earlier calls to [Unite]: merge(a,
-// unite(b, c)) = merge(c, b, a).
+// The output does not depend on the order of the input or on duplicates. It is also the same if part of the input has
+// already been passed through [Unite].
 //
-// Merge reorders results and reuses its storage. It does not modify the providers that the results point to.
+// Merge reorders the given slice and reuses its storage. It does not modify the providers that the results point to.
 func Merge(results []ProviderResult) []ProviderResult {
 	results = Unite(results)
 	slices.SortStableFunc(results, func(a, b ProviderResult) int {
@@ -39,8 +39,9 @@ func Merge(results []ProviderResult) []ProviderResult {
 	return merged
 }
 
-// UnionAddrs returns a if the two lists are equal. Otherwise it returns their union, without duplicates and sorted by
-// bytes. It modifies neither list. Folding it over several lists gives the same result in any order.
+// UnionAddrs returns the union of two address lists, without duplicates and sorted by bytes. If the lists are equal, it
+// returns the first list unchanged. It modifies neither list. Combining several lists with UnionAddrs gives the same
+// result in any order.
 func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	if slices.EqualFunc(a, b, multiaddr.Multiaddr.Equal) {
 		return a
@@ -51,11 +52,12 @@ func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 }
 
 // Unite is like [Merge], but keeps results from different chains separate, so that its output can be combined with
-// further results: unite(a, unite(b, c)) = unite(unite(a, b), c) = unite(c, b, a). It drops outdated results, and
-// returns each combination of provider, context ID, metadata and chain once, with the newest Position and the addresses
-// of all results at that Position.
+// further results. Several lists can be united in any order and grouping, with the same outcome.
 //
-// Unite reorders results and reuses its storage. It does not modify the providers that the results point to.
+// Unite drops outdated results, and returns one result for each combination of provider, context ID, metadata and
+// chain. That result has the newest Position and the addresses of all results at that Position.
+//
+// Unite reorders the given slice and reuses its storage. It does not modify the providers that the results point to.
 func Unite(results []ProviderResult) []ProviderResult {
 	slices.SortStableFunc(results, func(a, b ProviderResult) int {
 		return cmp.Or(
@@ -91,7 +93,7 @@ func Unite(results []ProviderResult) []ProviderResult {
 // for concurrent use.
 type Newest map[string]uint64
 
-// Outdated reports whether a newer version of r has been seen. If not, it records the height of r.
+// Outdated reports whether a newer version of the result r has been seen. If not, it records the height of r.
 func (n Newest) Outdated(r *ProviderResult) bool {
 	p := r.Position
 	if !p.isKnown() {
@@ -106,8 +108,8 @@ func (n Newest) Outdated(r *ProviderResult) bool {
 	return false
 }
 
-// combine adds the addresses of other to r, which stays unreachable only if other is too. It copies the provider of r
-// instead of modifying it.
+// combine merges the second result into r. It adds the second result's addresses, and r stays unreachable only if both
+// results are unreachable. The provider of r is copied instead of modified.
 func combine(r, other *ProviderResult) {
 	r.Unreachable = r.Unreachable && other.Unreachable
 	if r.Provider == other.Provider || slices.EqualFunc(r.Provider.Addrs, other.Provider.Addrs, multiaddr.Multiaddr.Equal) {

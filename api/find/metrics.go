@@ -19,7 +19,8 @@ type handlerMetrics struct {
 	oversized prometheus.Counter
 	denied    prometheus.Counter
 
-	line, cid, multihash prometheus.Observer // children of seconds, resolved in advance for the hot paths
+	// These are the series of the seconds histogram for the hot paths, resolved in advance.
+	line, cid, multihash prometheus.Observer
 }
 
 // newHandlerMetrics creates the metrics and registers them with reg, which may be nil.

@@ -82,13 +82,13 @@ func (r *ProviderResult) UnmarshalJSON(b []byte) error {
 	return r.decode(b, nil)
 }
 
-// decode implements UnmarshalJSON. If providers is not nil, results with the same encoded provider share the decoded
-// one, which saves most of the time for a long answer.
+// decode implements UnmarshalJSON. The map, if not nil, caches decoded providers by their JSON text. Results with the
+// same provider then share one decoded value, which saves most of the decoding time for a long answer.
 func (r *ProviderResult) decode(b []byte, providers map[string]*peer.AddrInfo) error {
 	var wire struct {
 		ContextID, Metadata []byte
 		Provider, Position  json.RawMessage
-		Unreachable         any // another implementation may use the name differently
+		Unreachable         any // not bool: another implementation may use this name for another type
 	}
 	if err := json.Unmarshal(b, &wire); err != nil {
 		return err
@@ -141,7 +141,7 @@ type addrInfo struct {
 	Addrs []string
 }
 
-// value converts a to a peer.AddrInfo. It returns nil if there is no peer ID.
+// value converts the decoded fields to a peer.AddrInfo. It returns nil if there is no peer ID.
 func (a *addrInfo) value() (*peer.AddrInfo, error) {
 	if a == nil || a.ID == "" {
 		return nil, nil
@@ -153,7 +153,7 @@ func (a *addrInfo) value() (*peer.AddrInfo, error) {
 	return &peer.AddrInfo{ID: id, Addrs: httpath.Parse(a.Addrs)}, nil
 }
 
-// sameIdentity reports whether a and b have the same provider, context ID and metadata.
+// sameIdentity reports whether two results have the same provider, context ID and metadata.
 func sameIdentity(a, b *ProviderResult) bool {
 	return a.Provider.ID == b.Provider.ID && bytes.Equal(a.ContextID, b.ContextID) && bytes.Equal(a.Metadata, b.Metadata)
 }

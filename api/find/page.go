@@ -106,7 +106,8 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(page.Bytes())
 }
 
-// search looks up the CID or multihash in query, and returns the outcome and the HTTP status. size may be nil.
+// search looks up the CID or multihash in query, and returns the outcome and the HTTP status. The index statistics
+// (size) may be nil.
 func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pageAnswer, int) {
 	c, below, err := ParseCID(query)
 	if err == nil && zeroLength(c.Hash()) {
@@ -136,7 +137,8 @@ func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pa
 	return a, http.StatusOK
 }
 
-// incomplete fills in a for a search that ended with err, and returns the HTTP status.
+// incomplete handles a search that ended with an error. It fills in the pageAnswer with a description of the error, or
+// with the partial results, and returns the HTTP status.
 func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult, size *pageSize) int {
 	var denied *DeniedError
 	var partial *PartialError
@@ -176,7 +178,8 @@ func (a *pageAnswer) list(results []ProviderResult, size *pageSize) {
 	}
 	rows := pageRows(a.CID, results, advertised)
 	if a.truncated {
-		// Providers take turns, so only those that reached the last two turns can have more records.
+		// A truncated answer takes records from the providers in round-robin order. A provider can therefore have more
+		// records only if its count is within one of the highest count.
 		most := slices.MaxFunc(rows, func(a, b pageRow) int { return a.records - b.records }).records
 		for i := range rows {
 			rows[i].atLeast = rows[i].records >= most-1
@@ -235,7 +238,7 @@ type pageRow struct {
 	Checked    bool   // the provider offers a protocol that package blockcheck can check
 
 	records int
-	atLeast bool // the provider may have more records
+	atLeast bool // the provider may have more records than were counted
 }
 
 // Records returns the number of the provider's records.
@@ -254,7 +257,7 @@ var protocolWords = map[metadata.Code]string{
 	metadata.FilecoinPieceHTTP:   "Filecoin pieces",
 }
 
-// pageRows returns one row for each provider of c, in the order of results. advertised holds the time of each
+// pageRows returns one row for each provider of the CID c, in the order of the results. The map holds the time of each
 // provider's newest advertisement, if known.
 func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.Time) (rows []pageRow) {
 	rowOf := make(map[peer.ID]int)
@@ -286,7 +289,7 @@ func newPageRow(info *peer.AddrInfo, advertised time.Time) pageRow {
 	return row
 }
 
-// serves adds the protocols in the metadata of r to the row.
+// serves adds to the row the retrieval protocols that the metadata of the result r lists.
 func (row *pageRow) serves(c cid.Cid, r ProviderResult) {
 	records, _ := metadata.Parse(r.Metadata)
 	for _, record := range records {
@@ -305,8 +308,8 @@ func (row *pageRow) serves(c cid.Cid, r ProviderResult) {
 	}
 }
 
-// gatewayURL returns the URL of c at the first HTTP address in addrs, in a format that every trustless gateway
-// supports. It returns "" if there is no HTTP address.
+// gatewayURL returns the URL of the content c at the first HTTP address in addrs. The URL requests a format that every
+// trustless gateway supports. gatewayURL returns "" if there is no HTTP address.
 func gatewayURL(c cid.Cid, addrs []multiaddr.Multiaddr) string {
 	gateways := httpath.Servers(addrs)
 	if len(gateways) == 0 {
@@ -320,8 +323,8 @@ func gatewayURL(c cid.Cid, addrs []multiaddr.Multiaddr) string {
 	return u.String()
 }
 
-// The search page is public, so the index statistics that it shows are cached for sizeFor. sizeWithin is the timeout
-// for refreshing them.
+// The search page is public, so the index statistics that it shows are cached. sizeFor is the cache lifetime, and
+// sizeWithin is the timeout for refreshing the statistics.
 const (
 	sizeFor    = 10 * time.Second
 	sizeWithin = time.Second

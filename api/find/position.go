@@ -14,9 +14,9 @@ import (
 // enables it. Clients of the reference implementation do not send it.
 const HeaderPosition = "X-Signpost-Position"
 
-// Position locates the advertisement that last changed a result within its publisher's chain. That is the advertisement
-// that wrote the result's metadata. For an extended provider, it is the newer of that one and the one that listed the
-// provider.
+// Position identifies the version of a result, as the location of an advertisement in its publisher's chain. Normally
+// this is the advertisement that wrote the result's metadata. For an extended provider, it is the advertisement that
+// listed the provider, if that advertisement is newer.
 //
 // A result has the same Position on all nodes. If two results have the same provider, context ID, Chain and Extended,
 // the one with the lower Height is outdated. The zero Position means that the position is unknown.
@@ -25,7 +25,8 @@ type Position struct {
 	Chain [16]byte
 	// Height is the advertisement's number in the chain, starting at 1. It is 0 if unknown.
 	Height uint64
-	// Extended distinguishes the result of an extended provider from one that the same provider advertised itself.
+	// Extended is true if the provider is listed as an extended provider, and false if the provider advertised the
+	// content itself.
 	Extended bool
 }
 
@@ -51,7 +52,8 @@ func (p Position) extended() byte {
 // wantsPosition reports whether the client requested positions, as frontends do.
 func wantsPosition(r *http.Request) bool { return r.Header.Get(HeaderPosition) != "" }
 
-// onWire returns r as it is sent. Only a client that requested positions gets Position and Unreachable.
+// onWire returns the result r in the form that is sent to a client. It clears Position and Unreachable unless the
+// client requested positions.
 func onWire(r ProviderResult, positions bool) ProviderResult {
 	if !positions {
 		r.Position = Position{}

@@ -13,52 +13,51 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// ProviderInfo is what a node knows of a provider. Do not change one that others can
-// see: replace it. Its JSON is that of the reference implementation, storetheindex.
-// Times are RFC 3339 text, to the second.
+// ProviderInfo is a node's record of a provider. Treat it as immutable once it is shared: to change it, replace it with
+// a modified copy. Its JSON encoding matches that of storetheindex, the reference implementation. Times are encoded in
+// RFC 3339 format, with a precision of one second.
 type ProviderInfo struct {
-	// AddrInfo is the provider and the addresses it serves content at.
+	// AddrInfo holds the provider's ID and the addresses at which it serves content.
 	AddrInfo peer.AddrInfo
-	// LastAdvertisement is the newest advertisement applied for the provider,
-	// undefined if none was yet, and LastAdvertisementTime when that was.
+	// LastAdvertisement is the newest advertisement that was applied for the provider, or undefined if none has been.
+	// LastAdvertisementTime is when that advertisement was applied.
 	LastAdvertisement     cid.Cid
 	LastAdvertisementTime time.Time `json:",omitzero"`
 	// Lag is the number of advertisements left in a running sync.
 	Lag int `json:",omitempty"`
-	// Publisher is the peer whose chain has the provider's advertisements, with its
-	// address. Set it whenever it is known: a handoff of the reference implementation
-	// crashes on records without it.
+	// Publisher is the ID and address of the peer whose chain contains the provider's advertisements. Set it whenever
+	// it is known, because storetheindex crashes during a handoff if a record has no Publisher.
 	Publisher *peer.AddrInfo `json:",omitempty"`
-	// ExtendedProviders is nil if there are none.
+	// ExtendedProviders is nil if the provider has no extended providers.
 	ExtendedProviders *ExtendedProviders `json:",omitempty"`
-	// FrozenAt is the last advertisement stored in full before the node froze. The
-	// node is frozen if FrozenAtTime is not zero.
+	// FrozenAt is the last advertisement that was stored completely before the node froze. The node is frozen if
+	// FrozenAtTime is not zero.
 	FrozenAt     cid.Cid
 	FrozenAtTime time.Time `json:",omitzero"`
-	// Inactive is true if the provider's publisher is silent. Finds leave out its
-	// results.
+	// Inactive is true if the provider's publisher is unresponsive. Lookups omit the results of an inactive provider.
 	Inactive bool `json:",omitempty"`
-	// LastError is the newest error with the publisher's chain, or empty.
+	// LastError is the most recent error in syncing the publisher's chain, or empty.
 	LastError     string    `json:",omitempty"`
 	LastErrorTime time.Time `json:",omitzero"`
-	// Replica is set by an indexer that owns the publisher in a replicated pool. It is a Signpost extension, and
-	// absent from the answers of frontends and assigners.
+	// Replica describes the progress of the responding indexer's replica of the chain. It is set only in a replicated
+	// pool, by an indexer that ingests the publisher. It is a Signpost extension, and is absent from the answers of
+	// frontends and assigners.
 	Replica *ReplicaProgress `json:",omitempty"`
 }
 
 // ExtendedProviders lists additional providers that serve a provider's content, either for its entire chain or for
 // individual context IDs.
 type ExtendedProviders struct {
-	// Providers is the chain-level set. Metadatas is parallel to it, and a nil element means that the provider inherits
-	// the metadata of the indexed record. Encoding and decoding resize Metadatas to the length of Providers, because
-	// the reference implementation's cache crashes if the lengths differ.
+	// Providers lists the extended providers for the entire chain. Metadatas has one element for each of them, and a
+	// nil element means that the provider inherits the metadata of the indexed record. Encoding and decoding resize
+	// Metadatas to the length of Providers, because the reference implementation's cache crashes if the lengths differ.
 	Providers  []peer.AddrInfo               `json:",omitempty"`
 	Contextual []ContextualExtendedProviders `json:",omitempty"`
 	Metadatas  [][]byte                      `json:",omitempty"`
 }
 
-// ContextualExtendedProviders is the set of extended providers for one context ID. If Override is set, the chain-level
-// set does not apply to that context.
+// ContextualExtendedProviders is the set of extended providers for one context ID. If Override is set, the extended
+// providers for the entire chain do not apply to that context.
 //
 // ContextID holds the raw bytes of the context ID. The reference implementation writes them as a JSON string, which
 // replaces invalid UTF-8 with U+FFFD. Signpost writes the same string, and for such an ID also writes the exact bytes
@@ -116,7 +115,8 @@ func (p *ProviderInfo) UnmarshalJSON(b []byte) error {
 	type plain ProviderInfo
 	var info plain
 	wire := struct {
-		*plain                // the fields below override those of plain
+		// The fields that follow override the fields of this embedded type.
+		*plain
 		AddrInfo, Publisher   *addrInfo
 		LastAdvertisementTime string
 		ExtendedProviders     *extendedSet

@@ -8,15 +8,15 @@ import (
 )
 
 // ReplicaProgress is the recent progress of one indexer's replica of a chain. Frontends and assigners combine the
-// progress of all replicas, so that the LastAdvertisement of a pool survives the crash of any one indexer.
+// progress of all replicas, so that the LastAdvertisement that a pool reports stays valid if any one indexer crashes.
 type ReplicaProgress struct {
 	Indexer peer.ID
 	// Replicas is the number of replicas that the pool keeps.
 	Replicas int
 	// Checkpoints are the current checkpoint and some earlier ones, newest first.
 	Checkpoints []Checkpoint `json:",omitempty"`
-	// Partial is true if the indexer has just taken the chain over and lacks the content of its older advertisements.
-	// It does not count as a replica of its checkpoints.
+	// Partial is true if the indexer has just taken over the chain and does not have the content of its older
+	// advertisements. Such an indexer is not counted as a replica when checkpoints are combined.
 	Partial bool `json:",omitempty"`
 }
 

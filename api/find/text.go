@@ -66,8 +66,8 @@ var copied = regexp.MustCompile("^[\"'`<](.+)[\"'`>][,;.]?$|^([^/]+)[,;.]$")
 //	https://CID.ipfs.HOST    the URL of a gateway with subdomains
 //
 // It also accepts a multihash in base58, hex, or base64 (as in JSON responses), and returns it as the CID of a raw
-// block. below is the path that follows the CID, or "" if there is none. If s is recognizable as something else, such
-// as a peer ID, the error explains that.
+// block. The second result is the path that follows the CID, or "" if there is none. If s is recognizable as something
+// else, such as a peer ID, the error explains that.
 func ParseCID(s string) (c cid.Cid, below string, err error) {
 	key := strings.TrimSpace(s)
 	if inner := copied.FindStringSubmatch(key); inner != nil {
@@ -202,9 +202,11 @@ func requestedCID(s string) (multihash.Multihash, error) {
 	})
 }
 
-// requested parses the key in a request. It first tries read, which handles the format that programs send, and then
-// ParseCID, which handles pasted input. If neither recognizes s, it returns the result of read for the last path
-// element, as the reference implementation does.
+// requested parses the key in a request. It tries these steps in order:
+//
+//   - the given parser, which handles the format that programs send;
+//   - ParseCID, which handles pasted input;
+//   - the given parser on the last path element only, as the reference implementation does.
 func requested(s string, read func(string) (multihash.Multihash, error)) (multihash.Multihash, error) {
 	if mh, err := read(s); err == nil {
 		return mh, nil

@@ -20,7 +20,8 @@ import (
 // specified at https://github.com/ipfs/specs/blob/main/src/compact-denylist-format.md
 
 const (
-	// maxHeader is the maximum number of bytes between a YAML line and the end of its header.
+	// maxHeader is the maximum number of bytes from the first YAML line of a header to the "---" line that ends the
+	// header.
 	maxHeader = 1 << 20
 	// maxFunctions limits the number of hash functions in a list, because every lookup has to compute each of them.
 	maxFunctions = 8
@@ -29,8 +30,8 @@ const (
 // headerEnd is the line that ends a header.
 const headerEnd = "---"
 
-// inHeader reports whether a line that is not a valid entry could belong to a YAML header: a key, a list item or an
-// indented line. A misspelled entry is none of these.
+// inHeader reports whether a line that is not a valid entry could belong to a YAML header. That is true for a YAML key,
+// a list item and an indented line, but not for a misspelled entry.
 func inHeader(line string) bool {
 	word, _ := cutWord(line)
 	return strings.HasSuffix(word, ":") || word == "-" || strings.TrimLeft(line, " \t") != line
@@ -83,7 +84,8 @@ func (l leftRules) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// rule adds a compact rule, or counts it in set.left if it cannot be applied.
+// rule parses a rule in the compact format and adds it to the denylist. A rule that an index cannot apply is only
+// counted, in set.left.
 func (p *parser) rule(n int, line string) error {
 	word, hints := cutWord(line)
 	key, exception := cutException(word)
@@ -176,8 +178,8 @@ func (p *parser) doubleHash(text string) (d digest, err error) {
 	return digest(decoded.Digest[:16]), nil
 }
 
-// wholeHash reports whether mh is the untruncated output of a known hash function, and at least as long as a
-// digest.
+// wholeHash reports whether mh is the untruncated output of a known hash function, and that output has at least 16
+// bytes (the size of the digest type).
 func wholeHash(mh *multihash.DecodedMultihash) bool {
 	size, known := multihash.DefaultLengths[mh.Code]
 	return known && mh.Length == size && size >= len(digest{})

@@ -10,10 +10,10 @@
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.
 //
-// A file may also contain rules in IPFS's compact denylist format, alone or mixed with such entries. If several
-// compact rules match a key, the last one wins, so an exception overrides the rules above it. It never overrides
-// the entries shown here. Rules that an index cannot apply, such as those for paths, are counted (see [List.Left])
-// and otherwise ignored.
+// A file may also contain rules in IPFS's compact denylist format, alone or mixed with such entries. If several compact
+// rules match a key, the last one wins, so an exception overrides the rules above it. An exception never overrides an
+// entry in the native format shown above. Rules that an index cannot apply, such as those for paths, are counted (see
+// [List.Left]) and otherwise ignored.
 //
 // [List.Finder] applies a list to a [find.Finder]. A lookup of a denied key returns a *find.DeniedError without
 // querying any indexer. Results from denied providers and contexts are removed, and if no results remain, the
@@ -49,10 +49,11 @@ const (
 	// lookEvery is the interval at which the file is polled. A changed file is read only when two consecutive polls
 	// see the same version, to avoid reading it half written.
 	lookEvery = time.Second
-	// restlessAfter is the number of consecutive polls that see a new version, after which an error is logged.
+	// restlessAfter is the number of consecutive polls in which the file may change before an error is logged. A file
+	// that keeps changing is never read.
 	restlessAfter = 60
-	// ticking is a generous upper bound for the resolution of modification times. Two changes within this interval
-	// may leave the same timestamp.
+	// The constant ticking is a generous upper bound for the resolution of file modification times. Two changes within
+	// this interval may leave the same timestamp.
 	ticking = 2 * time.Second
 )
 
@@ -72,7 +73,7 @@ type List struct {
 	taken   func()
 	log     *slog.Logger
 	now     atomic.Pointer[set]
-	unlike  atomic.Pointer[string] // nil if the list in effect matches the file; see failed
+	unlike  atomic.Pointer[string] // nil if the active list matches the file; see List.failed
 	metrics *listMetrics
 	named   atomic.Int64 // number of denied lookups in the current minute
 
@@ -118,7 +119,8 @@ func (l *List) Reload() error {
 		return err
 	}
 	if info, err := os.Stat(l.file); err == nil && time.Since(info.ModTime()) < ticking {
-		// The file is so recent that another change could keep its timestamp, so make a later poll read it again.
+		// The file was modified so recently that another change could leave its timestamp the same. Make a later poll
+		// read the file again.
 		l.looks.Failed()
 	}
 	return nil
@@ -166,8 +168,8 @@ func (l *List) reload() error {
 	return nil
 }
 
-// look polls the file once. It reloads the file if it differs from the version last read and has not changed since
-// the previous poll.
+// look polls the file once. It reloads the file if two conditions are true: the file differs from the version last
+// read, and it has not changed since the previous poll.
 func (l *List) look() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,8 +195,8 @@ func (l *List) look() {
 	}
 }
 
-// failed records that the list in effect does not match the file. If the reason is that the file has lost too many
-// entries, shrunk is the message for operators; otherwise it is empty.
+// The failed method records that the active list does not match the file. If the reason is that the file has lost too
+// many entries, the argument is the message for operators. Otherwise the argument is empty.
 func (l *List) failed(shrunk string) {
 	l.metrics.failures.Inc()
 	l.metrics.stale.Set(1)

@@ -22,8 +22,8 @@ type finder struct {
 // Finder returns a Finder that wraps f and removes what the list denies. Its Providers and Stats methods are not
 // filtered.
 //
-// If peers is true, the Provider method also rejects denied providers. Indexers pass false, because the next owner
-// of a publisher needs that information during a handoff.
+// If the peers argument is true, the Provider method also rejects denied providers. Indexers pass false, because an
+// indexer that takes over a publisher needs the provider records during the handoff.
 func (l *List) Finder(f find.Finder, peers bool) find.Finder {
 	if l == nil {
 		return f
@@ -101,7 +101,8 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 		switch {
 		case first == nil:
 		case truncated && selection.BatchQuery(ctx).Limit != 0:
-			// Denied records may have displaced better ones. The caller repeats the lookup of a truncated key.
+			// Denied records may have filled the limit and displaced better ones. Drop the results: the caller looks up
+			// each truncated key again.
 			r.ProviderResults = nil
 		case len(r.ProviderResults) > 0:
 		case truncated:
@@ -116,8 +117,8 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	return b, err
 }
 
-// leavesOut reports whether s denies r. If so, it counts the result and updates *first to the lowest match so far,
-// as ordered by match.before.
+// leavesOut reports whether the denylist s denies the result r. If so, it counts the result in the metrics. It also
+// stores the matching entry in *first, unless *first already holds a match that sorts earlier (see match.before).
 func (l *List) leavesOut(s *set, r *find.ProviderResult, first **match) bool {
 	m := s.result(r)
 	if m == nil {
@@ -141,7 +142,8 @@ func (f *finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	return f.Finder.Provider(ctx, id)
 }
 
-// denied counts a denied lookup, and logs it subject to namedAtMost.
+// The denied method counts a denied lookup. It also logs the lookup, unless the limit of namedAtMost log lines per
+// minute has been reached.
 func (l *List) denied(m *match) {
 	l.metrics.denied.WithLabelValues(string(kindNames[m.kind])).Inc()
 	if l.named.Add(1) <= namedAtMost {

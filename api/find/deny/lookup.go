@@ -14,10 +14,12 @@ import (
 )
 
 const (
-	// tooMany is listed as missing if even the largest answer of the underlying Finder has only denied records.
+	// tooMany is listed in PartialError.Missing when the underlying Finder's largest possible answer is truncated and
+	// contains only denied records.
 	tooMany = "too-many-results"
-	// maxRepeats limits how often a lookup is repeated with more excluded providers, and maxSeparate how many providers
-	// it asks for separately. Beyond either, it asks for the largest possible answer.
+	// maxRepeats limits how often a lookup is repeated with a longer list of excluded providers. maxSeparate limits the
+	// number of providers that a lookup queries individually. If either limit is exceeded, the lookup requests the
+	// largest possible answer instead.
 	maxRepeats  = 3
 	maxSeparate = 8
 )
@@ -29,15 +31,18 @@ type lookup struct {
 	mh     multihash.Multihash
 	yield  func(find.ProviderResult) bool
 
-	first   *match // the lowest match among the removed results
+	first   *match // the match to report: the first in the order of match.before
 	passed  bool   // a result has been yielded
 	stopped bool   // the consumer has stopped, or the Finder has failed
 	err     error
 
-	// The providers of the results that the latest request removed, up to just over selection.MaxListed of each kind.
+	// These lists hold the providers whose results the denylist removed from the latest response. The first is for
+	// providers that are denied entirely, and the second for providers with a denied context. Each list stops growing
+	// once it exceeds selection.MaxListed.
 	deniedProviders, deniedContexts []peer.ID
 
-	// A repeated request must not yield results again. earlier indexes recent only when there is one.
+	// These fields prevent a repeated request from yielding the same results again. The slice holds the results that
+	// the latest request yielded. They are moved to the map only if another request follows.
 	recent  []find.ProviderResult
 	earlier map[resultID]bool
 }
@@ -52,8 +57,9 @@ func idOf(r *find.ProviderResult) resultID {
 	return resultID{r.Provider.ID, string(r.ContextID), string(r.Metadata), r.Position}
 }
 
-// run performs the lookup. If denied records may have displaced allowed ones, it repeats the request without their
-// providers. It then asks for all records of each provider that has only some of its contexts denied.
+// run performs the lookup. If denied records may have displaced allowed ones, it repeats the request and excludes the
+// providers of the denied records. Some of those providers may have only certain contexts denied, so run then requests
+// all records of each such provider separately.
 func (l *lookup) run(ctx context.Context, q selection.Query) (selection.Omitted, error) {
 	omitted := l.ask(ctx, q)
 	if q.AllOrNothing {
@@ -70,7 +76,8 @@ func (l *lookup) run(ctx context.Context, q selection.Query) (selection.Omitted,
 		if omitted == selection.Truncated {
 			displacing = l.deniedProviders
 		}
-		// With Distinct, a denied context may have hidden an older one with the same metadata.
+		// With Distinct, the Finder omits contexts that repeat the same metadata. It may therefore have returned a
+		// denied context in place of an older one that is allowed.
 		if omitted == selection.Truncated || omitted == selection.Unwanted && q.Distinct {
 			displacing = slices.Concat(displacing, l.deniedContexts)
 			separate = append(separate, l.deniedContexts...)
@@ -115,7 +122,7 @@ func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
 		case l.finder.list.leavesOut(l.set, &r, &l.first):
 			l.noteRemoved(r.Provider.ID)
 		case l.earlier == nil || !l.earlier[idOf(&r)]:
-			if len(l.recent) < 2*selection.MaxLimit { // beyond that, duplicates are better than unbounded memory
+			if len(l.recent) < 2*selection.MaxLimit { // past this limit, accept duplicates to bound memory
 				l.recent = append(l.recent, r)
 			}
 			l.passed = true
@@ -129,7 +136,8 @@ func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
 	case err == nil:
 	case partial:
 		l.err = cmp.Or(l.err, err)
-	case denied != nil && !denied.Whole() && l.first != nil: // an indexer denies only the results of a repeated request
+	// Ignore an indexer's denial that covers only the results of a repeated request, and not the key itself.
+	case denied != nil && !denied.Whole() && l.first != nil:
 	default:
 		l.err = err
 		l.stopped = true

@@ -6,7 +6,7 @@ import (
 )
 
 // listMetrics holds the metrics of a List. They are not registered with a daemon's registry here, because several
-// components of a process can share a list, and each registers it with its own.
+// components of a process can share a list. Each component registers the list with its own registry.
 type listMetrics struct {
 	entries  *prometheus.GaugeVec
 	denied   *prometheus.CounterVec
@@ -52,7 +52,7 @@ func newListMetrics() *listMetrics {
 	return m
 }
 
-// read updates the metrics after s has been loaded from the file.
+// read updates the metrics after the denylist s has been loaded from the file.
 func (m *listMetrics) read(s *set) {
 	for k, n := range s.counts() {
 		m.entries.WithLabelValues(string(kindNames[k])).Set(float64(n))

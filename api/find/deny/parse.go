@@ -27,7 +27,7 @@ type limits struct {
 var fileLimits = limits{bytes: 256 << 20, entries: 5_000_000}
 
 const (
-	maxLine      = 2 << 20 // for comments, headers and compact rules; set by the compact format
+	maxLine      = 2 << 20 // for comments, headers and compact rules; specified by the compact format
 	maxEntry     = 4 << 10
 	maxReason    = 1000 // in bytes; clients read only 1 KiB of an error body
 	maxContextID = 64   // set by the IPNI specification
@@ -80,8 +80,8 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	lines := bufio.NewScanner(io.TeeReader(limited, hash))
 	lines.Split(scanLines)
 	lines.Buffer(make([]byte, 0, maxEntry), maxLine+2)
-	// header is the error for a line that may belong to a YAML header. It is discarded if the end of a header
-	// follows.
+	// The header variable holds the parse error of a line that may belong to a YAML header. The error is discarded if a
+	// line that ends a header follows.
 	var header error
 	n, read, from := 0, 0, 0
 	for lines.Scan() {
@@ -202,12 +202,13 @@ func (p *parser) confirmation(line string) {
 	}
 }
 
-// entry adds an entry in the native format, which exceptions cannot override.
+// entry adds an entry in the native format. Exception rules in the compact format cannot override such an entry.
 func (p *parser) entry(k kind, d digest, reason string) error {
 	return p.add(k, d, entry{rank: always}, reason)
 }
 
-// add adds an entry with its reason, unless the set has one for the same digest with an equal or higher rank.
+// add adds an entry with its reason. It does nothing if the set already has an entry for the same digest with an equal
+// or higher rank.
 func (p *parser) add(k kind, d digest, e entry, reason string) error {
 	if rest, ok := strings.CutPrefix(reason, "# "); ok {
 		reason = rest

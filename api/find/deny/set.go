@@ -37,15 +37,15 @@ type set struct {
 	reasons   []string
 	doubles   doubleForms
 	sum       string // SHA-256 of the file, in hex
-	texts     int64  // total size of reasons in bytes
+	texts     int64  // total size of the reason strings in bytes
 	left      leftRules
 	confirmed int // N from a "# confirm N entries" line, or -1 if there is none
 }
 
-// entry is one entry or rule of a list. If several match a key, the one with the highest rank wins.
+// entry is one entry or rule of a denylist. If several entries match a key, the entry with the highest rank wins.
 type entry struct {
-	rank   uint32 // for a compact rule, its ordinal starting at 1; otherwise the constant always
-	reason int32  // index in set.reasons, or the constant excepted for an exception
+	rank   uint32 // position among the compact rules, from 1; math.MaxUint32 for a native entry
+	reason int32  // index in set.reasons; -1 (excepted) if the rule is an exception
 }
 
 const (
@@ -65,7 +65,7 @@ type doubleForms struct {
 //     followed by the multihash.
 //   - functions, from IPIP-383: a hash of the multihash's base58 text.
 //   - legacy, from the IPFS denylists that preceded IPIP-383: the SHA-256 of a CIDv1 as text. A lookup has only the
-//     multihash, so it tries each of legacyCodecs.
+//     multihash, so it tries a CID for each codec in legacyCodecs.
 var (
 	saltDoubleHash = append([]byte("CR_DOUBLEHASH"), make([]byte, 64-len("CR_DOUBLEHASH"))...)
 	legacyCodecs   = []uint64{cid.DagProtobuf, cid.Raw, cid.DagCBOR, cid.DagJSON}
@@ -105,7 +105,8 @@ func (m *match) err() *find.DeniedError {
 	return &find.DeniedError{Kind: kindNames[m.kind], Reason: m.reason}
 }
 
-// before defines an order on matches, so that the reported reason does not depend on which indexer responds first.
+// before reports whether the match m sorts before o. A fixed order ensures that the reported reason does not depend on
+// which indexer responds first.
 func (m *match) before(o *match) bool {
 	if m.kind != o.kind {
 		return m.kind < o.kind
@@ -125,7 +126,7 @@ func sha256Multihash(block string) string {
 	return "\x12\x20" + string(sum[:])
 }
 
-// key returns the match that denies mh, or nil if mh is allowed.
+// The key method returns the entry that denies the multihash mh, or nil if mh is allowed.
 func (s *set) key(mh multihash.Multihash) *match {
 	var last entry // the matching entry with the highest rank
 	if len(s.entries[ofMultihash]) > 0 {
@@ -149,7 +150,7 @@ func (s *set) key(mh multihash.Multihash) *match {
 	return &match{ofMultihash, mh.B58String(), s.reasons[last.reason]}
 }
 
-// of returns the double hashes of mh in each form that the list uses, truncated to 32 bytes.
+// The "of" method returns the double hashes of mh in each form that the list uses, truncated to 32 bytes.
 func (f *doubleForms) of(mh multihash.Multihash) (sums [][32]byte) {
 	if f.salted {
 		sums = append(sums, salted(mh))
@@ -194,7 +195,7 @@ func (s *set) provider(id peer.ID) *match {
 	return nil
 }
 
-// result returns the match that denies r by its provider or context ID, or nil.
+// result returns the entry that denies the lookup result r because of its provider or context ID, or nil.
 func (s *set) result(r *find.ProviderResult) *match {
 	if m := s.provider(r.Provider.ID); m != nil || len(s.entries[ofContext]) == 0 {
 		return m
@@ -236,7 +237,8 @@ func (s *set) counts() (c counts) {
 	return c
 }
 
-// shrunk reports whether next has fewer than half as many entries as s, and does not confirm its number of entries.
+// shrunk reports whether a new denylist has suspiciously few entries. That is the case if it has fewer than half as
+// many entries as s, and has no "# confirm N entries" line with the right count.
 func (s *set) shrunk(next *set) bool {
 	was, is := s.len(), next.len()
 	return is != next.confirmed && was > 0 && (is == 0 || 2*is < was)
