@@ -19,7 +19,8 @@ import (
 
 const (
 	poolPath = "/signpost/v1/pool"
-	// poolWithin and holdingsWithin are the timeouts of requests to an assigner.
+	// poolWithin is the timeout for requesting the pool's members from an assigner. holdingsWithin is the timeout for
+	// requesting which content the indexers store.
 	poolWithin     = 5 * time.Second
 	holdingsWithin = 2 * time.Second
 	// Size limits of an assigner's responses.
@@ -29,14 +30,15 @@ const (
 	maxSkew = 30 * time.Second
 )
 
-// assignerLink is the connection to one assigner, with the results of the last requests. One goroutine polls the pool,
-// one polls the holdings, and any goroutine may read the results.
+// assignerLink is the connection to one assigner, with the results of the last requests. One goroutine polls the pool's
+// members, and another polls which content the indexers store. Any goroutine may read the results.
 type assignerLink struct {
 	server *fetch.Server
-	// identity is the identity that a discovered assigner must report, because its address may since have been given to
-	// an assigner of another pool. It is empty if any assigner is accepted.
+	// identity is the identity that a discovered assigner must report. The check is needed because the assigner's
+	// address may since have been given to an assigner of another pool. If the field is empty, any assigner is
+	// accepted.
 	identity string
-	named    time.Time          // when a discovered assigner was last listed; used only by discover
+	named    time.Time          // when a discovered assigner was last listed; used only by assignerSet.discover
 	stop     context.CancelFunc // ends the polling; nil until it has started
 
 	last atomic.Pointer[assignerState]
@@ -47,8 +49,8 @@ type assignerLink struct {
 type assignerState struct {
 	err   error         // error of the last poll
 	pool  poolAnswer    // the last valid response
-	heard time.Time     // when pool arrived
-	skew  time.Duration // how far the assigner's clock was ahead at that time
+	heard time.Time     // when the last valid response arrived
+	skew  time.Duration // how far the assigner's clock was ahead in that response
 }
 
 // poolAnswer is the subset of assigner.PoolPage that the frontend uses.
@@ -56,7 +58,7 @@ type poolAnswer struct {
 	Members    []poolMember
 	Passive    bool
 	Incomplete bool
-	Assigners  []assigners.Assigner // the first is the assigner that responds
+	Assigners  []assigners.Assigner // the first element is the assigner that sent this response
 }
 
 type poolMember struct {
@@ -104,8 +106,8 @@ func (a *assignerLink) pollPool(ctx context.Context, report string) {
 	a.note(answer, clock, time.Now(), err)
 }
 
-// poolRequest returns a request for the pool's members, without the statistics that are only for display. It includes
-// report unless that is empty.
+// poolRequest returns a request for the pool's members, without the statistics that are only for display. The
+// frontend's status report is sent in a header, unless it is empty.
 func poolRequest(report string) fetch.Ask {
 	ask := fetch.Ask{Path: poolPath, Query: url.Values{"brief": {"true"}}, Limit: maxPoolBytes}
 	if report != "" {
@@ -114,7 +116,7 @@ func poolRequest(report string) fetch.Ask {
 	return ask
 }
 
-// note stores the result of a poll. clock is the assigner's time, truncated to seconds.
+// note stores the result of a poll. The clock parameter is the assigner's time, truncated to seconds.
 func (a *assignerLink) note(answer poolAnswer, clock, now time.Time, err error) {
 	s := a.state()
 	s.err = err
@@ -141,8 +143,8 @@ func (a *assignerLink) skewed() string {
 	return fmt.Sprintf("the assigner's clock differs from this machine's by %s", s.skew.Round(time.Second))
 }
 
-// pollHoldings asks the assigner what the indexers hold, and stores the result. It converts the times at which the
-// assigner read each indexer to this machine's clock.
+// pollHoldings asks the assigner which content each indexer stores, and saves the result. The response includes the
+// time at which the assigner polled each indexer, which pollHoldings converts to this machine's clock.
 func (a *assignerLink) pollHoldings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
 	defer cancel()
@@ -162,7 +164,8 @@ func (a *assignerLink) pollHoldings(ctx context.Context) error {
 	var held []fanout.Holdings
 	for _, m := range c.Members {
 		if m.Known && !m.Plain && !m.AsOf.IsZero() {
-			age := max(clock.Add(time.Second).Sub(m.AsOf), 0) // the clock is truncated to seconds
+			// Add a second, because the Date header is truncated to seconds.
+			age := max(clock.Add(time.Second).Sub(m.AsOf), 0)
 			held = append(held, fanout.Holdings{
 				Backend: strings.TrimRight(m.Find, "/"), AsOf: asked.Add(-age), Rough: true,
 				HeldFor:  time.Duration(min(m.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second)),

@@ -19,28 +19,30 @@ import (
 
 const (
 	// pollInterval is the time between two polls of each assigner. The frontend must start querying a new indexer
-	// within a few seconds, because it may soon be the only one with the content that moves to it.
+	// within a few seconds, because content that moves to the new indexer may soon exist nowhere else.
 	pollInterval = time.Second
-	// Holdings can be megabytes in a large pool. The pause between two requests is holdingsPause times the duration of
-	// the last one, clamped to the range from pollInterval to maxHoldingsPause.
+	// In a large pool, the assigner's report of which content the indexers store can be megabytes, so the frontend
+	// pauses between requests for it. The pause is the duration of the last request multiplied by holdingsPause. It is
+	// at least pollInterval and at most maxHoldingsPause.
 	holdingsPause    = 20
 	maxHoldingsPause = 3 * time.Second
-	// goodbyeTimeout is the timeout for the final report, which delays shutdown.
+	// goodbyeTimeout is the timeout for telling the assigners that the frontend is stopping. It is short because that
+	// request delays shutdown.
 	goodbyeTimeout = time.Second
 )
 
 // assignerSet polls all assigners of the pool: those in the configuration, and those that it discovers (discovery.go).
-// Each assigner has its own goroutines, so one that hangs delays nothing else. It is safe for concurrent use.
+// Each assigner has its own goroutines, so an assigner that hangs delays nothing else. It is safe for concurrent use.
 type assignerSet struct {
 	http     *http.Client
 	log      *slog.Logger
 	file     string                    // remembers discovered assigners across restarts; "" if there is none
-	report   func() frontends.Report   // returns the current report
+	report   func() frontends.Report   // returns the frontend's current status report
 	indexers func() []adstatus.Indexer // returns the indexers that the frontend queries
 	polled   chan struct{}             // signalled after each poll; capacity 1
 
 	configured []*assignerLink
-	saved      []assigners.Assigner // the content of file; used by discover only
+	saved      []assigners.Assigner // the content of the file; used only by the discover method
 
 	mu         sync.Mutex
 	discovered []*assignerLink
@@ -142,7 +144,8 @@ func (s *assignerSet) pollPool(ctx context.Context, a *assignerLink, report stri
 	wait.Wake(s.polled)
 }
 
-// pollHoldings refreshes the holdings of an assigner that the frontend follows, and drops those of any other.
+// pollHoldings fetches an assigner's report of which content the indexers store. If the frontend does not currently
+// rely on that assigner, pollHoldings discards the assigner's last report instead.
 func (s *assignerSet) pollHoldings(ctx context.Context, a *assignerLink) {
 	if !followed(a.state(), statesOf(s.links())) {
 		a.held.Store(nil)
@@ -153,8 +156,9 @@ func (s *assignerSet) pollHoldings(ctx context.Context, a *assignerLink) {
 	}
 }
 
-// holdings returns what the assigners last reported about the indexers' holdings. It never blocks. If two assigners
-// disagree about whether an indexer is frozen, it is treated as not frozen, because it may have ingested more since.
+// holdings returns the assigners' last reports of which content each indexer stores. It never blocks. If two assigners
+// disagree about whether an indexer is frozen, the indexer is treated as not frozen, because it may have ingested more
+// content since the report that says it is frozen.
 func (s *assignerSet) holdings() []fanout.Holdings {
 	var all []fanout.Holdings
 	for _, a := range s.links() {

@@ -7,14 +7,14 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// backendSet holds one find client for each server, so that a multiplexed connection lasts as long as its server is in the pool.
-// The zero value is an empty set. It is safe for concurrent use.
+// backendSet holds one find client for each server, so that a multiplexed connection lasts as long as its server is in
+// the pool. The zero value is an empty set. It is safe for concurrent use.
 type backendSet struct {
 	mu      sync.Mutex
 	clients map[string]*find.Client // by find URL
 }
 
-// client returns the client for a URL, and calls create if there is none yet.
+// client returns the client for a URL. If there is none yet, it calls the given function to create one.
 func (s *backendSet) client(url string, create func(url string) (*find.Client, error)) (*find.Client, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

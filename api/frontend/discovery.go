@@ -14,16 +14,18 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// This file finds the assigners that the configuration does not name. The frontend accepts them only from servers that
-// it already relies on: its assigners and its indexers. Package assigners explains how those authenticate them.
+// This file discovers assigners that the configuration does not name. The frontend learns of them only from servers
+// that it already trusts: its known assigners and its indexers. Package assigners explains how those servers
+// authenticate an assigner.
 
-// witnesses is the number of indexers that are asked for the assigners in one round.
+// witnesses is the number of indexers that one round of discovery asks for their list of assigners.
 const witnesses = 8
 
-// discover updates the discovered assigners, and reports whether there are new ones. One goroutine calls it.
+// discover updates the discovered assigners, and reports whether there are new ones. It must not be called
+// concurrently.
 func (s *assignerSet) discover(ctx context.Context) bool {
-	// Discovered assigners cannot vouch for themselves while a configured one responds. Otherwise the frontend would
-	// keep following an assigner that has moved to another pool.
+	// While a configured assigner responds, use only the lists from configured assigners. Otherwise a discovered
+	// assigner could keep itself in the list, even after it has moved to another pool.
 	links := s.configured
 	if !slices.ContainsFunc(statesOf(links), assignerState.responds) {
 		links = s.links()
@@ -44,8 +46,8 @@ func (s *assignerSet) discover(ctx context.Context) bool {
 	return s.setDiscovered(named)
 }
 
-// distinct returns the first valid entry for each identity and URL, without stopped assigners. It resets the volatile
-// fields, so that lists can be compared.
+// distinct removes invalid, duplicate and stopped assigners from a list. Of several entries with the same identity or
+// URL, it keeps the first. It also resets the fields that change frequently, so that lists can be compared.
 func distinct(named []assigners.Assigner) []assigners.Assigner {
 	var all []assigners.Assigner
 	for _, a := range named {
@@ -79,8 +81,8 @@ func (s *assignerSet) askIndexers(ctx context.Context) []assigners.Assigner {
 	return assigners.Merge(lists...)
 }
 
-// setDiscovered replaces the discovered assigners by those in named that are not configured, and reports whether
-// there are new ones.
+// setDiscovered replaces the discovered assigners with the given list, leaving out assigners that are already
+// configured. It reports whether any assigner is new.
 func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +115,9 @@ func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 	for _, a := range s.discovered {
 		switch {
 		case slices.Contains(links, a):
-		case a.state().responds() && time.Since(a.named) < handover: // a restarted assigner needs a moment to learn of the other
+		// Keep an assigner that was listed recently and still responds. The assigner that listed it may have restarted,
+		// and needs a moment to learn of it again.
+		case a.state().responds() && time.Since(a.named) < handover:
 			links = append(links, a)
 		case a.stop != nil:
 			a.stop()
@@ -125,7 +129,8 @@ func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 
 // savedAssigners is the content of the file that remembers assigners across restarts.
 type savedAssigners struct {
-	// Configured are the URLs of --assigner. If they have changed, the frontend may now belong to another pool.
+	// Configured holds the URLs of --assigner when the file was written. If the flag has changed since, the frontend
+	// may now belong to another pool, so the saved list is ignored.
 	Configured []string
 	Assigners  []assigners.Assigner
 }

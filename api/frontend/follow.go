@@ -21,12 +21,14 @@ import (
 const (
 	// refresh is how often a frontend polls the other frontends for their IDs.
 	refresh = 10 * time.Second
-	// vanishedFor matches the time for which an assigner waits for an indexer that is down.
+	// vanishedFor is how long a frontend without an assigner keeps querying an indexer that has disappeared from DNS.
+	// It matches the time for which an assigner waits for an indexer that is down.
 	vanishedFor = 5 * time.Minute
-	// confirmedWithin covers several polls of an assigner, so that its member list is newer than a change in DNS.
+	// confirmedWithin replaces vanishedFor while an assigner supplies complete member lists. It spans several polls of
+	// the assigner, so the frontend has a list that is newer than the DNS change before it drops an address.
 	confirmedWithin = 5 * time.Second
-	// fileEvery is the interval at which the pool file is checked and its host names are resolved again. An indexer
-	// that Kubernetes restarts gets a new address.
+	// fileEvery is the interval at which the pool file is checked and its host names are resolved again. It is short
+	// because an indexer gets a new address when Kubernetes restarts it.
 	fileEvery = 2 * time.Second
 	// addedAtOnce is the maximum number of new servers in the pool file that are probed concurrently.
 	addedAtOnce = 32
@@ -50,7 +52,7 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 			f.assigned = []adstatus.Indexer{{Find: notKnown}}
 		}
 		fromFile := f.members()
-		f.asked.Store(&fromFile) // these indexers may know an assigner that responds
+		f.asked.Store(&fromFile) // discovery may ask these indexers for an assigner that responds
 		f.assigners.open(ctx)
 		f.useAssigners()
 	}
@@ -58,7 +60,8 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 	return nil
 }
 
-// followMembers keeps the list of indexers up to date until ctx ends. A source that fails keeps its last members.
+// followMembers keeps the list of indexers up to date until ctx ends. If a source of members fails, the frontend keeps
+// the members that the source last listed.
 func (f *Frontend) followMembers(ctx context.Context) error {
 	look := time.Tick(fileEvery)
 	if f.file != nil {
@@ -89,8 +92,8 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 	}
 }
 
-// useLines accepts lines as the new content of the pool file. It rejects them with an error if they add a server that
-// does not implement the find API.
+// useLines installs the given lines as the new content of the pool file. It returns an error instead if they add a
+// server that does not implement the find API.
 func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 	f.names.LookUp(ctx, lines)
 	before := *f.asked.Load()
@@ -116,8 +119,9 @@ func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 // vanishedFor returns how long the frontend keeps querying an indexer whose address has disappeared from DNS. The
 // indexer may just be down, and content that only it has must not be reported as "not found".
 //
-// With an assigner the time is short, because the assigner keeps listing such an indexer. If the assigner has just sent
-// a complete list, the time is shorter than the hold of an indexer that shuts down, so that scaling down causes no 503.
+// With an assigner the time is short, because the assigner keeps listing an indexer that is down. It is shortest if the
+// assigner has just sent a complete list. An indexer that shuts down promises to ingest nothing for a while, and the
+// frontend then drops the address before that promise expires, so that scaling down causes no 503.
 func (f *Frontend) vanishedFor() time.Duration {
 	switch {
 	case len(f.assigned) == 0:
@@ -137,8 +141,9 @@ func (f *Frontend) useAssigners() {
 	case len(known) == len(f.assigned) && slices.ContainsFunc(states, assignerState.responds):
 		f.completeAt = now
 	case now.Sub(f.completeAt) < handover:
-		// An assigner that has just restarted may report an incomplete pool for a few seconds. known still includes the
-		// last complete list, so omitting the placeholder is as safe as when an assigner does not respond.
+		// An assigner that has just restarted may report an incomplete pool for a few seconds. Omit the notKnown
+		// placeholder during that time, so that misses do not become 503. The list still includes the last complete set
+		// of members, so this is as safe as when an assigner does not respond.
 		f.assigned = known
 	}
 }
@@ -161,7 +166,7 @@ func eachOnce(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
 }
 
 // ask replaces the set of indexers to query. It sets up the filters of new indexers before it queries them, and
-// disconnects from those that have left.
+// disconnects from indexers that have left.
 func (f *Frontend) ask(indexers []adstatus.Indexer) {
 	f.asked.Store(&indexers)
 	var urls []string
@@ -182,15 +187,16 @@ func (f *Frontend) ask(indexers []adstatus.Indexer) {
 	f.disconnectOthers(&f.indexers, backends)
 }
 
-// disconnectOthers closes the connections to the servers of set that are not among the backends.
+// disconnectOthers closes the connections in the given set, except those to the listed backends.
 func (f *Frontend) disconnectOthers(set *backendSet, backends []fanout.Backend) {
 	if set.keepOnly(backends) {
 		f.closeIdle()
-		time.AfterFunc(fanout.DefaultTimeout, f.closeIdle) // for the connections of requests that are still running
+		time.AfterFunc(fanout.DefaultTimeout, f.closeIdle) // again, for connections that are still in use now
 	}
 }
 
-// backendAt returns the indexer or frontend with the find URL u. It reuses the connection that set has to that server.
+// backendAt returns the backend (an indexer or another frontend) with the find URL u. If the given set already has a
+// connection to that server, the backend reuses it.
 func (f *Frontend) backendAt(set *backendSet, u string, fromDNS bool) (fanout.Backend, error) {
 	client, err := set.client(u, f.newFindClient)
 	if err != nil {
@@ -212,12 +218,12 @@ func (f *Frontend) newFindClient(u string) (*find.Client, error) {
 	}
 	client.UseLine(token)
 	if f.cfg.Tracers != nil {
-		client.LeaveLine(tracing.Sampled) // a multiplexed connection carries no headers
+		client.LeaveLine(tracing.Sampled) // a multiplexed connection cannot carry tracing headers
 	}
 	return client, nil
 }
 
-// teller is the client for an indexer's holdings and branches.
+// teller is a client that asks an indexer which content it stores, and which branch of each chain it is on.
 type teller struct {
 	fanout.Teller
 	branch.Witness
@@ -227,7 +233,7 @@ type teller struct {
 // FromDNS reports whether the indexer's address was resolved from a host name in the pool file.
 func (t teller) FromDNS() bool { return t.fromDNS }
 
-// holdings returns what the assigners last reported about the indexers' holdings. It never blocks.
+// holdings returns the assigners' last reports of which content each indexer stores. It never blocks.
 func (f *Frontend) holdings(context.Context) []fanout.Holdings {
 	if f.assigners == nil {
 		return nil

@@ -3,11 +3,11 @@
 //
 //	clients ──► frontend ──► indexers
 //	               │ └─────► other frontends, if they partition the key space
-//	               └───────► assigners: the list of indexers, and their holdings
+//	               └───────► assigners: the list of indexers, and which content each stores
 //
-// The pool file (package members), the assigners (assignerset.go) and the other frontends (frontends.go) determine
-// which servers exist. Package fanout queries the indexers, and package filter tracks their fingerprints. A Frontend
-// connects these components, and its loops in follow.go propagate changes.
+// A frontend learns which servers exist from the pool file (package members), the assigners (assignerset.go) and the
+// other frontends (frontends.go). Package fanout queries the indexers, and package filter tracks their fingerprints. A
+// Frontend connects these components, and its loops in follow.go propagate changes.
 //
 // A frontend keeps only caches on disk, so a pool may have any number of frontends.
 package frontend
@@ -60,7 +60,9 @@ type Config struct {
 	Assigner string             // base URL
 	// Assigners are the base URLs of further assigners. The frontend also discovers those that are not listed.
 	Assigners []string
-	Resolver  string // host:port of the DNS server for names in PoolFile and Frontends; "" uses the system resolver
+	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
+	// resolver is used.
+	Resolver string
 
 	// IndexSecret is the pool's index secret. If it is set, the frontend keeps a filter of each indexer's keys, and
 	// queries only the indexers that may have a key.
@@ -74,8 +76,8 @@ type Config struct {
 
 	// CacheFor is how long the frontend caches a complete answer with results. Zero disables the cache.
 	CacheFor time.Duration
-	// CachePolicy sets how long CDNs and browsers may cache lookup responses. If it is nil, the default lifetimes apply.
-	// The caller may change it while the frontend runs.
+	// CachePolicy sets how long CDNs and browsers may cache lookup responses. If it is nil, the default lifetimes
+	// apply. The caller may change it while the frontend runs.
 	CachePolicy *api.CachePolicy
 	// Denylist lists the content for which the frontend denies lookups. It may be nil. The caller is responsible for
 	// reloading it when its file changes.
@@ -136,14 +138,14 @@ type Frontend struct {
 	others    *sharers     // nil if Config.Frontends is empty
 	filters   *filter.Pool // nil if every lookup queries all indexers
 	finder    *fanout.Finder
-	shared    *fanout.Shared // wraps finder, and forwards lookups to the other frontends
+	shared    *fanout.Shared // wraps f.finder, and forwards lookups to the other frontends
 	clients   *api.Limit
 	visitors  *api.Limit // rate limit for provider checks
 	board     *health.Board
 
 	indexers  backendSet // connections to the indexers
 	frontends backendSet // connections to the other frontends
-	closeIdle func()     // closes the idle connections of http
+	closeIdle func()     // closes the HTTP client's idle connections
 
 	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers that are currently queried
 	lines      []admin.PoolLine                   // content of the pool file; owned by followMembers
@@ -153,8 +155,8 @@ type Frontend struct {
 	polled     chan struct{}                      // signalled after each poll of an assigner; capacity 1
 }
 
-// Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing yet.
-// It succeeds even if no assigner responds. The Frontend owns the listeners once Open has returned without error.
+// Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing
+// yet. It succeeds even if no assigner responds. The Frontend owns the listeners once Open has returned without error.
 func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
@@ -235,7 +237,8 @@ func (f *Frontend) SetClientLimit(limit api.LimitConfig) {
 	f.visitors.Set(checksOf(limit))
 }
 
-// checksOf returns the per-client rate limit for provider checks, with the same trusted proxies as limit.
+// checksOf returns the per-client rate limit for the search page's provider checks. It has the same trusted proxies as
+// the given lookup limit.
 func checksOf(limit api.LimitConfig) api.LimitConfig {
 	return api.LimitConfig{Rate: blockcheck.Rate, TrustedProxies: limit.TrustedProxies}
 }
@@ -247,7 +250,7 @@ func (f *Frontend) Reload() { wait.Wake(f.reload) }
 // Run serves until ctx ends or a component fails. It returns after all components have stopped.
 func (f *Frontend) Run(ctx context.Context) error {
 	defer f.Close()
-	f.started = time.Now() // Open may have waited for an assigner
+	f.started = time.Now() // restart the grace period, because Open may have waited for an assigner
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, fastpath.Handler{Handler: f.handler()}, f.log)
@@ -280,7 +283,7 @@ func (f *Frontend) Run(ctx context.Context) error {
 func (f *Frontend) Close() {
 	_ = f.cfg.Listener.Close() // either Run has already closed it, or it was never served
 	if f.cfg.Metrics != nil {
-		_ = f.cfg.Metrics.Close() // likewise
+		_ = f.cfg.Metrics.Close() // also already closed, or never served
 	}
 	f.indexers.keepOnly(nil)
 	f.frontends.keepOnly(nil)

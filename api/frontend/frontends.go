@@ -21,13 +21,14 @@ import (
 )
 
 const (
-	// frontendGone is how long a frontend may be unresponsive before the others take over its regions.
+	// frontendGone is how long a frontend may be unresponsive before the others take over its share of the key space.
 	frontendGone  = time.Minute
 	identifyAtMax = 32  // maximum number of frontends polled concurrently
 	maxFrontendID = 128 // bytes
 )
 
-// sharers tracks which of the frontends that partition the key space are alive. It is not safe for concurrent use.
+// sharers tracks which of the frontends that share the key space are alive. (Each such frontend keeps filters for only
+// a part of the key space.) It is not safe for concurrent use.
 type sharers struct {
 	id    string // ID of this frontend
 	http  *http.Client
@@ -38,7 +39,7 @@ type sharers struct {
 
 // sharer is the last known state of one frontend.
 type sharer struct {
-	id    string // empty if it has never responded
+	id    string // empty if the frontend has never responded
 	heard time.Time
 }
 
@@ -55,7 +56,8 @@ func newSharers(cfg Config, id string, hc *http.Client) (s *sharers, err error) 
 	return s, err
 }
 
-// newNames returns a resolver that keeps an address for the duration stay() after it has disappeared from DNS.
+// newNames returns a DNS resolver that keeps an address for a while after the address has disappeared from DNS. The
+// function argument returns how long.
 func (c Config) newNames(stay func() time.Duration) (*members.Names, error) {
 	ask, err := members.NewResolver(c.Resolver)
 	return &members.Names{
@@ -84,7 +86,8 @@ func frontendLine(text string) (admin.PoolLine, error) {
 		return admin.PoolLine{}, err
 	}
 	u := strings.TrimRight(base.String(), "/")
-	line := admin.PoolLine{PoolMember: admin.PoolMember{Find: u, Ingest: u, Admin: u}} // each URL must be unique
+	// Fill in all three URLs, because each must be unique among the lines.
+	line := admin.PoolLine{PoolMember: admin.PoolMember{Find: u, Ingest: u, Admin: u}}
 	if _, err := netip.ParseAddr(base.Hostname()); err == nil || base.Scheme != "http" || strings.Trim(base.Path, "/") != "" {
 		return line, nil
 	}
@@ -97,9 +100,10 @@ func frontendLine(text string) (admin.PoolLine, error) {
 	return admin.PoolLine{DNS: base.Hostname(), FindPort: uint16(port), IngestPort: uint16(port), AdminPort: uint16(port)}, nil
 }
 
-// look polls all frontends for their IDs. It returns the URL of this frontend, or "" if it is not among them, and the
-// URLs of the others that have responded or first appeared within frontendGone. A frontend with several addresses is
-// listed once, under the URL that sorts first.
+// look polls all frontends for their IDs. It returns the URL of this frontend, or "" if this frontend is not in the
+// list. It also returns the URLs of the other frontends that are alive. A frontend is considered alive if it has
+// responded, or was first listed, within the duration frontendGone. A frontend with several addresses is returned once,
+// under the URL that sorts first.
 func (s *sharers) look(ctx context.Context) (self string, others []string) {
 	s.names.LookUp(ctx, s.lines)
 	var urls []string
@@ -160,7 +164,8 @@ func (f *Frontend) followFrontends(ctx context.Context) error {
 	return nil
 }
 
-// shareKeys partitions the key space among this frontend, whose URL is self, and others.
+// shareKeys partitions the key space among all frontends. The arguments are the URL of this frontend and the URLs of
+// the other frontends.
 func (f *Frontend) shareKeys(self string, others []string) {
 	var backends []fanout.Backend
 	for _, u := range others {

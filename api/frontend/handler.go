@@ -60,8 +60,8 @@ func (f *Frontend) indexerURLs() (urls []string) {
 var exposed = []string{"Location, Retry-After"}
 
 // forPages wraps h with CORS support, and answers preflight requests. It also collapses leading slashes in the path,
-// which occur when a client's base URL ends in a slash. A redirect to the clean path would fail for a cross-origin
-// page.
+// which occur when a client's base URL ends in a slash. The usual redirect to the clean path is not an option, because
+// it would fail for a cross-origin page.
 func forPages(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "//") {

@@ -17,7 +17,8 @@ const (
 	silentNamed = 5
 	// filterPatience is how long updates of an indexer's filter may fail before a health condition is raised.
 	filterPatience = time.Minute
-	// wrongShown is how long the health condition for a filter's false negative stays raised.
+	// wrongShown is how long the FilterWrong health condition stays raised after a filter has produced a false
+	// negative.
 	wrongShown = time.Hour
 )
 
@@ -84,7 +85,8 @@ func (f *Frontend) ready() (bool, string) {
 	return f.finder.Ready()
 }
 
-// filterTrouble describes the failures for which counts returns true, each with its indexer and cause.
+// filterTrouble describes the filter failures that satisfy the predicate. Each description names the indexer and the
+// cause.
 func filterTrouble(failures []filter.Failure, counts func(filter.Failure) bool) string {
 	var named []string
 	for _, f := range failures {

@@ -10,18 +10,19 @@ import (
 )
 
 // This file decides which indexers a frontend queries when its assigners disagree. Querying one indexer too many causes
-// at most a 503, but querying one too few causes a wrong 404, so an indexer is included when in doubt.
+// at most a 503, but querying one too few causes a wrong 404, so the frontend includes an indexer if it is unsure.
 
-// handover is how long the frontend keeps querying the members that an unresponsive assigner last listed. It gives the
-// other assigner time to learn of a member that was added just before the failure.
+// handover is the grace period for an assigner failover. When the active assigner stops responding, the frontend keeps
+// querying the indexers in that assigner's last member list for this long. The list may include an indexer that was
+// added just before the failure, and the standby assigner needs time to learn of that indexer.
 const handover = 10 * time.Second
 
-// notKnown is a placeholder for indexers that the frontend or its assigners may not know. No server responds at this
-// URL, so a miss is a 503 while it is among the members.
+// notKnown is a placeholder URL that the frontend adds to its member list when the list may be incomplete. No server
+// responds at this URL. While it is in the list, a lookup that finds nothing therefore returns 503 instead of 404.
 const notKnown = "http://members-that-the-assigner-lost.invalid."
 
-// followed reports whether the frontend relies on the assigner with state s. It relies on all active assigners, and on
-// passive ones while no active assigner knows the complete pool.
+// followed reports whether the frontend relies on the assigner whose state is s. The frontend relies on every active
+// assigner. It relies on a passive (standby) assigner only while no active assigner knows the complete pool.
 func followed(s assignerState, all []assignerState) bool {
 	if s.active() {
 		return true
@@ -41,7 +42,8 @@ func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time
 		complete = complete || trusted && !s.pool.Incomplete
 		justFailed := !s.responds() && !s.pool.Passive && now.Sub(s.heard) < handover
 		for _, m := range s.pool.Members {
-			// A passive assigner may still list a member that was removed, so only those that serve content are added.
+			// A passive assigner may still list a member that was removed. From an assigner that the frontend does not
+			// rely on, add only the members that currently serve content.
 			serving := s.responds() && m.Error == "" && m.Publishers > 0
 			if trusted || justFailed || serving {
 				named = append(named, adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest})

@@ -13,35 +13,38 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// This file measures what clients experience, and which indexers are responsible. It samples the frontend's metrics
-// in the background, so lookups do no extra work.
+// This file measures the failure rate and latency of lookups as clients see them, and identifies the indexers that
+// cause problems. It samples the frontend's metrics in the background, so lookups do no extra work.
 
 const (
 	sampleInterval = 2500 * time.Millisecond
 	// samplesKept is chosen so that all figures cover the last 15 seconds.
 	samplesKept = 7
 
-	// Lookups are failing if at least this share and this number of them failed or were partial.
+	// The LookupsFailing condition is raised if the failed and partial lookups reach both this fraction of all lookups
+	// and this count.
 	failingShare = 0.01
 	failingCount = 3
 
-	// An indexer is failing if it reached one of these limits in badSamples consecutive samples with lookups. A restart
-	// or a single slow query does not last that long.
+	// A sample is bad for an indexer if its failure rate reaches badShare, or its mean latency reaches badLatency. The
+	// indexer is reported as failing after badSamples consecutive bad samples, not counting samples without lookups. A
+	// restart or a single slow query does not last that long.
 	badShare   = 0.1
-	badLatency = 250 * time.Millisecond // the mean
+	badLatency = 250 * time.Millisecond // mean latency
 	badSamples = 3
 
 	// idLength is the number of characters of the peer ID that identify the frontend in reports.
 	idLength = 12
 )
 
-// quality is the result of one sample. It is immutable.
+// quality describes the outcomes of recent lookups, as of the latest sample of the metrics. It is immutable.
 type quality struct {
 	metrics.Outcomes
 	bad map[string]int // consecutive bad samples, by find URL
 }
 
-// next returns the quality after another sample. last covers only that sample, and window covers all retained samples.
+// The next method returns the quality after one more sample. The first argument has the outcomes of that sample alone,
+// and the second has the outcomes of all retained samples.
 func (q quality) next(last, window metrics.Outcomes) quality {
 	next := quality{Outcomes: window, bad: make(map[string]int)}
 	for find := range window.Backends {
@@ -56,7 +59,7 @@ func (q quality) next(last, window metrics.Outcomes) quality {
 	return next
 }
 
-// shares returns the shares of failed and of partial lookups.
+// shares returns the fractions of lookups that failed and that were partial.
 func (q quality) shares() (failed, partial float64) {
 	return q.Failed / max(q.Requests, 1), q.Partial / max(q.Requests, 1)
 }
@@ -83,7 +86,7 @@ func (f *Frontend) currentQuality() quality {
 	return quality{}
 }
 
-// measuredIndexers returns the indexers that recent lookups needed, or that do not respond, sorted by URL.
+// measuredIndexers returns the state of each indexer that was queried recently or is unresponsive, sorted by URL.
 func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 	q := f.currentQuality()
 	measured := make(map[string]frontends.Indexer)
@@ -98,7 +101,7 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 	}
 	if silent, _ := f.finder.Silent(); now.Sub(f.started) >= firstAnswers {
 		for _, name := range silent {
-			find, _, _ := strings.Cut(name, " ") // an explanation may follow
+			find, _, _ := strings.Cut(name, " ") // the URL may be followed by an explanation
 			ix := measured[find]
 			ix.Find, ix.State = find, frontends.IndexerUnreachable
 			measured[find] = ix
@@ -107,7 +110,7 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 	return slices.SortedFunc(maps.Values(measured), func(a, b frontends.Indexer) int { return strings.Compare(a.Find, b.Find) })
 }
 
-// indexerName returns how health details refer to an indexer.
+// indexerName returns the name for an indexer in the details of a health condition.
 func indexerName(find string) string {
 	if find == notKnown {
 		return "a member that no assigner has reported"
@@ -120,7 +123,9 @@ func (f *Frontend) failingLookups(now time.Time) string {
 	q := f.currentQuality()
 	cause := frontends.Cause(f.measuredIndexers(now), indexerName)
 	affected := q.Failed
-	if cause != "" { // otherwise partial answers were truncated at the size limit, which is not a failure
+	// Count partial answers only if an indexer is at fault. Otherwise they were truncated at the size limit, which is
+	// not a failure.
+	if cause != "" {
 		affected += q.Partial
 	}
 	if affected < failingCount || affected < failingShare*q.Requests {

@@ -1,6 +1,6 @@
-// Package blockcheck checks whether a provider currently has a block, and how fast it responds. The provider's addresses
-// come from advertisements and are untrusted, so all connections go through packages ipnihttp and p2pdial, which block
-// private addresses.
+// Package blockcheck checks whether a provider currently has a block, and how fast it responds. The provider's
+// addresses come from advertisements and are untrusted, so all connections go through packages ipnihttp and p2pdial,
+// which block private addresses.
 package blockcheck
 
 import (
@@ -51,8 +51,8 @@ const (
 	bitswap      = "/ipfs/bitswap/1.2.0"
 )
 
-// NewHandler returns a handler that serves checks at Path. It contacts only addresses that finder returns for the
-// content. Unless allowPrivate is set, the addresses must also be public.
+// NewHandler returns a handler that serves checks at Path. It contacts only addresses that the given Finder returns for
+// the content. Unless allowPrivate is set, the addresses must also be public.
 func NewHandler(finder find.Finder, allowPrivate bool) http.Handler {
 	slots := make(chan struct{}, atOnce)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(w, r, finder, allowPrivate, slots) })
@@ -115,7 +115,8 @@ var (
 	errNoAddress = Finding{"idle", "no address"}
 )
 
-// ask checks for block c over HTTP and Bitswap concurrently, skipping protocols that the provider does not offer.
+// ask checks whether the provider has the block c. It tries HTTP and Bitswap concurrently, and skips a protocol that
+// the provider does not offer.
 func ask(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo, offers map[metadata.Code]bool) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
@@ -164,7 +165,7 @@ func judge(err error, took time.Duration) Finding {
 	return Finding{"bad", "the connection fails"}
 }
 
-// byHTTP fetches the block from the provider's gateway and verifies it against c.
+// byHTTP fetches the block from the provider's gateway and verifies it against the CID c.
 func byHTTP(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
 	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: httpclients.Roots})
 	defer client.Close()
