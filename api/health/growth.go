@@ -15,11 +15,11 @@ type Growth struct {
 	Counters []prometheus.Collector
 
 	grew         time.Time // time of the last increase
-	before, last float64   // the sum before the current run of increases, and the latest sum
+	before, last float64   // the sum before the current series of increases, and the latest sum
 }
 
-// Lately returns the increase of the counters since they were last unchanged for the duration Within. Their values at
-// the first call are the baseline.
+// Lately returns how much the counters have increased recently. The measurement restarts whenever the counters stay
+// unchanged for the duration g.Within. The first call only records their initial values.
 func (g *Growth) Lately(now time.Time) float64 {
 	sum := 0.0
 	for _, c := range g.Counters {

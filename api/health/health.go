@@ -3,13 +3,13 @@
 //
 //	checks of a role ──► Board ──► GET /signpost/v1/health
 //	                       │  └──► signpost_health_condition{code, severity}
-//	                       └─────► log, when one begins and when it ends
+//	                       └─────► log, when a condition starts or ends
 //
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.
 //
-// Each daemon decides when a condition holds. [Definitions] and doc/reference/health.md give the meaning and remedy of
-// each code.
+// Each daemon decides when a condition is present. [Definitions] and doc/reference/health.md give the meaning and
+// remedy of each code.
 package health
 
 import (
@@ -42,8 +42,8 @@ const (
 	freshFor = time.Second
 )
 
-// Check evaluates one condition. Look returns the details, such as the affected publisher, or "" if the condition does
-// not hold. Look must not do I/O, and is never called concurrently.
+// Check evaluates one condition. Look returns the details, such as the affected publisher, or "" if the condition is
+// not present. Look must not do I/O, and is never called concurrently.
 type Check struct {
 	Code Code
 	Look func(now time.Time) string
@@ -53,7 +53,7 @@ type Check struct {
 type Condition struct {
 	Code     Code
 	Severity Severity
-	Since    time.Time // when it was first seen
+	Since    time.Time // when the condition was first seen
 	Detail   string    // from the latest check
 	Meaning  string
 	Remedy   string
@@ -62,25 +62,25 @@ type Condition struct {
 	From string `json:",omitempty"`
 }
 
-// Since returns a Condition with code c that began at t.
+// Since returns a Condition with the code c and the start time t.
 func (c Code) Since(t time.Time) Condition {
 	d, _ := Of(c)
 	return Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
 }
 
-// Report is the response to GET Path. Conditions are sorted with the most severe first.
+// Report is the response to GET /signpost/v1/health. Conditions are sorted with the most severe first.
 type Report struct {
 	Severity   Severity `json:",omitempty"` // the highest severity; empty if there are no conditions
 	Conditions []Condition
-	// Doubt explains why an assigner does not consider its pool healthy although no condition needs action, for example
-	// "Waiting for 3 indexers".
+	// Doubt is set by an assigner that does not consider its pool healthy, even though no condition needs action. It
+	// gives the reason, for example "Waiting for 3 indexers".
 	Doubt string `json:",omitempty"`
 }
 
 // Config configures a Board. Logger and Registerer may be nil.
 type Config struct {
 	Checks []Check
-	// Served returns the Report that is served in place of the Board's own. It may be nil.
+	// Served, if not nil, returns the Report that the HTTP handler sends instead of the Board's own Report.
 	Served func(now time.Time) Report
 	// Deprecated: use Served.
 	Reported   func(now time.Time) []Condition
@@ -115,7 +115,7 @@ func New(cfg Config) *Board {
 	return b
 }
 
-// Run evaluates the checks periodically until ctx is done, and logs the conditions that begin or end.
+// Run evaluates the checks periodically until ctx is done, and logs each condition when it starts and when it ends.
 func (b *Board) Run(ctx context.Context) error {
 	for range wait.Ticks(ctx, checkInterval) {
 		b.Report()
@@ -194,7 +194,7 @@ func (b *Board) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	api.JSON(w, http.StatusOK, said)
 }
 
-// Beside serves the Board at Path and h at every other path.
+// Beside returns a handler that serves the Board's Report at Path, and passes requests for all other paths to h.
 func (b *Board) Beside(h http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(Path, b)

@@ -9,13 +9,16 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Problem is a group of conditions with one cause. The pool page, signpost health and the dashboard count problems.
+// Problem is a group of conditions that have the same root cause. The pool page, the signpost health command and the
+// dashboard count problems instead of individual conditions.
 type Problem struct {
-	Condition             // the cause, with the highest severity and the earliest start in At
-	At        []Condition // all conditions of the group, including the effects, which have other codes
+	// Condition is the root cause. Its Severity is the highest in the group, and its Since is the earliest.
+	Condition
+	// At lists all conditions in the group: each report of the root cause, and the conditions that result from it.
+	At []Condition
 }
 
-// follows maps a code to the codes that can cause it. It must not contain a cycle.
+// The follows map lists, for each code, the codes that can cause it. It must not contain a cycle.
 var follows = map[Code][]Code{
 	NoQuorum:         {PoolNodeSilent},
 	BackendDown:      {PoolNodeSilent, NoQuorum},
@@ -38,16 +41,17 @@ func depth(code Code) int {
 	return longest
 }
 
-// includes reports whether c is another instance of p's cause, or an effect of a condition in p.
+// includes reports whether the condition c belongs to the problem. It does if c has the same code as the root cause, or
+// if one of the problem's conditions can cause c.
 func (p Problem) includes(c Condition) bool {
 	if p.Code == c.Code {
-		return c.Code != PoolNodeSilent || p.Remedy == c.Remedy // indexers are unusable for different reasons
+		return c.Code != PoolNodeSilent || p.Remedy == c.Remedy // a different remedy implies a different cause
 	}
 	if p.Severity == Info {
 		return false
 	}
 	return slices.ContainsFunc(p.At, func(cause Condition) bool {
-		if c.Code == NoSpace && c.From != cause.From { // another indexer's disk
+		if c.Code == NoSpace && c.From != cause.From { // the two conditions concern different indexers
 			return false
 		}
 		return slices.Contains(follows[c.Code], cause.Code)
@@ -80,7 +84,8 @@ func Problems(conditions []Condition) (all []Problem) {
 	return all
 }
 
-// Tally counts problems in words: "1 critical, 2 warnings". It is empty if none needs action.
+// Tally formats the number of problems of each severity, as in "1 critical, 2 warnings". It returns "" if no problem
+// needs action.
 func Tally(problems map[Severity]int) string {
 	said := []string{fmt.Sprintf("%d critical", problems[Critical]), text.Count(problems[Warning], "warning")}
 	return strings.Join(slices.DeleteFunc(said, func(s string) bool { return s[0] == '0' }), ", ")
