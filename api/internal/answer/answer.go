@@ -2,9 +2,12 @@
 // the results of a lookup, selects and encodes them, and returns an [Answer] that is sent in one piece, so that HTTP
 // caches can keep it. It streams NDJSON only if an indexer is slow.
 //
-// The answer for a popular multihash can cost thousands of times as much as an ordinary one. Three mechanisms keep it
-// from delaying other lookups: requests share a lookup and its encoded answer (cache.go), only a few large lookups run
-// at a time (collect.go), and large bodies are paced (send.go).
+// The answer for a multihash with many records can cost thousands of times as much as an ordinary answer. Three
+// mechanisms keep such an answer from delaying other lookups:
+//
+//   - Requests share a lookup and its encoded answer (cache.go).
+//   - Only a few large lookups run at a time (collect.go).
+//   - Large bodies are written at a limited rate (send.go).
 package answer
 
 import (
@@ -52,7 +55,8 @@ func MarkPartial(header http.Header, missing string) {
 //   - "undecided" (503) if backends were unavailable;
 //   - "failed" (500) for any other error.
 //
-// A denial may be cached for as long as cache allows for hits. The other responses must not be cached.
+// A denial may be cached for as long as the given policy allows for a response with results. The other responses must
+// not be cached.
 func Refuse(w http.ResponseWriter, err error, cache *api.CachePolicy) (outcome string) {
 	if denied, ok := errors.AsType[isDenied](err); ok {
 		w.Header().Set("Cache-Control", cache.Hit())

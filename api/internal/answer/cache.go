@@ -13,14 +13,16 @@ import (
 )
 
 const (
-	// The cache of a Server holds at most cacheEntries entries, with a total weight of cacheBytes.
+	// The cache of a Server is limited to cacheEntries entries, and to an estimated total size of cacheBytes.
 	cacheEntries = 4096
 	cacheBytes   = 128 << 20
-	// An entry has between 2 and maxOrders encoded answers: as many as fit in orderBytes.
+	// A cache entry holds several encodings of the same results, each with the providers in a different order. It holds
+	// as many encodings as fit in orderBytes, but at least 2 and at most maxOrders.
 	maxOrders  = 16
 	orderBytes = 1 << 20
-	// followFor is how long a request waits for another one's lookup while that is not known to be large. A small answer
-	// is not shared, so this bounds the extra delay when an indexer is slow.
+	// followFor limits how long a request waits for an identical lookup that is already running, unless that lookup is
+	// known to have a large answer. Only large answers are shared, so the wait may be wasted. The limit bounds the
+	// extra delay when an indexer is slow.
 	followFor = 300 * time.Millisecond
 )
 
@@ -30,23 +32,24 @@ type key struct {
 	format    any
 }
 
-// entry is the outcome of a lookup with a large answer.
+// entry is the cached outcome of a lookup with a large answer.
 type entry[R any] struct {
 	found  Found[R]
 	state  selection.CacheState
 	until  time.Time // requests that arrived up to this time may use the entry
 	weight int
-	orders int // maximum length of answers
+	orders int // maximum number of elements in e.answers
 
 	mu      sync.Mutex
 	uses    uint
-	answers []*Answer // the same results, with equal providers in different orders
+	answers []*Answer // the same results, with equally ranked providers in different orders
 }
 
-// newEntry returns the entry for a lookup that began at started. size is the estimated size of its results.
+// newEntry returns the cache entry for a lookup. The last parameter is the lookup's start time, and size is the
+// estimated size of its results.
 //
-// An entry for a miss or a partial answer is valid only for requests that arrived before the lookup began, so that new
-// content and recovered indexers show immediately.
+// An entry for a miss or a partial answer is valid only for requests that arrived before the lookup started, so that
+// new content and recovered indexers are visible immediately.
 func newEntry[R any](found Found[R], a *Answer, size int, state selection.CacheState, started time.Time) *entry[R] {
 	e := &entry[R]{found: found, state: state, until: started, uses: 1, answers: []*Answer{a}}
 	if found.Err == nil && a.Count > 0 {
@@ -57,8 +60,9 @@ func newEntry[R any](found Found[R], a *Answer, size int, state selection.CacheS
 	return e
 }
 
-// next returns the entry's answers in turn. Each time the number of uses doubles, it calls reorder to add one, which
-// keeps the cost per use low.
+// The next method returns one of the entry's encoded answers, in round-robin order. Each time the entry's use count
+// doubles, the method calls the given function to encode one more ordering. New orderings thus become rarer over time,
+// which keeps the cost per use low.
 func (e *entry[R]) next(reorder func(Found[R]) *Answer) *Answer {
 	e.mu.Lock()
 	e.uses++
@@ -75,7 +79,8 @@ func (e *entry[R]) next(reorder func(Found[R]) *Answer) *Answer {
 	return a
 }
 
-// serves reports whether a request that arrived at the given time, in the given state, may use e. e may be nil.
+// serves reports whether the entry is valid for a request, given the request's arrival time and the Finder's cache
+// state. It returns false for a nil entry.
 func (e *entry[R]) serves(arrived time.Time, state selection.CacheState) bool {
 	return e != nil && e.state == state && !arrived.After(e.until)
 }
@@ -84,23 +89,25 @@ func (e *entry[R]) serves(arrived time.Time, state selection.CacheState) bool {
 type cache[R any] struct {
 	mu      sync.Mutex
 	flights map[key]*flight[R]
-	// entries has a nil value for a key whose answer was large but has expired.
+	// entries maps a key to nil if its answer was large but has expired. The next lookup of that key is then expected
+	// to be large.
 	entries *simplelru.LRU[key, *entry[R]]
 	weight  int
 }
 
-// flight is a lookup in progress. Its methods accept a nil receiver.
+// flight is a lookup in progress, for which identical requests may wait. Its methods accept a nil receiver.
 type flight[R any] struct {
 	cache  *cache[R]
 	key    key
 	large  atomic.Bool
-	landed bool          // used only by the request that performs the lookup
+	landed bool          // the flight has ended; used only by the request that performs the lookup
 	done   chan struct{} // created by the first request that waits; guarded by cache.mu
-	entry  *entry[R]     // set before done is closed; nil if the answer is not shared
+	entry  *entry[R]     // set before the done channel is closed; nil if the answer is not shared
 }
 
-// join returns an entry that answers the request, waiting for another request's lookup if necessary. If there is none,
-// the caller must perform the lookup itself, and then land the returned flight, which may be nil.
+// join returns a cache entry that answers the request. If an identical lookup is running, join may wait for its result.
+// If join returns no entry, the caller must perform the lookup itself, and then call the land method of the returned
+// flight. That flight may be nil.
 func (c *cache[R]) join(ctx context.Context, k key, state selection.CacheState) (*entry[R], *flight[R]) {
 	arrived := time.Now()
 	for {
@@ -133,15 +140,16 @@ func (c *cache[R]) join(ctx context.Context, k key, state selection.CacheState) 
 		if f.entry.serves(arrived, state) {
 			return f.entry, nil
 		}
-		// The lookup failed or began too early. After a failure, waiting for each of the other requests in turn could take
-		// arbitrarily long.
+		// The awaited lookup failed, or started too early to be valid for this request. Do not keep waiting after a
+		// failure: the other waiting requests would retry one at a time, which could take arbitrarily long.
 		if f.entry == nil && time.Since(arrived) > followFor || f.entry != nil && f.entry.until.After(arrived) {
 			return nil, nil
 		}
 	}
 }
 
-// wait reports whether f has landed. It gives up when ctx ends, or after followFor unless the answer is large.
+// wait waits for the lookup to finish, and reports whether it did. It gives up when ctx ends. Unless the answer is
+// known to be large, it also gives up after the timeout followFor.
 func (f *flight[R]) wait(ctx context.Context) bool {
 	patience := time.NewTimer(followFor)
 	defer patience.Stop()
@@ -165,7 +173,8 @@ func (f *flight[R]) markLarge() {
 	}
 }
 
-// land ends the flight and shares e, which may be nil. Only the first call has an effect.
+// land marks the lookup as finished, and shares the entry e with the waiting requests. e may be nil. Only the first
+// call has an effect.
 func (f *flight[R]) land(e *entry[R]) {
 	if f == nil || f.landed {
 		return
@@ -187,7 +196,7 @@ func (f *flight[R]) land(e *entry[R]) {
 	}
 }
 
-// add stores e until it expires. The caller must hold mu.
+// add caches the entry e until it expires. The caller must hold c.mu.
 func (c *cache[R]) add(k key, e *entry[R]) {
 	c.entries.Remove(k)
 	left := time.Until(e.until)

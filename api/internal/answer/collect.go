@@ -21,12 +21,15 @@ const (
 	// maxReadBytes limits the estimated size of all results that a lookup reads from its Finder.
 	maxReadBytes = 8 * MaxBytes
 
-	// An answer is large if the Finder omitted records or yielded more than smallResults. Package fanout caches the
-	// other answers.
+	// smallResults is the maximum number of results in a small answer. An answer with more results is large, and so is
+	// an answer from which the Finder omitted records. This package caches large answers, and package fanout caches
+	// small ones.
 	smallResults = 32
-	// heavyResults is the number of results after which a lookup needs one of the slots of its lane to continue.
+	// heavyResults is the number of results that a lookup may read freely. To read more, it must acquire a slot in the
+	// semaphore lane.slots.
 	heavyResults = 1024
-	// slotLease is the time after which a lookup loses its slot, so that a slow indexer does not delay other lookups.
+	// slotLease is the longest time for which a lookup holds a semaphore slot, so that a slow indexer does not delay
+	// other lookups.
 	slotLease = time.Second
 )
 
@@ -44,10 +47,11 @@ func SizeOf(it selection.Item) int {
 	return size
 }
 
-// lane limits the CPU time that large answers take from ordinary lookups.
+// lane limits the CPU time of large answers, so that they do not slow down ordinary lookups. It limits both the number
+// of concurrent large lookups and the rate at which large bodies are written.
 type lane struct {
-	slots chan struct{} // semaphore for lookups with more than heavyResults
-	bytes *rate.Limiter // paces large bodies
+	slots chan struct{} // semaphore for lookups with more than heavyResults results
+	bytes *rate.Limiter // limits the rate at which large bodies are written
 }
 
 func newLane() *lane {
@@ -58,11 +62,13 @@ func newLane() *lane {
 	}
 }
 
-// Clients and frontends have separate lanes, because a frontend that waited behind an indexer's direct clients would
-// give up on the indexer. The lanes are global because they protect the CPUs of the process.
+// Requests from clients and requests from frontends have separate limits. Otherwise a frontend's request could queue
+// behind an indexer's direct clients until the frontend times out. The limits are global because they protect the CPUs
+// of the whole process.
 var clientLane, frontendLane = newLane(), newLane()
 
-// laneOf returns the lane for a query as it was received. Only frontends send a seed.
+// laneOf returns the limits that apply to a query: those for frontends if the query has a seed, and otherwise those for
+// clients. Only frontends send a seed, so q must be the query as it was received.
 func laneOf(q *selection.Query) *lane {
 	if q.Seed != 0 {
 		return frontendLane
@@ -87,7 +93,7 @@ func (l *lane) acquire(ctx context.Context) (release func()) {
 
 // Found is the outcome of a lookup.
 type Found[R any] struct {
-	// Results are selected and ordered. They must not be modified.
+	// Results holds the results that the query selected, in response order. They must not be modified.
 	Results []R
 	Omitted selection.Omitted
 	// Err is the Finder's error. Results are valid only if it is nil or a *find.PartialError.
@@ -108,13 +114,13 @@ type collector[R any, P selection.Record[R]] struct {
 	mu      sync.Mutex // guards the next three fields against the stream's timer
 	results []R
 	read    int  // number of results that the Finder has yielded
-	busy    bool // the lookup is waiting for a slot or the CPU, not for the Finder
+	busy    bool // waiting for a semaphore slot or the CPU, not for the Finder
 
-	held      int // estimated size of results
+	held      int // estimated size of c.results in bytes
 	readBytes int
-	omitted   selection.Omitted // by the collector itself
+	omitted   selection.Omitted // what the collector itself has omitted
 	large     bool
-	release   func() // releases the slot, if there is one
+	release   func() // releases the semaphore slot; nil if none was acquired
 }
 
 // run performs the lookup. The caller must call close when it has finished processing the results.
@@ -137,7 +143,8 @@ func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 				err = context.Cause(c.ctx)
 			}
 		}
-		// The Finder's limit may have been spent on records that turned out to be outdated.
+		// The Finder truncated its answer, but some of its records may have been dropped as outdated. If the answer is
+		// not full, repeat the lookup with a higher limit.
 		if omitted == selection.Truncated && cut != selection.Truncated && err == nil &&
 			ask.Max() < selection.MaxLimit && !c.isFull(chosen) {
 			ask.Limit = ask.Max() * 8
@@ -153,7 +160,7 @@ func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 	}
 }
 
-// close releases the collector's slot. It may be called more than once.
+// close releases the collector's semaphore slot, if it has one. It may be called more than once.
 func (c *collector[R, P]) close() {
 	if c.release != nil {
 		c.release()
@@ -191,12 +198,13 @@ func (c *collector[R, P]) add(r R) bool {
 	return !c.stopped()
 }
 
-// stopped reports whether the lookup has read too much, or was canceled while it waited for a slot.
+// stopped reports whether the lookup must stop. That is the case if it has exceeded maxReadBytes, or was canceled while
+// it waited for a semaphore slot.
 func (c *collector[R, P]) stopped() bool {
 	return c.readBytes > maxReadBytes || c.read > heavyResults && c.release == nil
 }
 
-// choose merges results, applies the query, and truncates the answer to MaxBytes. It overwrites results.
+// choose merges the results, applies the query, and truncates the answer to MaxBytes. It overwrites the given slice.
 func (c *collector[R, P]) choose(results []R) ([]R, selection.Omitted) {
 	if c.server.Merge != nil && len(results) > 1 {
 		results = c.server.Merge(results)
@@ -217,7 +225,7 @@ func (c *collector[R, P]) choose(results []R) ([]R, selection.Omitted) {
 	return results, omitted
 }
 
-// isFull reports whether chosen reaches a limit of the query.
+// isFull reports whether the given results reach the query's limit on records or on providers.
 func (c *collector[R, P]) isFull(chosen []R) bool {
 	if len(chosen) >= c.query.Max() {
 		return true

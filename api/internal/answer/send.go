@@ -17,8 +17,9 @@ const (
 	// compressFrom is the size from which a body is worth compressing.
 	compressFrom = 4 << 10
 
-	// Bodies larger than pacedFrom are written in pieces of pacedPiece, at a combined rate of pacedBytesPerCPU per second
-	// and CPU. Copying at that rate takes a few percent of the CPU time.
+	// The writing of bodies larger than pacedFrom bytes is rate-limited. Such a body is written in pieces of pacedPiece
+	// bytes, and all such bodies share a rate of pacedBytesPerCPU bytes per second for each CPU. Copying data at that
+	// rate takes a few percent of the CPU time.
 	pacedFrom        = 256 << 10
 	pacedPiece       = 32 << 10
 	pacedBurst       = 256 << 10
@@ -32,9 +33,10 @@ type Answer struct {
 	Count int
 	// LeftOut is the value of HeaderLeftOut, or empty if the answer is not truncated.
 	LeftOut string
-	// Filtered is set if the multihash has records that the query does not want.
+	// Filtered is true if the query's filters excluded some records of the multihash.
 	Filtered bool
-	// Err is the Finder's error. If Count is not 0 and the answer was not Streamed, it is nil or a *find.PartialError.
+	// Err is the Finder's error. If the answer has records and was not streamed, Err is either nil or a
+	// *find.PartialError.
 	Err error
 	// Streamed is set if the response has already been written.
 	Streamed bool
@@ -76,8 +78,9 @@ func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding)
 	}
 	body := a.Body
 	if len(body) >= compressFrom {
-		// Vary is a single line, because nginx before 1.23 honours only the last one. It is extended for NDJSON too, because
-		// the formats of one URL evict each other from nginx's cache if their Vary headers differ.
+		// Keep Vary on a single header line, because nginx before 1.23 honours only the last Vary line. Add
+		// Accept-Encoding even for NDJSON, which is never compressed. If the JSON and NDJSON responses for one URL had
+		// different Vary headers, they would evict each other from nginx's cache.
 		if vary := header.Get("Vary"); vary != "" {
 			header.Set("Vary", vary+", Accept-Encoding")
 		} else if encoding == CompressedJSON {
@@ -135,7 +138,8 @@ func acceptsGzip(r *http.Request) bool {
 	return false
 }
 
-// write sends body, whose uncompressed length is size. It ignores errors, which mean that the client has disconnected.
+// write sends a response body, at a limited rate if it is large. size is the body's uncompressed length. write ignores
+// errors, which mean that the client has disconnected.
 func (l *lane) write(w http.ResponseWriter, r *http.Request, body []byte, size int) {
 	if size <= pacedFrom || r.Method == http.MethodHead {
 		_, _ = w.Write(body)
@@ -143,7 +147,7 @@ func (l *lane) write(w http.ResponseWriter, r *http.Request, body []byte, size i
 	}
 	control := http.NewResponseController(w)
 	for pieces := (size + pacedPiece - 1) / pacedPiece; pieces > 0; pieces-- {
-		// A draining server must finish quickly.
+		// Skip the rate limit while the server is shutting down, because it must finish quickly.
 		if !api.Draining(r.Context()) && l.bytes.WaitN(r.Context(), pacedPiece) != nil {
 			panic(http.ErrAbortHandler)
 		}

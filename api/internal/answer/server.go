@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// rotationPool is the minimum number of records that a lookup asks for, so that a cached answer with a lower limit can
-// rotate among them.
+// rotationPool is the minimum number of records that a lookup requests from the Finder. If the client's limit is lower,
+// successive responses from the cached answer can then return different records.
 const rotationPool = 64
 
 // Server looks up multihashes in a Finder and builds the responses. R is find.ProviderResult. It is safe for concurrent
@@ -23,7 +23,8 @@ type Server[R any, P selection.Record[R]] struct {
 	Finder selection.Finder[R]
 	// Merge combines the results of several indexers. It is nil on an indexer.
 	Merge func([]R) []R
-	// Inconclusive is the error for a lookup whose records were all rejected after the Finder had truncated them.
+	// Inconclusive is the error to return if the Finder truncated its answer and the query rejected all the records
+	// that it did return. Matching records may still exist in that case.
 	Inconclusive error
 	// Note is called with the outcome of a stream that ends with an error.
 	Note func(r *http.Request, outcome string, err error)
@@ -33,7 +34,8 @@ type Server[R any, P selection.Record[R]] struct {
 
 // Format encodes results for one route and media type. Implementations must be comparable.
 type Format[R any] interface {
-	// Encode returns the body for results, the number of records in it, and the number that did not fit.
+	// Encode returns the response body for the results. It also returns the number of records in the body, and the
+	// number of records that did not fit.
 	Encode(mh multihash.Multihash, results []R, filter selection.Filter) (body []byte, sent, leftOut int)
 	// NewEncoder returns a function that appends the next NDJSON line of a stream to b. The function appends nothing
 	// for a result that it skips, and returns false if the stream is full.
@@ -51,8 +53,9 @@ type Request[R any] struct {
 	Stream bool
 }
 
-// KeepsOrder reports whether an answer of n results lists the providers in the Finder's order. An indexer does so for
-// small, complete answers, because the reference implementation lists a provider before its extended providers.
+// KeepsOrder reports whether an answer with n results keeps the Finder's order of providers instead of ranking them. An
+// indexer keeps the order for small, complete answers. This matches the reference implementation, which lists a
+// provider before its extended providers.
 func (s *Server[R, P]) KeepsOrder(q *selection.Query, n int) bool {
 	return s.Merge == nil && q.Limit == 0 && n <= smallResults
 }
@@ -67,8 +70,8 @@ func (s *Server[R, P]) Collect(ctx context.Context, mh multihash.Multihash, q se
 	return c.run(mh)
 }
 
-// Lookup returns the answer to req, which the caller must send unless it is Streamed. Requests for a large answer share
-// one lookup, and reuse its result for as long as the Finder allows.
+// Lookup returns the answer to req. The caller must send the answer, unless its Streamed field is true. Concurrent
+// requests for a large answer share one lookup, and later requests reuse the result for as long as the Finder allows.
 func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Request[R]) *Answer {
 	ctx := r.Context()
 	c := &collector[R, P]{server: s, ctx: ctx, query: req.Query, lane: laneOf(&req.Query)}
@@ -76,7 +79,8 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	state := selection.CacheStateOf(s.Finder)
 
 	if req.Query.Seed != 0 {
-		// The frontend that sent the seed caches the answer. A second cache would double the delay of a removal.
+		// A query with a seed comes from a frontend, which caches the answer itself. Do not cache the answer here too,
+		// because removed content would then stay visible for twice as long.
 		c.query.Fresh = req.Query.Narrows()
 	} else {
 		k := key{mh: string(req.Multihash), query: req.QueryKey, format: req.Format}
@@ -115,8 +119,8 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 // NewSeed returns a random value for selection.Query.Seed.
 func NewSeed() uint64 { return rand.Uint64() | 1 }
 
-// usable reports whether the results that precede err may be sent. After any error other than a *find.PartialError, the
-// client could not tell that they are incomplete.
+// usable reports whether the results of a lookup that ended with err may be sent. That is true only if err is nil or a
+// *find.PartialError. After any other error, the client would be unable to tell that the results are incomplete.
 func usable(err error) bool {
 	_, partial := errors.AsType[isPartial](err)
 	return err == nil || partial
@@ -150,7 +154,7 @@ func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R],
 	return a
 }
 
-// EncodeLines implements Format.Encode for NDJSON, given the result of Format.NewEncoder.
+// EncodeLines implements Format.Encode for NDJSON, using the function that Format.NewEncoder returned.
 func EncodeLines[R any](results []R, appendLine func([]byte, *R) ([]byte, bool)) (body []byte, sent, leftOut int) {
 	body = make([]byte, 0, 512)
 	for i := range results {

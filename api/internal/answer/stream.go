@@ -17,8 +17,8 @@ import (
 const streamAfter = 100 * time.Millisecond
 
 // stream sends results as NDJSON while the lookup waits for a slow indexer. Until the lookup ends it sends only one
-// record per provider, because the slow indexer may know further providers. The methods watch and stop accept a nil
-// receiver.
+// record per provider, to leave room for further providers that the slow indexer may return. The methods watch and stop
+// accept a nil receiver.
 type stream[R any, P selection.Record[R]] struct {
 	collector *collector[R, P]
 	w         http.ResponseWriter
@@ -27,7 +27,7 @@ type stream[R any, P selection.Record[R]] struct {
 	limit     int
 	timer     *time.Timer // guarded by collector.mu
 
-	mu       sync.Mutex // serializes ticks and the end of the lookup
+	mu       sync.Mutex // serializes the timer's callback and the end of the lookup
 	stopped  bool
 	lastRead int // collector.read at the previous tick
 	sentRead int // collector.read when results were last sent
@@ -39,14 +39,15 @@ type stream[R any, P selection.Record[R]] struct {
 	full       bool
 }
 
-// watch starts the timer. The caller must hold collector.mu.
+// watch starts the timer that triggers streaming, unless it is already running. The caller must hold collector.mu.
 func (s *stream[R, P]) watch() {
 	if s != nil && s.timer == nil {
 		s.timer = time.AfterFunc(streamAfter/2, s.tick)
 	}
 }
 
-// tick sends the results collected so far if none has arrived since the previous tick.
+// tick is the timer's callback. If no result has arrived since the previous tick, it sends the results collected so
+// far.
 func (s *stream[R, P]) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,8 +81,8 @@ func (s *stream[R, P]) tick() {
 			lines = s.add(lines, &results[i])
 		}
 	}
-	// A stream may outlast WriteTimeout. Errors are ignored: not every ResponseWriter supports deadlines, and a failed
-	// write means that the client has disconnected.
+	// Extend the deadline, because a stream may outlast WriteTimeout. Errors are ignored: not every ResponseWriter
+	// supports deadlines, and a failed write means that the client has disconnected.
 	control := http.NewResponseController(s.w)
 	_ = control.SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	_, _ = s.w.Write(lines)
@@ -89,7 +90,7 @@ func (s *stream[R, P]) tick() {
 	s.bytes += len(lines)
 }
 
-// begin writes the header if it has not been written yet.
+// begin writes the response header if it has not been written yet.
 func (s *stream[R, P]) begin() {
 	if s.appendLine != nil {
 		return
@@ -118,7 +119,8 @@ func (s *stream[R, P]) add(lines []byte, r *R) []byte {
 	return longer
 }
 
-// stop ends the ticks, and reports whether the header has been written.
+// stop stops the timer, and reports whether streaming has started, that is, whether the response header has been
+// written.
 func (s *stream[R, P]) stop() bool {
 	if s == nil {
 		return false
@@ -132,8 +134,8 @@ func (s *stream[R, P]) stop() bool {
 	return s.appendLine != nil
 }
 
-// finish sends the remaining results and the trailers. For an error that has no trailer, it aborts the connection by
-// panicking, so that the client cannot mistake the response for a complete one.
+// finish sends the remaining results and the trailers. If the lookup's error cannot be reported in a trailer, finish
+// aborts the connection by panicking, so that the client cannot mistake the response for a complete one.
 func (s *stream[R, P]) finish(found Found[R]) *Answer {
 	note := s.collector.server.Note
 	header := s.w.Header()
@@ -148,7 +150,7 @@ func (s *stream[R, P]) finish(found Found[R]) *Answer {
 	}
 
 	var lines []byte
-	for _, wantSent := range []bool{false, true} { // providers without a record come first
+	for _, wantSent := range []bool{false, true} { // first send one record for each provider that has none yet
 		seen := make(map[peer.ID]bool)
 		for i := range found.Results {
 			it := P(&found.Results[i]).Item()

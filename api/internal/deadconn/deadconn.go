@@ -1,9 +1,10 @@
-// Package deadconn keeps HTTP clients from using connections that were dropped silently, for example by a firewall or a NAT
-// that lost its state.
+// Package deadconn keeps HTTP clients from using connections that were dropped silently, for example by a firewall or a
+// NAT that lost its state.
 //
-// Two mechanisms complement each other. With [Probe], the kernel closes a connection whose packets are no longer acknowledged.
-// That does not detect a connection that a proxy accepts but no longer forwards, so [Guard] also discards the idle connections
-// to a server after a request to it has timed out. Neither interrupts a request to a server that is merely slow to respond.
+// Two mechanisms complement each other. With [Probe], the kernel closes a connection whose packets are no longer
+// acknowledged. Probe does not detect a connection that a proxy accepts but no longer forwards, so [Guard] also
+// discards the idle connections to a server after a request to it has timed out. Neither interrupts a request to a
+// server that is merely slow to respond.
 package deadconn
 
 import (
@@ -24,13 +25,13 @@ type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 
 // Probe returns a dial function whose connections fail when the peer has acknowledged nothing for [Timeout].
 //
-// On Linux they also fail when the peer leaves its receive buffer full for that long; see [AllowBackpressure]. On other
-// systems, only connections without unacknowledged data are covered.
+// On Linux the connections also fail when the peer leaves its receive buffer full for that long; see
+// [AllowBackpressure]. On other systems, a dead connection is detected only if it has no unacknowledged data.
 func Probe(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if tcp := tcpOf(conn); err == nil && tcp != nil {
-			// A connection still works on a system that lacks these options.
+			// Ignore the error: the connection still works on a system that does not support these options.
 			_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
 				Enable:   true,
 				Idle:     probeInterval,
@@ -43,8 +44,9 @@ func Probe(dial DialFunc) DialFunc {
 	}
 }
 
-// AllowBackpressure lets the peer of a probed connection stop reading for any length of time. The caller must then detect by
-// itself that the data it has sent does not arrive.
+// AllowBackpressure lets the peer stop reading for any length of time on a connection that was dialed with [Probe]. The
+// kernel then no longer closes the connection promptly if sent data does not arrive, so the caller must detect that
+// failure.
 func AllowBackpressure(conn net.Conn) {
 	if tcp := tcpOf(conn); tcp != nil {
 		setUserTimeout(tcp, 0)

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// Guard discards idle connections that are probably dead. Connections to a server are usually dropped together, and without
-// a Guard each of them would cost one request its whole timeout.
+// Guard discards idle connections that are probably dead. Connections to a server are usually dropped together, and
+// without a Guard each dead connection would make one request wait for its whole timeout.
 //
-// When a request fails on a reused connection, the connections to that server that were already idle when the request was
-// sent become suspect. A suspect connection is closed when the transport selects it, and the transport then takes another one.
-// Connections that are in use, and connections to other servers, are not affected.
+// When a request fails on a reused connection, other connections to that server become suspect if they were already
+// idle when the request was sent. A suspect connection is closed when the transport selects it, and the transport then
+// takes another one. Connections that are in use, and connections to other servers, are not affected.
 //
 // A Guard is safe for concurrent use.
 type Guard struct {
@@ -37,7 +37,8 @@ func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err == nil || !discarded || r.GetBody == nil || r.Context().Err() != nil {
 			return resp, err
 		}
-		// Nothing was sent. The transport does not retry automatically if the write fails in the middle of a long body.
+		// The Guard discarded the connection, so nothing was sent. Retry here, because the transport does not retry if
+		// a write fails in the middle of a long body.
 		r = r.WithContext(r.Context())
 		if r.Body, err = r.GetBody(); err != nil {
 			return nil, err
@@ -45,7 +46,8 @@ func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// attempt passes a request to the transport once, and reports whether it discarded the last connection that the transport chose.
+// attempt passes a request to the transport once. It also reports whether the last connection that the transport
+// selected was discarded as suspect.
 func (g *Guard) attempt(r *http.Request) (resp *http.Response, discarded bool, err error) {
 	rewindable := r.Body == nil || r.Body == http.NoBody || r.GetBody != nil
 	var reusedAt time.Time // zero unless the request was sent on a reused connection
@@ -62,19 +64,20 @@ func (g *Guard) attempt(r *http.Request) (resp *http.Response, discarded bool, e
 		}
 	}
 	resp, err = g.transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
-	// A caller that cancels without a cause has lost interest, which says nothing about the connection.
+	// Record the failure, unless the caller canceled the request without a cause. Such a cancellation says nothing
+	// about the connection.
 	if err != nil && !reusedAt.IsZero() && !errors.Is(context.Cause(r.Context()), context.Canceled) {
 		g.noteFailure(r.URL.Host, reusedAt)
 	}
 	return resp, discarded, err
 }
 
-// Discard closes a reused connection from within a GotConn hook. If the request has no body, the transport then sends it on
-// another connection.
+// Discard closes a reused connection from within a GotConn hook. If the request has no body, the transport then sends
+// it on another connection.
 func Discard(got httptrace.GotConnInfo) {
 	conn := got.Conn
 	if tcp := tcpOf(conn); tcp != nil {
-		conn = tcp // closing a TLS connection would write to it
+		conn = tcp // bypass TLS, whose Close would write to the dead connection
 	}
 	_ = conn.Close()
 }

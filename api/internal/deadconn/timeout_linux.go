@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout limits how long sent data may remain unacknowledged. The kernel sends no keep-alive probes during that time,
-// and by default retransmits for about 15 minutes. Zero restores the default.
+// setUserTimeout limits how long sent data may remain unacknowledged. Zero restores the system default. Keep-alive
+// probes do not cover this case: while data is unacknowledged, the kernel sends no probes, and by default retransmits
+// for about 15 minutes.
 func setUserTimeout(conn *net.TCPConn, d time.Duration) {
 	raw, err := conn.SyscallConn()
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package pending describes a lookup that was started on a multiplexed connection. It lets one goroutine query several
-// indexers concurrently, which is much cheaper than a goroutine for each:
+// indexers concurrently, which is much cheaper than a goroutine for each indexer. That goroutine takes these steps:
 //
 //  1. It starts a lookup at each indexer with find.Client.Start.
 //  2. It calls [Send].
@@ -20,7 +20,8 @@ import (
 // Lookup is a started lookup. R is find.ProviderResult. It may be abandoned at any step, and is not safe for concurrent
 // use.
 type Lookup[R any] interface {
-	// Leads reports whether the lookup was the first in its connection's queue. Other lookups leave Flush to that one.
+	// Leads reports whether this lookup was the first in its connection's write queue. The first lookup is responsible
+	// for calling Flush, which also sends the lookups that were queued after it.
 	Leads() bool
 	// Flush writes the queued requests of the lookup's connection.
 	Flush()
@@ -32,8 +33,8 @@ type Lookup[R any] interface {
 	Elapsed() time.Duration
 }
 
-// Send writes the requests of lookups, ignoring nil elements. It first yields the CPU once, so that concurrent lookups
-// can share its system calls.
+// Send writes the requests of the given lookups, ignoring nil elements. It first yields the CPU once, so that other
+// goroutines can queue their requests for the same writes.
 func Send[R any](lookups ...Lookup[R]) {
 	leads := func(l Lookup[R]) bool { return l != nil && l.Leads() }
 	if !slices.ContainsFunc(lookups, leads) {
