@@ -46,8 +46,9 @@ import (
 const Path = "/ipni/v0/relay"
 
 const (
-	// maxBody limits one request body, and is large enough for the largest entry chunk. maxBodies limits the total
-	// size of the bodies being processed. Including the decoded data, they use 2.5 times that much memory.
+	// maxBody limits the size of one request body, and is large enough for the largest entry chunk. maxBodies limits
+	// the total size of the bodies being processed. Together with the decoded data, those bodies use up to 2.5 times
+	// maxBodies of memory.
 	maxBody   = 16 << 20
 	maxBodies = 64 << 20
 	// maxEntries and maxDigest match an indexer's limits for the number of entries in a chunk and for the digest
@@ -58,7 +59,7 @@ const (
 	maxKey = 512
 )
 
-// ErrNoContent is wrapped by the errors of a Store that currently accepts no new multihashes.
+// ErrNoContent means that a Store currently accepts no new multihashes. The Store's errors wrap it.
 var ErrNoContent = errors.New("new multihashes are not accepted")
 
 // Value is the provider record that a multihash maps to.
@@ -228,9 +229,12 @@ func multihashes(entries [][]byte) []multihash.Multihash {
 	return mhs
 }
 
-// remove deletes one context. The client sends the same request to delete a whole provider and to delete the empty
-// context ID. Any advertisement can trigger the latter, so the request is always interpreted that way. A deleted
-// provider's values are still cleaned up, because the client removes each of its contexts when a lookup returns it.
+// remove deletes the value for one provider and context ID.
+//
+// A request without a context ID is ambiguous: storetheindex sends it both to delete a whole provider and to delete the
+// empty context ID. Any advertisement can cause the deletion of the empty context ID, so remove always assumes that
+// meaning. A deleted provider's values are still cleaned up, because storetheindex removes each of them when a lookup
+// returns it.
 func (h *handler) remove(w http.ResponseWriter, r *http.Request) {
 	v, err := parseRecord(r)
 	if err != nil {
@@ -286,8 +290,9 @@ func (h *handler) count(r *http.Request, status int) {
 	h.requests.WithLabelValues(method, strconv.Itoa(status)).Inc()
 }
 
-// elsewhere handles unknown paths. It avoids 404, which a client with a misconfigured URL would interpret as
-// "multihash not found". Below Path it responds with 501, which newer clients interpret as an unsupported feature.
+// elsewhere handles unknown paths. It avoids 404, which a client with a misconfigured URL would interpret as "multihash
+// not found". For unknown paths under the relay's base path, it responds with 501, which newer clients interpret as an
+// unsupported feature.
 func (h *handler) elsewhere(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(r.URL.Path, Path+"/") {
 		h.fail(w, r, http.StatusNotImplemented, "not supported")
