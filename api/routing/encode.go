@@ -18,7 +18,8 @@ import (
 // response.
 const maxRecordBytes = 64 << 10
 
-// appendJSON appends r to b. It drops addresses from the end as necessary to stay within maxRecordBytes.
+// appendJSON appends the JSON encoding of the record to b. It drops addresses from the end as necessary to stay within
+// maxRecordBytes.
 func (r record) appendJSON(b []byte) []byte {
 	for {
 		longer := r.appendComplete(b)
@@ -30,15 +31,16 @@ func (r record) appendJSON(b []byte) []byte {
 }
 
 // appendComplete encodes the record as indexstar does, with sorted keys: Addrs, ID, Protocols, Schema, and one field
-// per protocol. That field has the protocol's name and holds its complete metadata record in base64. Protocols is
-// omitted if it is empty. Protocol names and peer IDs need no escaping.
+// per protocol. A protocol's field is named after the protocol, and holds the protocol's complete metadata record in
+// base64. Protocols is omitted if it is empty. Protocol names and peer IDs need no escaping.
 func (r *record) appendComplete(b []byte) []byte {
 	known := peerTextOf(r.id, r.addrs)
 	byName := append(make([]metadata.Record, 0, 4), r.protocols...)
 	slices.SortFunc(byName, func(x, y metadata.Record) int { return strings.Compare(x.Code.String(), y.Code.String()) })
 
 	b = append(append(b, `{"Addrs":`...), known.addrsJSON...)
-	for len(byName) > 0 && byName[0].Code.String() < "ID" { // unknown protocols are named "Code(N)"
+	// An unknown protocol is named "Code(N)", which sorts before "ID".
+	for len(byName) > 0 && byName[0].Code.String() < "ID" {
 		b = appendProtocol(b, byName[0])
 		byName = byName[1:]
 	}
@@ -62,7 +64,8 @@ func appendProtocol(b []byte, p metadata.Record) []byte {
 	return append(base64.StdEncoding.AppendEncode(b, p.Bytes), '"')
 }
 
-// peerText holds a peer's ID and addresses as text, and the addresses from which that was built.
+// peerText holds the text encodings of a peer's ID and addresses. It also keeps the original addresses, to detect when
+// they change.
 type peerText struct {
 	addrs     []multiaddr.Multiaddr
 	id        string
@@ -82,7 +85,7 @@ func peerTextOf(id peer.ID, addrs []multiaddr.Multiaddr) *peerText {
 	t := &peerText{id: id.String()}
 	t.addrsJSON, _ = json.Marshal(text.All(addrs)) // marshaling strings cannot fail
 	if len(t.addrsJSON) <= maxPeerText {
-		t.addrs = slices.Clone(addrs) // addrs may be part of a much longer list
+		t.addrs = slices.Clone(addrs) // copy, so that the cache does not retain a much longer list
 		peerTexts.Add(id, t)
 	}
 	return t

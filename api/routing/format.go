@@ -28,7 +28,8 @@ func (f format) Encode(_ multihash.Multihash, results []find.ProviderResult, fil
 	return encodeList("Providers", filtered(group(results), filter))
 }
 
-// NewEncoder returns a function that appends the records of a result, except for those that it has appended before.
+// NewEncoder returns a function that appends the records of a result as NDJSON lines. The function skips records that
+// it has already appended.
 func (format) NewEncoder(filter selection.Filter) func([]byte, *find.ProviderResult) ([]byte, bool) {
 	seen := make(map[string]bool)
 	size := 0
@@ -50,7 +51,8 @@ func (format) NewEncoder(filter selection.Filter) func([]byte, *find.ProviderRes
 	}
 }
 
-// encodeList returns a JSON object whose only field is the list of those records that fit.
+// encodeList returns a JSON object with a single field, which has the given name and lists the records. Records that
+// exceed the response limits are left out.
 func encodeList(name string, records []record) (body []byte, sent, leftOut int) {
 	body = append(make([]byte, 0, 512), `{"`+name+`":[`...)
 	for _, rec := range records[:min(len(records), maxRecords)] {

@@ -6,8 +6,9 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// Clients send the same few query strings, so a handler caches up to cachedQueries parsed ones. A query string shares the
-// memory of its request target, which may therefore have at most maxCachedTarget bytes.
+// Clients send the same few query strings, so a handler caches up to cachedQueries parsed queries. A cached query
+// string keeps the whole request target in memory, so it is cached only if the target has at most maxCachedTarget
+// bytes.
 const (
 	cachedQueries   = 256
 	maxCachedTarget = 1 << 10
@@ -20,9 +21,9 @@ type query struct {
 	err error  // set if the query string is invalid
 }
 
-// parseQuery returns the query for a providers request. It asks for more providers than a JSON response holds, so that
-// a cached answer can rotate among them, and for two results of each, because a JSON record combines the protocols of
-// several.
+// parseQuery returns the query for a providers request. The query asks for more providers than a JSON response holds,
+// so that responses from a cached answer can rotate among the providers. It asks for two results per provider, because
+// a JSON record combines the protocols of several results.
 func parseQuery(raw string) *query {
 	values, _ := url.ParseQuery(raw) // malformed parameters are ignored, as in URL.Query
 	filter, err := selection.ParseFilter(values)

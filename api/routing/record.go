@@ -40,9 +40,9 @@ func (r *record) add(p metadata.Record) {
 	r.protocols = slices.Insert(r.protocols, i, p)
 }
 
-// group combines ordered results into records. A peer gets a single record, unless it has several different metadata
-// values for one protocol. Each further value then goes into a further record, and those follow the first records of
-// all peers. Every record of a peer has all of the peer's addresses.
+// group combines ordered results into records. A peer normally gets a single record. If a peer has several different
+// metadata values for one protocol, each additional value goes into an additional record. The additional records come
+// after the first records of all peers. Every record of a peer has all of the peer's addresses.
 func group(results []find.ProviderResult) []record {
 	if len(results) == 1 { // the usual case, and the only one for NDJSON
 		protocols, _ := metadata.Parse(results[0].Metadata)
@@ -50,12 +50,12 @@ func group(results []find.ProviderResult) []record {
 			return []record{{id: results[0].Provider.ID, addrs: results[0].Provider.Addrs, protocols: protocols}}
 		}
 	}
-	// Each metadata value goes into the peer's first record that has none for its protocol. A peer may have thousands
-	// of records, so avoid searching them.
+	// Each metadata value goes into the peer's first record that does not have that protocol yet. A peer may have
+	// thousands of records, so keep counts instead of searching the records.
 	type peerRecords struct {
 		addrs   []multiaddr.Multiaddr
 		records []record
-		having  map[metadata.Code]int // the number of records that have each protocol; they are always the first ones
+		having  map[metadata.Code]int // how many records have each protocol; those records are always a prefix
 		placed  map[string]bool       // the values already added, including their protocol codes
 	}
 	var peers []*peerRecords
@@ -104,7 +104,8 @@ func ascending(protocols []metadata.Record) bool {
 	return true
 }
 
-// filtered returns the records that match f, each with only its matching addresses. It overwrites records.
+// filtered returns the records that match the filter f, each with only its matching addresses. It overwrites the given
+// slice.
 func filtered(records []record, f selection.Filter) []record {
 	kept := records[:0]
 	for _, r := range records {

@@ -18,8 +18,8 @@
 //	Q ctx-2 graphsync(y)    ──► Q graphsync(y)    different parameters, separate record
 //
 // A JSON response is grouped as shown, and has at most 100 records. An NDJSON response has a record for each result,
-// without duplicates, and at most 256. In both, every provider has a record before any has a second one, and the
-// providers that a client can most likely use come first.
+// without duplicates, and at most 256. In both, the first records of all providers precede any provider's second
+// record, and the providers that a client can most likely use come first.
 //
 // Where indexstar, the reference frontend, differs from the specification
 // (https://specs.ipfs.tech/routing/http-routing-v1/ with IPIP-484 and IPIP-513), this package follows the
@@ -125,7 +125,8 @@ func (h *handler) initMetrics(reg prometheus.Registerer) {
 	})
 }
 
-// ServeHTTP dispatches plain lookups directly, because they are nearly all requests, and passes the others to the mux.
+// ServeHTTP dispatches ordinary lookups directly, because nearly all requests are such lookups. It passes other
+// requests to the mux.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, ok := strings.CutPrefix(r.URL.Path, providersPath+"/")
 	if ok && key != "" && r.Method == http.MethodGet && r.URL.RawPath == "" && !strings.Contains(key, "/") && key[0] != '.' {
@@ -149,9 +150,9 @@ func cors(w http.ResponseWriter) {
 	w.Header()["Access-Control-Allow-Methods"] = allowedMethods
 }
 
-// method sets the common response headers and reports whether the caller should handle the request. It responds to
-// methods other than GET itself. PUT gets 501: it comes from clients that try to provide content, which the current
-// specification does not support.
+// The method function sets the common response headers, and reports whether the caller should handle the request. It
+// writes the response itself for HTTP methods other than GET and HEAD. PUT gets 501, because it comes from clients that
+// try to provide content, which the current specification does not support.
 func method(w http.ResponseWriter, r *http.Request) bool {
 	cors(w)
 	w.Header()["Vary"] = varyAccept
@@ -196,7 +197,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 		Query:     q.Query,
 		QueryKey:  q.key,
 		Format:    format{ndjson},
-		Stream:    ndjson && r.ProtoAtLeast(1, 1), // HTTP/1.0 lacks the trailers that a stream may need
+		Stream:    ndjson && r.ProtoAtLeast(1, 1), // HTTP/1.0 has no trailers, which a stream may need
 	})
 	switch {
 	case a.Streamed && a.Err == nil:
@@ -209,7 +210,8 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 	}
 }
 
-// wanted parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is false.
+// The wanted method parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is
+// false.
 func (h *handler) wanted(w http.ResponseWriter, r *http.Request) (q *query, ndjson, ok bool) {
 	_, ndjson, err := api.ParseAccept(r)
 	if err != nil {
