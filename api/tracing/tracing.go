@@ -5,7 +5,8 @@
 // recommended packages.
 //
 // Tracing is disabled unless the operator configures a collector. Traces are propagated in the traceparent header. A
-// frontend starts a new trace for each request instead, because public clients must not control what is traced.
+// frontend ignores that header in incoming requests and starts a new trace for each, because public clients must not
+// control what is traced.
 package tracing
 
 import (
@@ -115,8 +116,8 @@ func (p *Provider) Close() error {
 
 var propagator = propagation.TraceContext{}
 
-// Handler wraps h to create a span for each request for which traced returns true. If public is set, each request
-// starts a new trace, regardless of its traceparent header. If by is nil, Handler returns h.
+// Handler wraps h to create a span for each request that the given predicate selects. If public is true, each request
+// starts a new trace, regardless of its traceparent header. If the TracerProvider is nil, Handler returns h.
 func Handler(h http.Handler, by trace.TracerProvider, public bool, traced func(*http.Request) bool) http.Handler {
 	if by == nil {
 		return h
@@ -129,7 +130,7 @@ func Handler(h http.Handler, by trace.TracerProvider, public bool, traced func(*
 }
 
 // Client modifies hc to create a span for each request that is part of a sampled trace, and to propagate the trace to
-// the server. It does nothing if by is nil.
+// the server. It does nothing if the TracerProvider is nil.
 func Client(hc *http.Client, by trace.TracerProvider) {
 	if by == nil {
 		return
