@@ -40,7 +40,8 @@ var typeJSON = []string{contentTypeJSON}
 // disables content sniffing in browsers. If text is empty, the body is a single newline, as in the reference
 // implementation.
 func Error(w http.ResponseWriter, status int, text string) {
-	// This is a cheaper version of http.Error. The cost matters because most lookups are misses, which end here.
+	// This is a cheaper version of http.Error. The cost matters because most lookups are misses, and every miss is
+	// answered by this function.
 	h := w.Header()
 	delete(h, "Content-Length")
 	h["Content-Type"], h["X-Content-Type-Options"] = typeText, noSniff
@@ -80,9 +81,9 @@ func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body)
 }
 
-// Below returns a handler that routes requests for path to under, and all other requests to rest. If path ends in a
-// slash, it also matches everything below it. Below is cheaper than an outer ServeMux, which every lookup would pass
-// through in addition to the one in under or rest.
+// Below returns a handler that sends requests for the given path to the under handler, and all other requests to the
+// rest handler. A path that ends in a slash also matches everything below it. Both handlers usually have their own
+// ServeMux, so Below saves each lookup the cost of a second, outer ServeMux.
 func Below(path string, under, rest http.Handler) http.Handler {
 	tree := strings.HasSuffix(path, "/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -94,8 +95,8 @@ func Below(path string, under, rest http.Handler) http.Handler {
 	})
 }
 
-// Method reports whether the request's method is one of allowed. If not, it responds with 200 to OPTIONS and with 405
-// to any other method. Both responses have an Allow header and a body of one newline.
+// Method reports whether the request's method is one of the allowed methods. If not, Method responds with 200 to
+// OPTIONS and with 405 to any other method. Both responses have an Allow header and a body of one newline.
 //
 // HEAD is allowed wherever GET is: the handler responds as it would to GET, and the server omits the body. A handler
 // that serves several methods must therefore test for the methods that modify state, not for GET.
@@ -129,7 +130,7 @@ func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 			return true, false, nil
 		case MediaNDJSON:
 			return false, true, nil
-		case MediaNDJSON + "," + MediaJSON, MediaNDJSON + ", " + MediaJSON: // boxo and Signpost
+		case MediaNDJSON + "," + MediaJSON, MediaNDJSON + ", " + MediaJSON: // sent by boxo and by Signpost
 			return true, true, nil
 		}
 	}

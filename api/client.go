@@ -21,7 +21,7 @@ import (
 // Limits of the clients that [NewHTTPClient] returns.
 const (
 	dialTimeout    = 10 * time.Second
-	headerTimeout  = 30 * time.Second // matches the server timeout of the reference implementation
+	headerTimeout  = 30 * time.Second // same as the reference implementation's server timeout
 	requestTimeout = time.Minute      // for the entire exchange, unless the context expires earlier
 	idlePerHost    = 256              // a frontend sends many requests to few hosts
 )
@@ -68,8 +68,10 @@ func newTransport(proxy func(*http.Request) (*url.URL, error)) *http.Transport {
 }
 
 // plainHost is a RoundTripper that removes the trailing dot of a fully qualified name from the Host header, because
-// many servers and proxies do not recognize their name with the dot. Requests to names under .invalid (RFC 6761), which
-// the assigner gives to lost indexers, fail without a DNS query.
+// many servers and proxies do not recognize their name with the dot.
+//
+// plainHost also fails requests to names under .invalid (RFC 6761) without a DNS query. The assigner uses such names as
+// placeholders for lost indexers.
 type plainHost struct {
 	*http.Transport
 	guard *deadconn.Guard // sends requests through Transport

@@ -23,14 +23,14 @@ const (
 	// maxClients is the capacity of the client table, which uses about 20 MiB when full. The least recently seen client
 	// is evicted first, and gets a full token bucket if it returns.
 	maxClients = 1 << 16
-	// A client's burst size is burstSeconds times its rate, but at least leastBurst, which is enough to load a web
-	// page.
+	// A client's burst size is its rate multiplied by burstSeconds. The minimum burst size is leastBurst, which is
+	// enough to load a web page.
 	burstSeconds = 2
 	leastBurst   = 10
 	// clientBits is the length of the IPv6 prefix that identifies a client. A single host usually controls an entire
 	// /64.
 	clientBits = 64
-	// bytesPerLookup is the size of a response that costs a client one more lookup.
+	// bytesPerLookup is the number of response bytes for which the rate limit charges one additional lookup.
 	bytesPerLookup = 32 << 10
 )
 
@@ -51,8 +51,8 @@ func LimitClients(h http.Handler, cfg LimitConfig) http.Handler {
 	return NewLimit(cfg).Handler(h)
 }
 
-// Limit is a per-client rate limiter that can be reconfigured while in use. It keeps one token bucket per client, in
-// which a token pays for one lookup. It is safe for concurrent use.
+// Limit is a per-client rate limiter that can be reconfigured while in use. It keeps one token bucket per client, and
+// each lookup consumes one token. It is safe for concurrent use.
 type Limit struct {
 	now     atomic.Pointer[clientLimit] // nil if there is no limit
 	refused prometheus.Counter
@@ -83,9 +83,12 @@ func (l *Limit) Set(cfg LimitConfig) {
 // Unlimited reports whether no limit is currently set.
 func (l *Limit) Unlimited() bool { return l.now.Load() == nil }
 
-// Handler wraps h and responds with 429 to clients that exceed the limit. Each request counts as one lookup, and h can
-// charge more with [Charge]. Requests for /health and CORS preflights are exempt. So are paths under /signpost/v1/,
-// which either require a token or are meant for members of the pool.
+// Handler wraps h and responds with 429 to clients that exceed the limit. Each request is charged as one lookup, and h
+// can charge more with [Charge]. These requests are exempt:
+//
+//   - requests for /health;
+//   - CORS preflights;
+//   - requests for paths under /signpost/v1/, which either require a token or are meant for members of the pool.
 func (l *Limit) Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if now := l.now.Load(); now != nil {
@@ -125,17 +128,17 @@ func (l *clientLimit) serve(w http.ResponseWriter, r *http.Request, next http.Ha
 	}
 }
 
-// Charge charges the client for a request that contains n lookups, one of which [Limit.Handler] has already charged.
-// The total is capped at the burst size, so that every request can eventually succeed. If the client has exceeded its
-// limit, Charge responds with 429 and returns false. If no limit is set, it returns true.
+// Charge applies the rate limit to a request that contains n lookups. It consumes n-1 tokens, because [Limit.Handler]
+// has already consumed one. The total is capped at the burst size, so that every request can eventually succeed. If the
+// client has exceeded its limit, Charge responds with 429 and returns false. If no limit is set, it returns true.
 func Charge(w http.ResponseWriter, r *http.Request, n int) bool {
 	a, limited := r.Context().Value(accountKey{}).(*account)
 	return !limited || a.take(w, min(n, a.limit.burst)-1, 1)
 }
 
-// ChargeBytes charges the client of r one lookup for each full 32 KiB of a response. It never refuses the response,
-// whose cost has already been incurred. Instead the client may go into debt, and its next requests are refused until
-// that is paid.
+// ChargeBytes consumes one token from the bucket of r's client for each full 32 KiB of a response. It never refuses the
+// response, because the work has already been done. Instead the client's token balance may become negative, and its
+// next requests are refused until the bucket has refilled enough.
 func ChargeBytes(r *http.Request, size int) {
 	a, limited := r.Context().Value(accountKey{}).(*account)
 	if !limited {
@@ -147,8 +150,9 @@ func ChargeBytes(r *http.Request, size int) {
 	}
 }
 
-// take consumes n tokens, or responds with 429 and returns false. again is the number of tokens that the request has
-// already consumed. A retry must pay them again, so Retry-After accounts for them.
+// take consumes n tokens, or responds with 429 and returns false. The parameter again is the number of tokens that the
+// request has already consumed. A retry will need those tokens too, so the Retry-After header includes the time to
+// refill them.
 func (a *account) take(w http.ResponseWriter, n, again int) bool {
 	now := time.Now()
 	if n <= 0 || a.bucket.AllowN(now, n) {
@@ -184,8 +188,8 @@ func (l *clientLimit) client(r *http.Request) netip.Addr {
 }
 
 // forwarded scans the X-Forwarded-For headers from right to left and returns the first address that is not a trusted
-// proxy. Entries further left are ignored, because that client could have forged them. If an entry is not an address,
-// forwarded returns the address of the proxy that added it.
+// proxy. That address is the client. Entries further left are ignored, because the client could have forged them. If an
+// entry is not an address, forwarded returns the address of the proxy that added the entry.
 func (l *clientLimit) forwarded(from netip.Addr, headers []string) netip.Addr {
 	for hops := strings.Join(headers, ","); ; {
 		at := strings.LastIndexByte(hops, ',')

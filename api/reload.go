@@ -28,8 +28,9 @@ type Reloaded[T any] struct {
 	looked time.Time
 }
 
-// Reload calls load, which reads the given files and returns an error if they are invalid. If a later reload fails, the
-// error is logged and the previous value stays in effect. what describes the files in log messages.
+// Reload calls the load function and returns a Reloaded that holds its result. That function must read the given files,
+// and return an error if they are invalid. If a later reload fails, the error is logged and the previous value stays in
+// effect. The parameter what describes the files in log messages.
 func Reload[T any](what string, log *slog.Logger, load func() (T, error), files ...string) (*Reloaded[T], error) {
 	r := &Reloaded[T]{files: files, load: load, what: what, log: cmp.Or(log, slog.New(slog.DiscardHandler)), looked: time.Now()}
 	r.stamp = filestamp.Stamp{}.And(files...) // stat before reading, so that a concurrent change is not missed
@@ -39,7 +40,7 @@ func Reload[T any](what string, log *slog.Logger, load func() (T, error), files 
 }
 
 // Get returns the current value. It checks the files for changes at most every two seconds. Only one call at a time
-// does so, and concurrent calls return the previous value without waiting, so a hung file system blocks only that one
+// runs the check. Concurrent calls return the previous value without waiting, so a hung file system blocks only one
 // call.
 func (r *Reloaded[T]) Get() T {
 	if r.mu.TryLock() {
@@ -47,7 +48,7 @@ func (r *Reloaded[T]) Get() T {
 		if time.Since(r.looked) >= reloadEvery {
 			r.looked = time.Now()
 			if stamp := (filestamp.Stamp{}).And(r.files...); stamp != r.stamp {
-				_ = r.read(stamp) // read logs the error
+				_ = r.read(stamp) // r.read logs the error
 			}
 		}
 	}

@@ -43,9 +43,9 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 	return ServeDraining(ctx, nil, ln, h, log)
 }
 
-// ServeDraining is like [Serve], but encourages clients to move to another server before it stops. Once draining is
-// closed, requests are still served until ctx is done, but responses carry "Connection: close" and [Draining] returns
-// true for their contexts. If draining is nil, the server never drains.
+// ServeDraining is like [Serve], but encourages clients to move to another server before it stops. Closing the draining
+// channel starts that phase. Requests are still served until ctx is done, but responses carry "Connection: close" and
+// [Draining] returns true for their contexts. If the channel is nil, the server never drains.
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	// Requests outlive ctx by the grace period, so they need a separate context.
@@ -61,7 +61,7 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	srv := &http.Server{
 		Handler:           counted(logPanics(closeWhenDraining(h, draining), log), &running),
 		ReadHeaderTimeout: readHeaderTimeout,
-		ReadTimeout:       readHeaderTimeout, // counted extends this for requests with a body
+		ReadTimeout:       readHeaderTimeout, // the counted wrapper extends this for requests with a body
 		WriteTimeout:      WriteTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -90,17 +90,18 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 		}
 		<-failed
 	}
-	_ = srv.Close() // the listener's own error, if any, was returned by Serve
+	_ = srv.Close() // the listener's own error, if any, was already returned by srv.Serve
 	cancelRequests()
-	_ = shutdownFastPath(requests) // requests is canceled, so this does not wait
+	_ = shutdownFastPath(requests) // does not wait, because the context is already canceled
 	if !gate.drain(stragglerTimeout) || !waitFor(&running, stragglerTimeout) {
 		log.Error("request handler still running after shutdown")
 	}
 	return err
 }
 
-// counted tracks running handlers in running, and extends the read deadline of requests with a body to readTimeout.
-// Most requests have no body and so avoid the cost of setting a deadline.
+// counted wraps h so that the WaitGroup counts the calls of h that are in progress. The wrapper also extends the read
+// deadline of requests with a body to readTimeout. Most requests have no body and so avoid the cost of setting a
+// deadline.
 func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		running.Add(1)
@@ -112,7 +113,7 @@ func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
 	})
 }
 
-// waitFor waits up to d for running, and reports whether it finished.
+// waitFor waits for the WaitGroup for at most the duration d, and reports whether its counter reached zero.
 func waitFor(running *sync.WaitGroup, d time.Duration) bool {
 	ended := make(chan struct{})
 	go func() {
@@ -178,16 +179,16 @@ func (g *gate) Close() error {
 	return g.Listener.Close()
 }
 
-// connState releases a connection's slot when it is closed or hijacked. Exactly one of these two states is reported
-// for each connection, either by net/http or by the fast path.
+// connState releases a connection's slot when the connection is closed or hijacked. Exactly one of these two states is
+// reported for each connection, either by net/http or by the fast path.
 func (g *gate) connState(_ net.Conn, state http.ConnState) {
 	if state == http.StateClosed || state == http.StateHijacked {
 		<-g.slots
 	}
 }
 
-// drain waits up to d for all connections of a closed gate to end, by acquiring every slot. It reports whether they
-// did.
+// drain waits up to d for all connections to end, and reports whether they did. It waits by acquiring every slot. The
+// gate must already be closed.
 func (g *gate) drain(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -212,9 +213,9 @@ func Draining(ctx context.Context) bool {
 
 type stopKey struct{}
 
-// Stopping returns a channel that is closed when the server begins to shut down. A handler that waits for an event must
-// then respond, or it is cut off five seconds later. ctx must be a request's context. The channel is nil if the request
-// was not received by [Serve] or [ServeDraining].
+// Stopping returns a channel that is closed when the server starts to shut down. A handler that waits for an event must
+// then respond, or its connection is closed five seconds later. ctx must be a request's context. The channel is nil if
+// the request was not received by [Serve] or [ServeDraining].
 func Stopping(ctx context.Context) <-chan struct{} {
 	stopping, _ := ctx.Value(stopKey{}).(<-chan struct{})
 	return stopping
@@ -229,8 +230,8 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// closeWhenDraining adds "Connection: close" to responses while the server is draining, so that clients reconnect and can reach
-// another server. Idle connections stay open, because closing one could race with a request in flight.
+// closeWhenDraining adds "Connection: close" to responses while the server is draining, so that clients reconnect and
+// can reach another server. Idle connections stay open, because closing one could race with a request in flight.
 func closeWhenDraining(h http.Handler, draining <-chan struct{}) http.Handler {
 	if draining == nil {
 		return h

@@ -104,9 +104,9 @@ func (t *TLS) Roots() *x509.CertPool {
 // as Kubo, fetch content only over HTTP/2. It is not suitable for servers that accept multiplexed lookup connections.
 func (t *TLS) ListenHTTP2(ln net.Listener) net.Listener { return t.listen(ln, false, "h2", "http/1.1") }
 
-// Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If clients is true, clients may
-// authenticate with a certificate, but are not required to. The listener offers only HTTP/1.1, because multiplexed
-// lookup connections need the HTTP/1.1 Upgrade mechanism.
+// Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If the clients parameter is true,
+// clients may authenticate with a certificate, but are not required to. The listener offers only HTTP/1.1, because
+// multiplexed lookup connections need the HTTP/1.1 Upgrade mechanism.
 func (t *TLS) Listen(ln net.Listener, clients bool) net.Listener {
 	return t.listen(ln, clients, "http/1.1")
 }
@@ -164,8 +164,8 @@ var clientTLS atomic.Pointer[TLS]
 // its certificate. Call it once, at startup.
 func UseTLS(t *TLS) { clientTLS.Store(t) }
 
-// reloadPool returns a reloading certificate pool that consists of the pool returned by begin and the certificates in
-// file.
+// reloadPool returns a certificate pool that is reloaded when the file changes. Each load calls the given function for
+// an initial pool, and adds the certificates in the file to that pool.
 func reloadPool(what string, log *slog.Logger, file string, begin func() *x509.CertPool) (*Reloaded[*x509.CertPool], error) {
 	return Reload(what, log, func() (*x509.CertPool, error) {
 		pool := begin()
