@@ -2,15 +2,15 @@ package store
 
 import "github.com/libp2p/go-libp2p/core/peer"
 
-// AddPending records ads that are known but not applied yet. It ignores ads that are already done or are at or
-// below the progress mark, and is idempotent. An ad stops being pending when it is committed or SetMark skips
-// it.
+// AddPending records ads that are known but not applied yet. It ignores ads that are already done or are at or below
+// the progress mark, and is idempotent. An ad stops being pending when it is committed, or when SetMark moves the
+// progress mark past the ad.
 func (s *Store) AddPending(publisher peer.ID, ads []AdRef) error {
 	return s.chains.AddPending(publisher, ads)
 }
 
-// Backlog returns up to limit pending ads of a publisher, in ascending order. It returns only ads above both
-// the position after and the progress mark.
+// Backlog returns up to limit pending ads of a publisher, in ascending order. It returns only ads that are above the
+// progress mark and whose position is greater than the argument after.
 func (s *Store) Backlog(publisher peer.ID, after Position, limit int) ([]PendingAd, error) {
 	return s.chains.Backlog(publisher, after, limit)
 }
@@ -21,8 +21,8 @@ func (s *Store) SetTrouble(publisher peer.ID, ad AdRef, trouble Trouble) error {
 	return s.chains.SetTrouble(publisher, ad, trouble)
 }
 
-// AddScanned records the progress of a chain walk. It adds the visited ads, which must be ordered newest first,
-// as AddPending does, and stores the walk's new resume point.
+// AddScanned records the progress of a chain walk. It adds the visited ads as pending, like AddPending, and stores the
+// walk's new resume point. The ads must be ordered newest first.
 //
 // from is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil
 // if the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
@@ -39,7 +39,7 @@ func (s *Store) SetScanTrouble(publisher peer.ID, pos Position, trouble Trouble)
 	return s.chains.SetScanTrouble(publisher, pos, trouble)
 }
 
-// DropScan deletes the chain walk that resumes at pos, if there is one. The ads that it has already visited
+// DropScan deletes the chain walk that resumes at pos, if there is one. The ads that the walk has already visited
 // remain pending.
 func (s *Store) DropScan(publisher peer.ID, pos Position) error {
 	return s.chains.DropScan(publisher, pos)

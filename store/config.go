@@ -22,9 +22,9 @@ type Config struct {
 	// DefaultMemoryBytes and the minimum is 16 MiB. Per-publisher state is not included in the budget.
 	MemoryBytes int64
 	// ReserveBytes is the space that must stay free on the file system of Dir. When less is free, Put returns
-	// ErrNoSpace and all other operations continue. The default is 4*MemoryBytes + 256 MiB, which covers what
-	// the store may still have to write at that point. A negative value disables the reserve. It is also
-	// disabled if the file system does not report its free space.
+	// ErrNoSpace and all other operations continue. The default is 4*MemoryBytes + 256 MiB, which is enough for the
+	// flushes and compactions that may follow the last accepted Put. A negative value disables the reserve. The reserve
+	// is also disabled if the file system does not report its free space.
 	ReserveBytes int64
 	// SyncEvery is the longest time that a commit waits for the sync that makes it durable. The default is
 	// DefaultSyncEvery.
@@ -32,14 +32,15 @@ type Config struct {
 	// SyncBytes is the number of written bytes that triggers a sync before SyncEvery has elapsed. The default
 	// is DefaultSyncBytes.
 	SyncBytes int64
-	// Processors is the number of CPUs available to the process. The default is GOMAXPROCS or the machine's CPU
-	// count, whichever is lower. While lookups are being served, workers that use a Turn are limited to half of
-	// the CPUs.
+	// Processors is the number of CPUs available to the process. The default is GOMAXPROCS or the machine's CPU count,
+	// whichever is lower. While lookups are being served, workers that wait for permission to use a CPU (see
+	// Store.Turn) are limited to half of the CPUs.
 	Processors int
 	Logger     *slog.Logger          // nil discards log messages
 	Registerer prometheus.Registerer // nil disables metrics
-	// Passed, if not nil, is called in chain order for each ad that a publisher's progress mark advances over.
-	// After a crash, some ads may be reported again. Passed must not block or call the store.
+	// Passed is an optional callback. When a publisher's progress mark (its checkpoint in the chain) advances, the
+	// store calls Passed for each ad that the mark newly covers, in chain order. After a crash, some ads may be
+	// reported again. Passed must not block or call the store.
 	Passed func(publisher peer.ID, ad AdRef)
 
 	tuning engine.Tuning // for tests

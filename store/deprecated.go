@@ -5,21 +5,22 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// AssignWithMark is like Assign, but also takes the ad after which to continue, which may be nil, and the
-// registry entries of the publisher's providers.
+// AssignWithMark is like Assign, with two more arguments. The store continues the chain after the ad mark, which may be
+// nil. provs contains the registry entries of the publisher's providers.
 //
 // Deprecated: use TakeOver.
 func (s *Store) AssignWithMark(a Assignment, mark *AdRef, provs []Provider) error {
 	return s.roles.AssignWithMark(a, mark, provs)
 }
 
-// DropAgain empties a publisher's reprocessing queue. Ads whose outcome AddAgain reset to Pending are then
-// reported as MarkedDone.
+// DropAgain empties a publisher's reprocessing queue. If AddAgain had reset the outcome of a queued ad to Pending, the
+// ad is then reported as MarkedDone.
 //
 // Deprecated: use GiveUpAgain, which removes a single ad from the queue.
 func (s *Store) DropAgain(publisher peer.ID) error { return s.chains.DropAgain(publisher) }
 
-// DropRevisit deletes the request with the given number. It does not affect a newer request.
+// DropRevisit deletes a publisher's reprocessing request if the request has the given number. It does not affect a
+// newer request.
 //
 // Deprecated: use RevisitGivenUp, after which queued ads are still applied.
 func (s *Store) DropRevisit(publisher peer.ID, number uint64) error {
@@ -40,25 +41,26 @@ func (s *Store) LastPending(publisher peer.ID) (ref AdRef, ok bool, err error) {
 	return s.chains.LastPending(publisher)
 }
 
-// LeansOn records that an ad of publisher was not stored, because the store already has its content from the
-// chain of other. If RetirePublisher or Release later removes other, the ads of publisher are reprocessed.
+// LeansOn records that one publisher depends on the content of a second publisher, other. This is the case if the store
+// skipped an ad because it had already applied the same ad in the second publisher's chain. If RetirePublisher or
+// Release later removes the second publisher, the ads of the first are reprocessed.
 //
 // Deprecated: use Plan, after which Commit records the dependency.
 func (s *Store) LeansOn(publisher, other peer.ID) error {
 	return s.chains.LeansOn(publisher, other)
 }
 
-// Passed reports whether the ad at pos no longer needs to be applied, because it is at or below the progress
-// mark or the publisher's progress has been reset. Ads queued by AddAgain must be applied regardless.
+// Passed reports whether the ad at pos no longer needs to be applied. That is the case if the ad is at or below the
+// progress mark, or predates a reset of the publisher's progress. Ads queued by AddAgain must be applied regardless.
 //
 // Deprecated: use Plan, which returns all the work that remains for an ad.
 func (s *Store) Passed(publisher peer.ID, pos Position) bool {
 	return s.roles.Passed(publisher, pos)
 }
 
-// RemovedAt reports whether the store remembers that publisher removed (provider, contextID) at or above pos.
-// If so, an ad at pos has no effect on the record. The store may forget a removal once the progress mark has
-// passed it.
+// RemovedAt reports whether the publisher has removed the record (provider, contextID) at position pos or later. If so,
+// an ad at pos has no effect on the record. The store may discard its information about a removal once the progress
+// mark has reached the removal.
 //
 // Deprecated: use Plan, which returns all the work that remains for an ad.
 func (s *Store) RemovedAt(publisher, provider peer.ID, contextID []byte, pos Position) (removed bool, err error) {
@@ -73,9 +75,9 @@ func (s *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.
 	return s.chains.Stands(ad, provider, contextID)
 }
 
-// TakesAd reports whether the store accepts the content of an ad. It does if it accepts content from the
-// publisher, unless the ad is applied only for its removals and updates (see Revisit.Follow). again indicates
-// that AddAgain has queued the ad.
+// TakesAd reports whether the store accepts the content of an ad. The store must accept content from the publisher, and
+// the ad must not be one that is applied only for its removals and updates (see Revisit.Follow). The argument again is
+// true if AddAgain has queued the ad for reprocessing.
 //
 // Deprecated: use Plan, which returns all the work that remains for an ad.
 func (s *Store) TakesAd(publisher peer.ID, pos Position, again bool) bool {

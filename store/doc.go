@@ -32,7 +32,7 @@
 //  2. Commit makes an ad visible atomically and immediately. However, if the ad's record already has metadata,
 //     a lookup may see the ad's multihashes before the commit.
 //
-//  3. Commits become durable in order. What Durable, DurableProgress and AdState.Durable report survives a
+//  3. Commits become durable in order. The state reported by Durable, DurableProgress and AdState.Durable survives a
 //     power loss. A progress mark is never durable before the postings of the ads that it covers.
 //
 //  4. Every step of applying an ad, including Commit, is idempotent.
@@ -54,12 +54,12 @@
 //
 //  10. If a large ad is written with PutTo, an interrupted attempt resumes where it stopped.
 //
-// Callers must use at most one AdWriter at a time per ad, and per record within the ads of one publisher. They
-// are also responsible for assigning positions that increase along a chain, for verifying ads, and for deciding
-// when to freeze.
+// Callers must not use two AdWriters concurrently for the same ad, or for two ads of one publisher that write the same
+// record. Callers are also responsible for assigning positions that increase along a chain, for verifying ads, and for
+// deciding when to freeze.
 //
-// There is one known limitation. If an ad is rejected or skipped after some Puts, and it shares a generation
-// with older ads, the multihashes that were put may remain in the index.
+// There is one known limitation. An ad can be rejected or skipped after some of its multihashes were put. If that ad
+// shares a generation with older ads, those multihashes may remain in the index.
 //
 // # Terminology
 //
@@ -69,8 +69,8 @@
 //     generation has its own record ID, which is never reused. A removal therefore invalidates IDs instead of
 //     deleting postings, and changes only one or two rows.
 //   - A position is the sequence number that this indexer gives an ad in its publisher's chain.
-//   - The progress mark (or mark) of a publisher is the checkpoint in its chain: the newest ad such that it and
-//     all older ads are done. A record remembers a removal until the mark has passed that removal.
+//   - The progress mark (or mark) of a publisher is the checkpoint in its chain: the newest ad such that it and all
+//     older ads are done. A record's row stores the position of a removal until the mark has reached that position.
 //   - The owner of a publisher ingests its new content. A holder keeps existing content and applies removals
 //     and updates, but ingests no new content.
 //

@@ -16,8 +16,8 @@ var (
 	// ErrClosed means that the store has been closed.
 	ErrClosed = engine.ErrClosed
 
-	// ErrFrozen means that the store does not accept the content, because it is frozen or is only a holder of
-	// the publisher.
+	// ErrFrozen means that the store does not accept the content, because the store is frozen or has handed the
+	// publisher off to another indexer (see RoleHolder).
 	ErrFrozen = engine.ErrFrozen
 	// ErrNoSpace means that the store does not accept content, because less than Config.ReserveBytes is free on
 	// its file system. Nothing was added, and the caller may retry later.
@@ -25,8 +25,8 @@ var (
 	// ErrConflict means that an ad of another publisher removed the record while the ad was being written. The
 	// caller must restart the ad with Begin.
 	ErrConflict = engine.ErrConflict
-	// ErrTaken means that the caller skipped an ad's content, but the store now accepts content from the
-	// publisher. The caller should promptly restart the ad with Begin.
+	// ErrTaken means that the caller skipped an ad's content because the store was not accepting it, but the store has
+	// since resumed accepting content from the publisher. The caller should promptly restart the ad with Begin.
 	ErrTaken = engine.ErrTaken
 	// ErrFull means that the store has reached its limit for this kind of entry.
 	ErrFull = rows.ErrFull
@@ -34,8 +34,8 @@ var (
 	ErrTooMany = records.ErrTooMany
 	// ErrOldSequence means that a sequence number is not greater than the previous one.
 	ErrOldSequence = records.ErrOldSequence
-	// ErrKeysGone means that the store has discarded keys that a follower has not received. The follower must
-	// start over with OpenKeys.
+	// ErrKeysGone means that the store has discarded index keys that a follower (a frontend that copies these keys) has
+	// not received. The follower must start over with OpenKeys.
 	ErrKeysGone = engine.ErrKeysGone
 
 	// ErrFailed means that a disk write has failed. The store rejects writes and continues to serve lookups.

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// OpenKeys registers a follower of the index keys. ScanKeys returns the keys of the multihashes that were put
-// before this call, and FollowKeys returns all later ones. If the follower is already registered, it starts
-// over.
+// OpenKeys registers a follower, which is a frontend that keeps a copy of the index keys. The follower gets the keys of
+// existing multihashes from ScanKeys, and the keys of multihashes put after this call from FollowKeys. If the follower
+// is already registered, it starts over.
 func (s *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	return s.engine.OpenKeys(ctx, follower)
 }
 
-// ResumeKeys registers a follower that continues with FollowKeys from the epoch and offset at which an earlier
-// follower stopped. It returns ErrKeysGone if the keys since then are no longer retained, in which case the
-// follower must call OpenKeys.
+// ResumeKeys registers a follower (see OpenKeys) that already has a copy of the keys. The arguments epoch and from
+// identify the point in the stream of keys at which that copy ends, and FollowKeys continues from there. ResumeKeys
+// returns ErrKeysGone if the store no longer retains the later keys. The follower must then call OpenKeys.
 func (s *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 	return s.engine.ResumeKeys(epoch, follower, from)
 }
@@ -25,19 +25,19 @@ func (s *Store) ScanKeys(region int, fn func(key uint64)) error {
 	return s.engine.ScanKeys(region, fn)
 }
 
-// ScanKeysFrom is like ScanKeys, but starts at the key from and covers the rest of that key's region. It stops
-// early if fn returns false.
+// ScanKeysFrom is like ScanKeys, but starts at the given key and covers the rest of that key's region. It stops early
+// if fn returns false.
 func (s *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 	return s.engine.ScanKeysFrom(from, fn)
 }
 
-// FollowKeys returns the keys that were added at or after the offset from, waiting up to half a second for some
-// to arrive. The follower acknowledges them by passing the end offset of this response as from in its next
+// FollowKeys returns the keys that were added at or after the given offset in the stream of keys. It waits up to half a
+// second for keys to arrive. The follower acknowledges a response by passing from+len(keys) as the offset of its next
 // call.
 //
-// lease is how long the follower may rely on its set of keys, measured from the start of the call. It is 0 if
-// more keys remain to be fetched, or if the follower did not acknowledge the previous response. No ad is
-// reported as durable until every follower with a valid lease has its keys.
+// lease is how long the follower may rely on its set of keys, measured from the start of the call. The lease is 0 if
+// more keys remain to be fetched, or if the follower did not acknowledge the previous response. The store does not
+// report an ad as durable until every follower with a valid lease has the ad's keys.
 //
 // If FollowKeys returns ErrKeysGone, the follower must start over with OpenKeys.
 func (s *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {

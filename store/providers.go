@@ -32,26 +32,26 @@ func (s *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	return s.records.ProvidersByPublisher()
 }
 
-// Extended returns the extended provider sets that apply to a record: the chain-level set and the set of its
+// Extended returns the extended provider sets that apply to a record: the chain-level set and the set of the record's
 // context. Each is nil if it does not exist.
 func (s *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual *ExtendedSet, err error) {
 	return s.records.Extended(provider, contextID)
 }
 
 // Register sets a provider's retrieval addresses from a signed request with the sequence number seq, adding the
-// provider to the registry if necessary. A later ad with addresses replaces them. The change is durable when
-// Register returns nil.
+// provider to the registry if necessary. If a later ad contains addresses, they replace the registered addresses. The
+// change is durable when Register returns nil.
 //
 // Register returns ErrOldSequence unless seq is greater than that of the provider's previous request. When
-// MaxRegistered is reached, it evicts providers that have only registered and whose sequence number is below
-// expired. It returns ErrTooMany if there are none to evict.
+// MaxRegistered is reached, Register evicts expired providers, or returns ErrTooMany if there are none. A provider is
+// expired if it is known only through Register, and its last sequence number is below the argument expired.
 func (s *Store) Register(provider peer.ID, addrs []string, seq, expired uint64) error {
 	return s.records.Register(provider, addrs, seq, expired)
 }
 
-// RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last
-// ad, publisher and publisher addresses, unless this store knows a later ad. It also copies the extended
-// providers of contexts that have none in this store. It ignores FrozenAt and LastError.
+// RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last ad,
+// publisher and publisher addresses, unless this store knows a later ad. It also copies the extended providers of each
+// context, unless this store already has a set for that context. It ignores FrozenAt and LastError.
 func (s *Store) RegisterProvider(p Provider) error { return s.records.RegisterProvider(p) }
 
 // RemoveProvider removes a provider's registry entry, extended providers and records, including relayed
@@ -64,9 +64,9 @@ func (s *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
 	return s.records.RemoveProvider(provider)
 }
 
-// ServedOnlyBy reports whether gone returns true for every publisher that has contributed to a provider's
-// registry entry or records. It reads the provider's records until it finds a publisher for which gone is
-// false.
+// ServedOnlyBy reports whether all publishers of a provider are gone, according to the predicate gone. It checks every
+// publisher that has contributed to the provider's registry entry or records, and stops reading records at the first
+// publisher that is not gone.
 func (s *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
 	return s.records.ServedOnlyBy(ctx, provider, gone)
 }

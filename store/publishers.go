@@ -26,8 +26,8 @@ func (s *Store) PublisherError(publisher peer.ID) (text string, at time.Time) {
 	return s.chains.PublisherError(publisher)
 }
 
-// SetError stores a publisher's last error, which is reported with each of its providers. An empty text clears
-// it.
+// SetError stores a publisher's last error, which is reported with each of the publisher's providers. An empty text
+// clears it.
 func (s *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	return s.chains.SetError(publisher, text, at)
 }
@@ -37,17 +37,18 @@ func (s *Store) PublisherStates() (map[peer.ID]PublisherState, error) {
 	return s.chains.PublisherStates()
 }
 
-// UpdatePublisherState calls change with a publisher's polling state, which is zero if none is stored. It
-// stores and returns the result. Updates are serialized, and become durable with the next sync.
+// UpdatePublisherState passes a publisher's polling state to the function change, and then stores and returns the
+// modified state. If no state is stored yet, the function receives the zero state. Updates are serialized, and become
+// durable with the next sync.
 func (s *Store) UpdatePublisherState(publisher peer.ID, change func(*PublisherState)) (PublisherState, error) {
 	return s.chains.UpdatePublisherState(publisher, change)
 }
 
-// RetirePublisher removes an unresponsive publisher. It first calls decide with the publisher's current state
-// to confirm the removal, and done reports whether the removal took place. In one transaction, which is durable
-// when RetirePublisher returns nil, it:
+// RetirePublisher removes an unresponsive publisher. It first passes the publisher's current state to the function
+// decide, which must return true to confirm the removal. The result done reports whether the removal took place. The
+// removal is one transaction, which is durable when RetirePublisher returns nil. The transaction:
 //
-//   - removes each of the given providers as RemoveProvider does, if gone returns true for all of that
+//   - removes each of the given providers as RemoveProvider does, if the predicate gone returns true for all of that
 //     provider's publishers;
 //   - clears the publisher's addresses and sets its phase to PhaseRemoved;
 //   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
@@ -65,8 +66,8 @@ func (s *Store) SetAnnounced(a Announced) (Seq, error) { return s.chains.SetAnno
 // Announced returns all stored announced heads, ordered by publisher.
 func (s *Store) Announced() ([]Announced, error) { return s.chains.Announced() }
 
-// DropAnnounced deletes a publisher's announced head if it equals head. If head is undefined, it deletes the
-// announced head unconditionally.
+// DropAnnounced deletes a publisher's announced head if that head equals the given CID. If the CID is undefined,
+// DropAnnounced deletes the announced head unconditionally.
 func (s *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 	return s.chains.DropAnnounced(publisher, head)
 }
@@ -74,6 +75,6 @@ func (s *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 // Policy returns the policy that SetPolicy last stored, or nil if there is none.
 func (s *Store) Policy() ([]byte, error) { return s.roles.Policy() }
 
-// SetPolicy stores the caller's policy on which publisher may publish for which provider. The policy must be
-// JSON of at most MaxPolicyBytes. It is durable when SetPolicy returns nil.
+// SetPolicy stores the caller's policy, which specifies the publishers that may publish for each provider. The policy
+// must be JSON of at most MaxPolicyBytes. It is durable when SetPolicy returns nil.
 func (s *Store) SetPolicy(policy []byte) error { return s.roles.SetPolicy(policy) }

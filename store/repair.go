@@ -16,8 +16,8 @@ func (s *Store) Check(ctx context.Context, fn func(Damage) error) error {
 	return repair.Check(ctx, s.state, fn)
 }
 
-// Repair discards the damaged parts of the postings index and returns them. It reads the whole index once. The
-// store also does this automatically when it encounters damage.
+// Repair discards the damaged parts of the postings index and returns a description of each. It reads the whole index
+// once. The store also repairs the index automatically when it encounters damage.
 //
 // The store remembers which hash ranges may have lost postings. Until MarkWhole is called, a lookup that finds
 // nothing in such a range returns ErrLost.
@@ -29,8 +29,9 @@ func (s *Store) Repair(ctx context.Context) (taken []Damage, err error) {
 // some lookups will miss.
 func (s *Store) MarkWhole() error { return repair.MarkWhole(s.state) }
 
-// CheckDir is like Check for a store that is not open. It also calls fn for damage that prevents the store from
-// opening, and, with Damage.Part set to "lost", for lost postings that MarkWhole has not cleared.
+// CheckDir is like Check for a store that is not open. It also calls fn in two more cases: for damage that prevents the
+// store from opening, and for an earlier loss of postings that MarkWhole has not cleared. In the second case,
+// Damage.Part is "lost".
 //
 // CheckDir works on a temporary copy inside the directory, using hard links if the file system supports them.
 // It returns ErrInUse, ErrOtherSecret, ErrNewerFormat, ErrOldFormat, fs.ErrNotExist if there is no store, or an
@@ -39,12 +40,12 @@ func CheckDir(ctx context.Context, cfg Config, fn func(Damage) error) error {
 	return repair.CheckDir(ctx, cfg.internal(), fn)
 }
 
-// Quarantine repairs a damaged store so that it can be opened. The store must not be open. Damaged parts are
-// never deleted; they are moved to the directory aside, which must not exist yet. A store in which CheckDir
-// finds no damage is left unchanged.
+// Quarantine repairs a damaged store so that it can be opened. The store must not be open. Damaged parts are never
+// deleted, but are moved to a quarantine directory. The argument aside is the path of that directory, which must not
+// exist yet. A store in which CheckDir finds no damage is left unchanged.
 //
-// Quarantine returns the errors of CheckDir, and ErrCorrupt if the format cannot be read. After an error, it
-// can be retried with a different aside directory.
+// Quarantine returns the errors of CheckDir, and ErrCorrupt if the format cannot be read. After an error, the call can
+// be retried with a different quarantine directory.
 func Quarantine(ctx context.Context, cfg Config, aside string) (Quarantined, error) {
 	return repair.Quarantine(ctx, cfg.internal(), aside)
 }

@@ -2,8 +2,9 @@ package store
 
 import "github.com/libp2p/go-libp2p/core/peer"
 
-// AddRevisit merges request into a publisher's reprocessing request. The change becomes durable with the next
-// sync. AddRevisit returns ErrFull if the merged request lists more than MaxRevisitAds ads.
+// AddRevisit requests reprocessing of a publisher's ads. If the publisher already has a request, the two are merged.
+// The change becomes durable with the next sync. AddRevisit returns ErrFull if the merged request lists more than
+// MaxRevisitAds ads.
 func (s *Store) AddRevisit(publisher peer.ID, request Revisit) error {
 	return s.chains.AddRevisit(publisher, request)
 }
@@ -17,46 +18,47 @@ func (s *Store) Revisit(publisher peer.ID) (request Revisit, ok bool, err error)
 // Revisits returns the publishers that have an unfinished reprocessing request, in ascending order.
 func (s *Store) Revisits() ([]peer.ID, error) { return s.chains.Revisits() }
 
-// RevisitWalked records that the chain walk for the request with the given number has finished, and that
-// AddAgain has queued all requested ads. The request remains until those ads are applied.
+// RevisitWalked records that the chain walk for a reprocessing request has finished, so AddAgain has queued all
+// requested ads. The argument number identifies the request (see Revisit.Number). The request remains stored until the
+// queued ads are applied.
 func (s *Store) RevisitWalked(publisher peer.ID, number uint64) error {
 	return s.chains.RevisitWalked(publisher, number)
 }
 
-// RevisitGivenUp abandons the chain walk for the request with the given number. The store reports the
-// publisher's progress mark again instead of the request's Floor, and leaves its ranges unchanged. Ads that are
-// already queued, including those for Revisit.Follow, are still applied.
+// RevisitGivenUp abandons the chain walk for the reprocessing request with the given number. The store stops reporting
+// the request's Floor as the publisher's progress, and reports the progress mark instead. The publisher's ranges do not
+// change. Ads that are already queued, including those for Revisit.Follow, are still applied.
 func (s *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return s.chains.RevisitGivenUp(publisher, number)
 }
 
-// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads
-// that are pending, and is idempotent. An ad leaves the queue when an ad at its position is committed, but not
-// when the progress mark passes it.
+// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads that
+// are pending, and is idempotent. A queued ad is dequeued when an ad with the same position is committed. Advancing the
+// progress mark does not dequeue ads.
 //
-// If setPending is true, the outcome of each ad is reset to Pending, unless it is Applied (the content is still
-// present) or was recorded for another publisher.
+// If setPending is true, the outcome of each ad is reset to Pending. An outcome is kept if it is Applied, because the
+// content is still present, or if it was recorded for another publisher.
 func (s *Store) AddAgain(publisher peer.ID, ads []AdRef, setPending bool) error {
 	return s.chains.AddAgain(publisher, ads, setPending)
 }
 
-// AgainBacklog returns up to limit ads that AddAgain has queued for a publisher, in ascending order. It returns
-// only ads above the position after.
+// AgainBacklog returns up to limit ads that AddAgain has queued for a publisher, in ascending order. It returns only
+// ads whose position is greater than the argument after.
 func (s *Store) AgainBacklog(publisher peer.ID, after Position, limit int) ([]PendingAd, error) {
 	return s.chains.AgainBacklog(publisher, after, limit)
 }
 
-// GiveUpAgain removes an ad from AgainBacklog because the publisher no longer serves its entries. The ad's
-// existing content is kept. If the store does not have that content, GiveUpAgain changes nothing and returns
+// GiveUpAgain removes an ad from the reprocessing queue. Call it when the publisher no longer serves the ad's entries.
+// The ad's existing content is kept. If the store does not have that content, GiveUpAgain changes nothing and returns
 // false.
 func (s *Store) GiveUpAgain(publisher peer.ID, ad AdRef) (kept bool, err error) {
 	return s.chains.GiveUpAgain(publisher, ad)
 }
 
-// Reapplying returns the number of publishers that have ads queued for reprocessing, or an unfinished request
-// to reprocess all ads (Revisit.All).
+// Reapplying returns the number of publishers that are being reprocessed. Such a publisher has ads in the reprocessing
+// queue, or an unfinished request to reprocess all ads (Revisit.All).
 func (s *Store) Reapplying() (int, error) { return s.chains.Reapplying() }
 
-// ReapplyingOf returns the publishers that Reapplying counts. The map value is true if reprocessing is stuck
-// because the publisher no longer serves some ads. The postings of those ads remain lost.
+// ReapplyingOf returns the publishers that are being reprocessed, as defined by Reapplying. The map value is true if
+// reprocessing is stuck because the publisher no longer serves some ads. The postings of those ads remain lost.
 func (s *Store) ReapplyingOf() (map[peer.ID]bool, error) { return s.chains.ReapplyingOf() }

@@ -12,7 +12,7 @@ func (s *Store) Probe() error { return s.state.Probe() }
 // remains valid for as long as Changes returns the same value.
 func (s *Store) Changes() uint64 { return s.state.Changes.Load() }
 
-// Counts returns the exact counts.
+// Counts returns the exact numbers of postings, records and unreclaimed postings.
 func (s *Store) Counts() (Counts, error) { return s.engine.Counts() }
 
 // Stats returns size statistics of the store. It reads a few hundred blocks, whereas Counts reads none.

@@ -24,9 +24,9 @@ type (
 	// visible until then. If an error or a crash prevents the commit, start again with Begin. The result is the
 	// same as if the ad had been written once.
 	//
-	// An AdWriter is not safe for concurrent use. Any number of writers may be active concurrently and commit
-	// in any order, but there must be at most one per ad, and at most one per record within the ads of one
-	// publisher.
+	// An AdWriter is not safe for concurrent use. Any number of writers may be active concurrently and commit in any
+	// order, with two restrictions. An ad must have at most one writer. Two ads of one publisher that write the same
+	// record must not have writers at the same time.
 	AdWriter = apply.AdWriter
 	// Plan describes the work that remains to apply an ad.
 	Plan = apply.Plan
@@ -64,7 +64,7 @@ const (
 	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
 	// were not stored. If its record already existed, the metadata was updated.
 	SkippedFrozen = rows.SkippedFrozen
-	// MarkedDone means that SetMark or TakeOver declared the ad done, and this store did not apply it.
+	// MarkedDone means that SetMark or TakeOver declared the ad done, although this store did not apply the ad.
 	MarkedDone = rows.MarkedDone
 )
 
@@ -104,7 +104,7 @@ type (
 	ChainID = rows.ChainID
 	// Revisit is a persistent request to reprocess ads that already have an outcome.
 	Revisit = rows.Revisit
-	// Announced is the latest announced head of a publisher that has not been processed yet.
+	// Announced is a publisher's most recently announced head, which the indexer has not processed yet.
 	Announced = rows.Announced
 	// PublisherState is the state that determines how a publisher is polled.
 	PublisherState = rows.PublisherState
@@ -125,22 +125,23 @@ const (
 	PhaseReturning = rows.PhaseReturning
 )
 
-// Types that describe which publishers the store owns or holds.
+// Types that describe the store's role (owner or holder) for each publisher.
 type (
 	// Role is the store's responsibility for a publisher.
 	Role = rows.Role
-	// Assignment describes the store's role for a publisher that it owns or holds.
+	// Assignment describes the store's role for a publisher, and the ranges of the publisher's chain that the store
+	// has.
 	Assignment = roles.Assignment
 	// RoleState is an assignment together with the publisher's durable progress.
 	RoleState = roles.RoleState
 	// Range is a part of a chain, from one ad (exclusive) to another (inclusive).
 	Range = rows.Range
-	// Stand is the progress that the store reports for a publisher: an ad such that it and all older ads are
-	// done.
+	// Stand is the progress that the store reports for a publisher. It identifies an ad that is done, along with all
+	// older ads.
 	Stand = rows.Stand
-	// Lack identifies content within the store's ranges that only another indexer has.
+	// Lack identifies ads that are within the store's ranges, but whose content only another indexer has.
 	Lack = rows.Lack
-	// Closed is the point in its chain at which a publisher was closed for handoff.
+	// Closed is the point in a publisher's chain at which the store stopped ingesting, to hand the publisher off.
 	Closed = roles.Closed
 	// Takeover describes a publisher that another indexer is handing off.
 	Takeover = roles.Takeover
@@ -164,7 +165,7 @@ type (
 	Counts = engine.Counts
 	// Stats contains size statistics of the store.
 	Stats = records.Stats
-	// Keys describes where a follower starts in the stream of index keys.
+	// Keys describes where a follower (a frontend that copies the index keys) starts in the stream of keys.
 	Keys = engine.Keys
 	// Damage describes a corrupt part of the data directory.
 	Damage = repair.Damage
@@ -189,7 +190,7 @@ const (
 	MaxCursorBytes = rows.MaxCursorBytes
 	// MaxRevisitAds is the maximum number of ads that one Revisit can list.
 	MaxRevisitAds = rows.MaxRevisitAds
-	// MaxElsewhere is an unused limit on the ads of a publisher whose content is stored on another indexer.
+	// MaxElsewhere is unused. It is a limit on the number of ads per publisher whose content another indexer stores.
 	//
 	// Deprecated: use TakeOver, which leaves no content out.
 	MaxElsewhere = 1024
@@ -198,16 +199,16 @@ const (
 	// MaxRegistered is the maximum number of providers that are in the registry only because they called
 	// Register. The limit is necessary because anyone can generate provider keys for free.
 	MaxRegistered = records.MaxRegistered
-	// MaxAnnounced is the maximum number of unknown publishers whose announced head is stored. The limit does
-	// not apply to a publisher that has a known chain, or an address that has served one.
+	// MaxAnnounced is the maximum number of unknown publishers whose announced head is stored. A publisher is unknown
+	// if the store has neither a part of its chain nor an address at which it was reached.
 	MaxAnnounced = chains.MaxAnnounced
 	// MaxAnnouncedAddrs and MaxAnnouncedAddrBytes limit the number of addresses stored with an announced head,
 	// and the length of each address.
 	MaxAnnouncedAddrs     = chains.MaxAnnouncedAddrs
 	MaxAnnouncedAddrBytes = chains.MaxAnnouncedAddrBytes
 
-	// KeysLease is how long a follower may rely on its set of keys after a FollowKeys call that brought it
-	// fully up to date.
+	// KeysLease is how long a follower (see Store.OpenKeys) may assume that its copy of the keys is complete. The lease
+	// is granted by a FollowKeys call that brings the follower fully up to date.
 	KeysLease = engine.KeysLease
 	// KeyRegions is the number of regions into which ScanKeys divides the keys. A key's region is its first
 	// byte.

@@ -16,8 +16,8 @@ func (s *Store) Begin(ad Ad) (*AdWriter, error) { return apply.Begin(s.state, ad
 // Turn is a worker's permission to use a CPU while lookups are being served.
 type Turn = postings.Turn
 
-// Turn returns a Turn for a new worker. A worker that decodes and puts a lot of content should take its turn
-// before each unit of work, so that CPUs remain available for lookups.
+// Turn returns a Turn for a new worker. A worker that decodes and puts a lot of content should call Turn.Take before
+// each unit of work, so that CPUs remain available for lookups.
 func (s *Store) Turn() Turn {
 	if s.state.Enter() != nil {
 		return Turn{}
