@@ -26,14 +26,14 @@ type AdWriter struct {
 	ad          records.Ad
 
 	leansOn  peer.ID         // another publisher whose chain already supplied the ad's content; set by Plan
-	prepared bool            // the ad's generation has been determined and stored in written
+	prepared bool            // true once the ad's generation is stored in the written field
 	written  records.Written // written.ID is 0 if a newer ad has removed the record
-	// resumable is true if a cursor row exists for the ad. If that row later disappears, multihashes that were
-	// already put may have been lost.
+	// resumable is true if a cursor row exists for the ad. The row stores the resume point within the ad. If the row
+	// later disappears, multihashes that were already put may have been lost.
 	resumable bool
 
 	ended   bool
-	verdict rows.Verdict // recorded by Commit
+	verdict rows.Verdict // the ad's outcome, as recorded by Commit
 	fresh   bool         // the record had no metadata before the commit
 }
 
@@ -105,8 +105,9 @@ func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	return nil
 }
 
-// prepare finds or creates the ad's generation on the first non-empty Put. This ensures that the generation's
-// row is logged before any posting that uses its ID.
+// prepare finds or creates the ad's generation on the first non-empty Put. A generation is a group of postings that
+// share a record ID. Calling prepare first ensures that the generation's row is logged before any posting that uses its
+// ID.
 func (w *AdWriter) prepare(mhs int) error {
 	if w.prepared || mhs == 0 {
 		return nil
@@ -131,12 +132,12 @@ func (w *AdWriter) Abort() {
 	w.ended = true
 }
 
-// Commit makes the ad's effect visible and records the ad as done, in one atomic batch. The commit is durable
-// once Durable reaches the returned Seq. Committing an ad a second time changes only its ledger entry. Ads at
-// or below the progress mark must be applied oldest first.
+// Commit makes the ad's effect visible and records the ad as done, in one atomic batch. The commit is durable once
+// Durable reaches the returned Seq. Committing an ad a second time changes only its ledger entry (the stored outcome).
+// Ads at or below the progress mark must be applied oldest first.
 //
-// After an error, nothing has changed, and the caller can restart the ad with Begin. After ErrConflict it must
-// do so, because the multihashes that it put are lost.
+// After an error, nothing has changed, and the caller can restart the ad with Begin. After ErrConflict, a restart is
+// required, because the multihashes that were put are lost.
 //
 // Like Put, Commit rejects content with ErrFrozen, even if all Puts preceded the freeze. It still accepts
 // removals and updates of metadata and addresses.
@@ -190,8 +191,8 @@ func (w *AdWriter) check(e records.Effect) error {
 	return nil
 }
 
-// commitAd is the transaction that Commit runs. It updates the progress mark before it writes the record and
-// provider rows, because those rows drop history that the mark has passed.
+// commitAd is the transaction that Commit runs. It updates the progress mark before it writes the record and provider
+// rows. Writing those rows discards their history of ads at or below the mark, so the mark must be up to date.
 func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	now := time.Now()
 	ad := w.ad
@@ -260,8 +261,9 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	return chains.SetLedger(t, ad.Publisher, ad.AdRef, e.Verdict, e.Reason)
 }
 
-// enter calls EnterWrite, unless the writer has been committed or aborted. It returns ErrFailed if the store
-// has recovered from a disk failure since Begin, because the writer's multihashes may have been lost.
+// enter calls EnterWrite, unless the writer has been committed or aborted. It returns ErrFailed if the store has
+// recovered from a disk failure since Begin, because the recovery may have lost the multihashes that the writer has
+// put.
 func (w *AdWriter) enter() error {
 	if w.ended {
 		return errEnded

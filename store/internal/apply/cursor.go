@@ -17,9 +17,9 @@ import (
 // of its entries have been put. The log orders rows and postings together, so a cursor never survives a crash
 // without the postings that precede it.
 
-// PutTo is like Put, but also stores cursor, which is opaque to the store. If the ad is restarted after an
-// error or a crash, Plan returns the last cursor that survived, and the caller needs to put only the entries
-// after it.
+// PutTo is like Put, but also stores the given cursor, an opaque resume point within the ad. If the ad is restarted
+// after an error or a crash, Plan returns the last cursor that survived, and the caller needs to put only the entries
+// after that cursor.
 func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	if len(cursor) > rows.MaxCursorBytes {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
@@ -46,8 +46,8 @@ func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	return nil
 }
 
-// Resume returns the cursor left by an earlier attempt at this ad, and credits that attempt's multihashes to
-// this writer. It returns nil if there is no cursor, or if a removal has deleted those multihashes. It must be
+// Resume returns the cursor left by an earlier attempt at this ad, and counts that attempt's multihashes as if this
+// writer had put them. It returns nil if there is no cursor, or if a removal has deleted those multihashes. It must be
 // called before the first Put.
 //
 // Deprecated: use Plan, which returns the cursor together with all the work that remains.

@@ -16,22 +16,23 @@ import (
 // invalidate a plan. Put or Commit then returns ErrFrozen, ErrTaken or ErrConflict, and the caller must restart
 // the ad with Begin.
 type Plan struct {
-	// Effect is the effect to commit, to which the caller adds the ad's ProviderUpdate. If its Kind is
+	// Effect is the effect to pass to Commit, after the caller has added the ad's ProviderUpdate. If Effect.Kind is
 	// EffectContent, the caller must first put the ad's multihashes.
 	Effect records.Effect
-	// Cursor is the cursor of the last PutTo in an earlier attempt, whose multihashes are already stored. If it
-	// is nil, all multihashes must be put.
+	// Cursor is the cursor of the last PutTo in an earlier attempt at this ad. The multihashes up to the cursor are
+	// already stored. If Cursor is nil, all multihashes must be put.
 	Cursor []byte
-	// Passed is true if there is nothing to do, because the ad is at or below the progress mark or the
-	// publisher's progress has been reset.
+	// Passed is true if there is nothing to do, because the ad is at or below the progress mark, or predates a reset of
+	// the publisher's progress.
 	Passed bool
-	// KnownFrom is another publisher in whose chain the store has already applied the same ad. It is empty if
-	// there is none.
+	// KnownFrom is set if the store has already applied the same ad in another publisher's chain, and is the ID of that
+	// publisher. Otherwise it is empty.
 	KnownFrom peer.ID
 }
 
-// Plan returns the work that remains for an ad whose effect would normally be kind. again must be true for an
-// ad returned by AgainBacklog. Plan must be called before the first Put.
+// Plan returns the work that remains for an ad. The argument kind is the effect that the ad would normally have. The
+// argument again must be true if the ad is being reprocessed, that is, if AgainBacklog returned it. Plan must be called
+// before the first Put.
 func (w *AdWriter) Plan(kind records.EffectKind, again bool) (p Plan, err error) {
 	if w.prepared {
 		return p, errEnded

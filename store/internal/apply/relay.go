@@ -59,11 +59,13 @@ func (w *AdWriter) relay(mhs []multihash.Multihash) (engine.Seq, error) {
 // relaySamples is the number of multihashes per request that newShare looks up.
 const relaySamples = 4
 
-// newShare estimates the fraction of mhs that the record does not contain yet, so that repeated requests do not
-// inflate the posting count. A small sample suffices, because a client repeats whole requests, either after a
-// lost response or when it reprocesses its ads.
+// newShare estimates the fraction of mhs that the record does not contain yet, so that repeated requests do not inflate
+// the posting count. A small sample suffices, because the multihashes of a request are usually all new or all known: a
+// client repeats whole requests, either after a lost response or when it reprocesses its ads.
 func newShare(s *state.State, id uint64, mhs []multihash.Multihash) float64 {
-	if id == 0 { // a new record; this also avoids reading the long posting lists of popular multihashes
+	if id == 0 {
+		// The record is new, so all multihashes are new. Skipping the sample also avoids reading the long posting lists
+		// of popular multihashes.
 		return 1
 	}
 	n, missing := min(len(mhs), relaySamples), 0
