@@ -13,9 +13,9 @@ import (
 
 // Limits on stored announces. They are necessary because anyone can send an announce.
 const (
-	// MaxAnnounced is the maximum number of unknown publishers whose announced head is stored. The limit does
-	// not apply to a publisher that has a known chain, or an address that has served one, so announces for fake
-	// publishers cannot crowd out real ones.
+	// MaxAnnounced is the maximum number of unknown publishers whose announced head is stored. A publisher is unknown
+	// if the store has neither a part of its chain nor an address at which it was reached. Known publishers are exempt,
+	// so announces for fake publishers cannot crowd them out.
 	MaxAnnounced = 10_000
 	// MaxAnnouncedAddrs and MaxAnnouncedAddrBytes limit the number of addresses stored with an announced head,
 	// and the length of each address.

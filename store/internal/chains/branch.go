@@ -12,21 +12,21 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A chain can fork. A publisher that restores a backup continues from an older ad, and one that has lost its
-// chain starts a new one. The ads of the new branch get positions above all known ones, so they take precedence
-// over the ads of the old branch. A branch is recognized only if its fork point is at or below the progress
-// mark:
+// A chain can fork. A publisher that restores a backup continues from an older ad, and a publisher that has lost its
+// chain starts a new chain. The ads of the new branch get positions above all known positions, so they take precedence
+// over the ads of the old branch. A branch is recognized only if its fork point is at or below the progress mark:
 //
 //	pos  1  2  3  4  5  6  7
 //	     ✓──✓──✓──✓──·        old branch
 //	        └─────────────✓──✓ new branch: its first ad follows 2, not the mark at 4
 //
-// The mark moves to the new branch and skips the rest of the old one. Pending ads of the old branch are still
-// applied, by moving them to the reprocessing queue. The mark waits for an unfinished walk along the old branch
-// only until that walk has failed twice, because the publisher may no longer have those ads.
+// The mark moves to the new branch and skips the rest of the old one. Pending ads of the old branch are still applied,
+// by moving them to the reprocessing queue. An unfinished walk along the old branch delays the move, but only until the
+// walk has failed twice: the publisher may no longer have those ads, so the walk might never finish.
 
-// afterGap reports whether an operator has given up on the ad's predecessors. Such an ad is stored with itself
-// as its predecessor. The progress mark passes it when all known ads below it are done.
+// afterGap reports whether an ad follows a gap in the chain, because an operator has given up on fetching its
+// predecessors. Such an ad is stored with itself as its predecessor. The progress mark advances to the ad when all
+// known older ads are done.
 func afterGap(ad rows.AdRef) bool { return ad.Prev.Equals(ad.Ad) }
 
 // startsBranch reports whether an ad above the progress mark is the first ad of a new branch.
@@ -39,8 +39,8 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return known && before.Pos <= mark.Pos, err
 }
 
-// leaveBehind prepares for the progress mark to jump to ad, by moving the pending ads in between to the
-// reprocessing queue. It returns false if the mark cannot jump yet.
+// leaveBehind prepares a jump of the progress mark to the given ad. It moves the pending ads between the mark and that
+// ad to the reprocessing queue, so that they are still applied. It returns false if the mark cannot jump yet.
 func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	w := t.Progress(pub)
 	from := func(prefix byte) []byte { return rows.PeerPosKey(prefix, pub, w.Mark.Pos+1) }

@@ -1,7 +1,6 @@
 // Package chains tracks how much of each publisher's chain of advertisements (ads) is applied.
 //
-//   - The progress mark is the checkpoint in a chain: the newest ad such that it and all older ads are done
-//     (mark.go).
+//   - The progress mark is the checkpoint in a chain: the newest ad that is done along with all older ads (mark.go).
 //   - Above the mark, the store tracks completed ads, pending ads (pending.go), and chain walks that have not
 //     reached a known ad yet (scans.go).
 //   - Ads that already have an outcome can be reprocessed (pending.go, revisit.go).

@@ -13,11 +13,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The ledger has one row per ad, keyed by a hash of the ad's CID. It mainly serves to report outcomes to
-// operators; the progress mark is stored separately. Entries are kept indefinitely, because each uses only
+// The ledger has one row per ad, keyed by a hash of the ad's CID. The row records the ad's outcome, mainly for
+// reporting to operators; the progress mark is stored separately. Entries are kept indefinitely, because each uses only
 // about 35 bytes on disk.
 
-// SetLedger writes the ledger entry of an ad in the chain of pub.
+// SetLedger records the outcome of an ad in the ledger, and attributes the ad to the publisher pub.
 func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason string) error {
 	n, err := t.MakeNumber(pub)
 	if err != nil {
@@ -27,18 +27,18 @@ func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason s
 	return t.Set(t.State.KeySecret.LedgerKey(ad.Ad), rows.Encode(&w))
 }
 
-// Ledger returns the ledger entry of an ad, and the publisher whose chain it was recorded for. ok is false if
-// there is no entry, or if that publisher's progress has been reset since.
+// Ledger returns the ledger entry (stored outcome) of an ad, and the publisher that the entry is attributed to. ok is
+// false if there is no entry, or if that publisher's progress was reset after the entry was written.
 func Ledger(t *state.Tx, ad cid.Cid) (w rows.Ledger, by peer.ID, ok bool, err error) {
 	return LedgerAt(t, t.State.KeySecret.LedgerKey(ad))
 }
 
 // NoteImported records that the content of the advertisement with this ledger key was imported.
 //
-// storetheindex does not store which chain an advertisement belongs to, so the entry belongs to
-// rows.Imported. Only AdState returns such an entry. Transactions ignore it, and replace it when the
-// advertisement is found in a chain. If the advertisement is an imported progress mark, its existing entry
-// keeps its publisher and position.
+// storetheindex does not store which chain an advertisement belongs to, so the entry is attributed to the pseudo
+// publisher rows.Imported. Only AdState returns such an entry. Transactions ignore the entry, and replace it when the
+// advertisement is found in a chain. If the import has set a progress mark to this advertisement, an entry already
+// exists, and keeps its publisher and position.
 func NoteImported(t *state.Tx, key []byte) error {
 	entry, _, known, err := LedgerAt(t, key)
 	if err != nil || known && entry.Verdict != rows.MarkedDone {
@@ -79,7 +79,8 @@ func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) er
 
 // AdState implements store.Store.AdState.
 func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
-	// Read from one snapshot, because a concurrent commit changes the ledger entry and deletes the pending row.
+	// Read from one snapshot, to avoid seeing only half of a concurrent commit, which changes the ledger entry and also
+	// deletes the pending row.
 	err = c.s.ReadSnapshot("read state of ad", ad, func(r engine.Reader) (err error) {
 		if st, ok, err = readAdState(c.s, r, ad); err != nil || !ok {
 			return err
@@ -109,8 +110,8 @@ func (c *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
 	return found, engine.Named("read state of ad", ad, err)
 }
 
-// readAdState reads an ad's status from r. The ledger entry is not updated when SetMark skips a pending ad or
-// DropAgain dequeues it, so readAdState detects these cases and reports MarkedDone.
+// readAdState reads an ad's status from r. If SetMark has skipped a pending ad, or DropAgain has dequeued the ad, the
+// ledger entry still says Pending. readAdState detects these cases and reports MarkedDone instead.
 func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, error) {
 	if rows.CheckCID("ad", ad) != nil {
 		return AdState{}, false, nil
@@ -162,9 +163,12 @@ func (c *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.
 	return by, ok, err
 }
 
-// AppliedBy returns the publisher in whose chain the store applied this exact ad, if the content is still
-// present. That requires an Applied ledger entry, a record with metadata, and a generation that covers the ad's
-// position.
+// AppliedBy returns the publisher in whose chain the store applied this exact ad. ok is true only if the ad's content
+// is still present, which requires that:
+//
+//   - the ad's ledger entry is Applied,
+//   - the ad's record has metadata, and
+//   - one of the record's generations (groups of postings) covers the ad's position.
 func AppliedBy(t *state.Tx, ad cid.Cid, provider peer.ID, ctx []byte) (by peer.ID, ok bool, err error) {
 	w, by, _, err := Ledger(t, ad)
 	if err != nil || w.Verdict != rows.Applied {
@@ -181,9 +185,9 @@ func AppliedBy(t *state.Tx, ad cid.Cid, provider peer.ID, ctx []byte) (by peer.I
 	return by, true, nil
 }
 
-// AppliedByOther reports whether an ad is already done, as Applied or Superseded, in the chain of a publisher
-// other than pub. w is the ad's ledger entry, and by is that entry's publisher. Such an entry must not be
-// overwritten by the ad's outcome in the chain of pub, because it records where the content came from.
+// AppliedByOther reports whether an ad is already Applied or Superseded in the chain of a publisher other than pub. The
+// arguments w and by are the ad's ledger entry and that entry's publisher. If the result is true, the caller must not
+// overwrite the entry, because the entry records where the content came from.
 func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, w rows.Ledger, by peer.ID) (bool, error) {
 	if by == pub || (w.Verdict != rows.Applied && w.Verdict != rows.Superseded) {
 		return false, nil
@@ -194,8 +198,8 @@ func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, w rows.Ledger, by peer
 	return isAbove(t, by, rows.AdRef{Ad: ad, Pos: w.Pos})
 }
 
-// ledgerPending sets the outcome of an ad that is queued for reprocessing to Pending, unless the ad is Applied
-// or its entry must be kept for another publisher.
+// ledgerPending sets the outcome of an ad that is queued for reprocessing to Pending. It keeps an Applied outcome, and
+// an outcome that belongs to another publisher (see AppliedByOther).
 func ledgerPending(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	w, by, _, err := Ledger(t, ad.Ad)
 	if err != nil || w.Verdict == rows.Applied {
@@ -220,9 +224,11 @@ type AdState struct {
 	Pos       rows.Position
 	Verdict   rows.Verdict
 	Reason    string
-	Time      time.Time    // time of the last change; zero if the ad is MarkedDone because the mark skipped it
-	Trouble   rows.Trouble // retry state, if the ad is waiting to be applied
-	Durable   bool         // this status would survive a power loss
+	// Time is when the status last changed. It is zero if the ad is MarkedDone because the mark was set past it.
+	Time time.Time
+
+	Trouble rows.Trouble // retry state, if the ad is waiting to be applied
+	Durable bool         // this status would survive a power loss
 }
 
 // Indexed reports whether the ad was applied to this store.

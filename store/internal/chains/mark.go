@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A publisher's progress mark is the newest ad such that it and all older ads are done. Ads can finish in any
-// order, so above the mark there is one row for each completed ad, each pending ad and each unfinished chain
-// walk. These rows are deleted when the mark passes them.
+// A publisher's progress mark is the newest ad that is done along with all older ads. Ads can finish in any order, so
+// above the mark there is one row for each completed ad, each pending ad and each unfinished chain walk. These rows are
+// deleted when the mark reaches their position.
 //
 //	 pos  1  2  3  4  5  6  7  8
 //	      ✓  ✓  ✓  ·  ✓  ✓  ·  ✓      ✓ done   · pending
@@ -27,15 +27,17 @@ import (
 //  1. Every row under PrefixAbove, PrefixPending or PrefixScan has a position above the mark.
 //  2. The counters in rows.Progress equal the numbers of these rows.
 //
-// Completing one ad may allow the mark to pass millions of completed ads, and a long transaction would block
-// all others. One transaction therefore advances the mark by at most moveRows rows, and a background task
-// continues the move, also after a restart (mover.go). Every intermediate mark is valid.
+// Completing one ad may allow the mark to advance over millions of completed ads. Doing that in one transaction would
+// block all other transactions. One transaction therefore advances the mark by at most moveRows rows, and a background
+// task continues the move, also after a restart (mover.go). Every intermediate mark is valid.
 
-// moveRows is the maximum number of rows that a progress mark passes in one transaction.
+// moveRows limits how far one transaction advances a publisher's progress mark (its checkpoint in the chain). The unit
+// is completed ads, each of which has one row to delete.
 const moveRows = 4096
 
-// isNext reports whether the progress mark can advance to ad, because ad directly follows the mark or starts a
-// new branch. It may move pending ads in between to the reprocessing queue; see leaveBehind.
+// isNext reports whether the progress mark can advance to the given ad. The ad must directly follow the mark, or start
+// a new branch. As a side effect, isNext may move pending ads between the mark and the ad to the reprocessing queue;
+// see leaveBehind.
 func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	w := t.Progress(pub)
 	switch {
@@ -75,8 +77,9 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 	return before, errors.Join(err, set(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad}))
 }
 
-// moveMark sets the progress mark to ad, advances it over the completed ads that follow, and deletes the rows
-// that it has passed. It leaves the rest of a long move to the background task.
+// moveMark sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then
+// deletes the rows of ads and chain walks at or below the new mark. If there are too many completed ads for one
+// transaction, the background task continues the move.
 func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	w, moved := t.ChangeProgress(pub), 0
 	from := w.Mark.Pos
@@ -111,9 +114,11 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 // deletion.
 const fewRows = 256
 
-// dropRows deletes a publisher's rows under a prefix that are above the position from, and stops at the first
-// row for which passed returns false. from is the previous progress mark. Starting the scan there avoids
-// iterating over the Pebble tombstones below it, which is slow.
+// dropRows deletes a publisher's rows under a prefix, in ascending order of position. It stops at the first row for
+// which the predicate passed returns false.
+//
+// The scan starts above the previous progress mark, which is given by the argument from. Starting lower would iterate
+// over the Pebble tombstones of rows that were deleted earlier, which is slow.
 func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed func(k, v []byte) (bool, error)) error {
 	w, n := t.ChangeProgress(pub), uint64(0)
 	if *w.Count(prefix) == 0 {
@@ -175,7 +180,7 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 		return nil
 	}
 	if mark.Pos > w.Mark.Pos {
-		w.Height++ // the skipped ads are not counted, because their number is unknown
+		w.Height++ // count only the new mark's ad, because the number of skipped ads is unknown
 	}
 	if err := moveMark(t, pub, mark, time.Now()); err != nil {
 		return err

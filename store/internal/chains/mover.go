@@ -13,11 +13,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A background task advances progress marks when a move is too long for one transaction, or was blocked by a
-// chain walk. Transactions request it with Tx.ScheduleMove.
+// A background task advances a publisher's progress mark (its checkpoint in the chain) in two cases: when the move is
+// too long for one transaction, and when a chain walk has blocked the move. A transaction schedules the task with
+// Tx.ScheduleMove.
 
-// ResumeMoves finds progress marks whose move was interrupted by a crash, and schedules them for the background
-// task.
+// ResumeMoves finds the progress marks that were still advancing when the process crashed, and schedules the background
+// task to advance them further.
 func ResumeMoves(s *state.State) error {
 	return s.ResetMoves(func(t *state.Tx, pub peer.ID) (bool, error) {
 		_, ok, err := nextAbove(t, pub)
@@ -25,7 +26,7 @@ func ResumeMoves(s *state.State) error {
 	})
 }
 
-// MoveMarks is the background task that advances the progress marks that are scheduled to move.
+// MoveMarks is the background task that advances publishers' progress marks, as requested by Tx.ScheduleMove.
 func MoveMarks(ctx context.Context, s *state.State) error {
 	var errs []error
 	marks := s.ScheduledMoves()
@@ -47,7 +48,7 @@ func MoveMarks(ctx context.Context, s *state.State) error {
 	return errors.Join(errs...)
 }
 
-// advanceOnce advances a progress mark by at most moveRows rows.
+// advanceOnce advances a progress mark over at most moveRows completed ads.
 func advanceOnce(t *state.Tx, pub peer.ID) error {
 	next, ok, err := nextAbove(t, pub)
 	if err != nil || !ok {

@@ -47,9 +47,10 @@ func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return nil
 }
 
-// putPending writes the rows of a pending ad. replaces indicates that its position already has a pending row.
+// putPending writes the rows of a pending ad. The argument replaces is true if there already is a pending row at the
+// ad's position.
 func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, replaces bool) error {
-	// An ad is never in both queues, so remove it from the reprocessing queue.
+	// An ad must not be both pending and queued for reprocessing, so remove it from the reprocessing queue.
 	if err := DropAgainAt(t, pub, ad.Pos); err != nil {
 		return err
 	}
@@ -119,11 +120,11 @@ func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, lim
 }
 
 // upTo lowers a limit to the number of rows that exist. A scan then stops at the last row, instead of iterating over
-// the Pebble tombstones behind it.
+// the Pebble tombstones that follow that row.
 func upTo(limit int, count uint64) int { return min(limit, int(min(count, math.MaxInt32))) }
 
-// list returns up to limit of a publisher's ads under a prefix that are above the position after, in ascending
-// order.
+// list returns up to limit of a publisher's ads under a prefix, in ascending order. It returns only ads whose position
+// is greater than the argument after.
 func list(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
 	if limit <= 0 || after >= rows.MaxPosition {
 		return nil, nil
@@ -131,8 +132,8 @@ func list(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit 
 	return collect(engine.Scan, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), limit, rows.DecodeAd)
 }
 
-// collect decodes and returns the rows in [start, end). It returns at most limit rows, or all if limit is 0.
-// scan determines the order, and is engine.Scan or engine.ScanBack.
+// collect decodes and returns the rows in [start, end). It returns at most limit rows, or all if limit is 0. The
+// argument scan determines the order, and must be engine.Scan or engine.ScanBack.
 func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v []byte) error) error,
 	r engine.Reader, start, end []byte, limit int, decode func(k, v []byte) (T, error)) (all []T, err error) {
 	err = scan(r, start, end, func(k, v []byte) error {
@@ -146,7 +147,7 @@ func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v [
 	return all, err
 }
 
-// ListRefs is like list, but omits the retry state of the ads.
+// ListRefs is like the list function, but omits the retry state of the ads.
 func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (refs []rows.AdRef, err error) {
 	ads, err := list(r, prefix, pub, after, limit)
 	for _, ad := range ads {
@@ -190,7 +191,7 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 	})
 }
 
-// DropAgainAt removes the ad at pos from the reprocessing queue. If the queue is then empty, it tries to
+// DropAgainAt removes the ad at pos from the reprocessing queue. If the queue is then empty, DropAgainAt tries to
 // complete the publisher's reprocessing request.
 func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 	if was, err := drop(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
@@ -202,7 +203,7 @@ func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 // The helpers below access the rows that are keyed by publisher and position. They maintain the row counters in
 // rows.Progress, and skip the database read when a counter is zero.
 
-// has reports whether a publisher has a row at pos under a prefix.
+// has reports whether a row with the given prefix exists for a publisher and position.
 func has(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (bool, error) {
 	if w := t.Publisher(pub); *w.Progress.Count(prefix) == 0 {
 		return false, nil
@@ -221,7 +222,8 @@ func waiting(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (ad rows.
 	return ad, err
 }
 
-// set writes a row. It increments the row counter unless known indicates that the row already exists.
+// set writes a row for a publisher and position, and increments the counter of such rows. If the argument known is
+// true, the row already exists, and the counter is left unchanged.
 func set(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position, known bool, w rows.Row) error {
 	if !known {
 		*t.ChangeProgress(pub).Count(prefix)++
@@ -279,7 +281,7 @@ func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err er
 	return true, t.Delete(key)
 }
 
-// DropCursors deletes the resume points of a publisher's ads at or below the position to.
+// DropCursors deletes the resume points of a publisher's ads, up to and including the given position.
 func DropCursors(t *state.Tx, pub peer.ID, to rows.Position) error {
 	end := rows.KeyEnd(rows.PeerPosKey(rows.PrefixCursor, pub, to))
 	return engine.Scan(t.Batch, rows.PeerKey(rows.PrefixCursor, pub), end, func(k, _ []byte) error {

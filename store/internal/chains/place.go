@@ -10,12 +10,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Positions are local to an indexer, whereas places (chain ID and height) are the same on all indexers. The
-// store learns an ad's place when the progress mark passes the ad. It counts heights from the first ad of the
-// chain, or from a mark whose place another indexer supplied.
+// An ad's position is local to an indexer, whereas its place (chain ID and height) is the same on all indexers. The
+// store determines an ad's place when the progress mark reaches the ad. The store counts heights from the first ad of
+// the chain, or from a mark whose place another indexer supplied.
 //
-// The mapping is stored as runs of evenly spaced positions. A chain needs one run, plus one for each walk that
-// covered several ads:
+// The mapping from positions to places is stored as runs of evenly spaced positions. A chain needs one run, plus one
+// for each walk that covered several ads:
 //
 //	pos     2^32-2  2^32-1  2^32 │ 2·2^32  3·2^32 │ 4·2^32-1  4·2^32
 //	height  1       2       3    │ 4       5      │ 6         7
@@ -23,9 +23,9 @@ import (
 //
 // If there are more than rows.maxRuns runs, the oldest are dropped.
 
-// markPasses updates a publisher's height and runs when its progress mark advances to an ad. The ad either
-// follows the mark or starts a new branch. The ads of an abandoned branch lose their places, because the new
-// branch reuses their heights.
+// markPasses updates a publisher's height and its mapping from positions to heights (rows.Runs), when the progress mark
+// advances to an ad. The ad either follows the mark or starts a new branch. The ads of an abandoned branch are removed
+// from the mapping, because the new branch reuses their heights.
 func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if passed := t.State.Config.Passed; passed != nil {
 		t.After(func() { passed(pub, to) })
@@ -34,7 +34,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	from := p.Progress.Mark
 	p.Progress.Height++
 	pos, last, err := from.Pos, from.Pos, error(nil)
-	// Ads of an old branch can be completed out of order only if there are queued ads or unfinished walks.
+	// Look for ads of an old branch between the mark and the new ad. They can have been completed out of order only if
+	// there are queued ads or unfinished walks.
 	if to.Pos > from.Pos+1 && p.Progress.Again+p.Progress.Scans > 0 {
 		last, err = lastBetween(t, pub, to)
 	}
@@ -78,8 +79,9 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	return nil
 }
 
-// lastBetween returns to.Pos-1 if any ad between the progress mark and to is completed or queued for
-// reprocessing. Otherwise it returns the position of the mark.
+// lastBetween returns the last position that may belong to the branch that the progress mark is leaving. If any ad
+// between the mark and the given ad is completed or queued for reprocessing, the result is to.Pos-1. Otherwise it is
+// the position of the mark.
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {
@@ -92,8 +94,8 @@ func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, e
 	return last, err
 }
 
-// markJumps updates a publisher's runs when its progress mark is cleared, or is set to an ad whose place is
-// unknown.
+// markJumps updates a publisher's mapping from positions to heights (rows.Runs). It is called when the progress mark is
+// cleared, or is set to an ad whose chain ID and height are unknown.
 func markJumps(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	p := t.ChangePublisher(pub)
 	from := p.Progress.Mark
@@ -104,7 +106,8 @@ func markJumps(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	}
 }
 
-// SetPlace records the place of the progress mark at pos, as supplied by another indexer.
+// SetPlace records the place (chain ID and height) of the ad at pos, which must be the progress mark. The place comes
+// from another indexer.
 func SetPlace(t *state.Tx, pub peer.ID, pos rows.Position, place rows.Place) {
 	if place.Height == 0 || place.Height > uint64(rows.MaxPosition)/2 {
 		return // unknown or implausible height

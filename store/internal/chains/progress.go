@@ -19,10 +19,10 @@ type Store struct{ s *state.State }
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Progress describes how much of a publisher's chain is applied. Every ad at or below Mark is done, and all ads
-// in Applied and Holes are above Mark.
+// Progress describes how much of a publisher's chain is applied. Mark is the checkpoint: every ad at or below it is
+// done. The lists Applied and Holes contain only ads above Mark.
 type Progress struct {
-	Mark     rows.AdRef // newest ad of the completed prefix; Mark.Ad is undefined if there is none
+	Mark     rows.AdRef // newest ad that is done along with all older ads; Mark.Ad is undefined if there is none
 	MarkTime time.Time
 	// Applied lists up to MaxListed completed ads above the mark, in ascending order. AppliedCount is their
 	// total number.
@@ -68,7 +68,8 @@ func (c *Store) committed(fn func(engine.Reader) error) error {
 	return errors.Join(fn(snap), snap.Close())
 }
 
-// progress calls read on the rows that view provides. After an error, it logs the error and returns the zero Progress.
+// progress reads a publisher's progress, by calling the function read on the snapshot that view provides. After an
+// error, it logs the error and returns the zero Progress.
 func (c *Store) progress(publisher peer.ID, view rowView, read func(engine.Reader, peer.ID) (Progress, error)) (p Progress) {
 	if c.s.Enter() != nil {
 		return p
@@ -150,8 +151,8 @@ func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err err
 	return ref, ref.Ad.Defined(), err
 }
 
-// last returns a publisher's newest ad under a prefix, if there is one above the position after. The lower
-// bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
+// last returns a publisher's newest ad under a prefix. It considers only positions greater than the argument after.
+// This lower bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
 func last(r engine.Reader, prefix byte, pub peer.ID, after rows.Position) (ad rows.AdRef, err error) {
 	ads, err := collect(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), 1, rows.DecodeAd)
 	if err == nil && len(ads) > 0 {
@@ -172,7 +173,7 @@ func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 	return top, err
 }
 
-// TopWithin is like Top, but reads from r. w must be the publisher's progress in r.
+// TopWithin is like Top, but reads from r. w must be the publisher's progress row, as read from r.
 func TopWithin(r engine.Reader, pub peer.ID, w rows.Progress) (rows.Position, error) {
 	top := max(w.Mark.Pos, w.Epoch)
 	for _, prefix := range rows.Counted {

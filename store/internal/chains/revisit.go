@@ -12,15 +12,16 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A reprocessing request (rows.Revisit) remains stored until the last ad queued for it has been applied. If the
-// request covers skipped ads, the store reports the request's Floor as the publisher's progress until then.
+// A reprocessing request (rows.Revisit) remains stored until all of its queued ads have been applied. While a request
+// for skipped ads is stored, the store reports the ad just before them (Revisit.Floor) as the publisher's progress.
 // Other components therefore never see progress that includes an ad whose content is missing.
 //
 //	request ──► a walk queues ads (AddAgain) ──► RevisitWalked ──► queue is empty: completeRevisit
 //	   ▲                                                                    │
 //	   └────────── MissAgain: some ads could not be reprocessed ────────────┘
 
-// merge merges a newer request into w. The merged request gets a new number and needs a new chain walk.
+// merge merges a newer reprocessing request into the existing request w. The merged request gets a new number and needs
+// a new chain walk.
 func merge(w *rows.Revisit, newer rows.Revisit) {
 	switch {
 	case !newer.All:
@@ -34,7 +35,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 	if newer.All {
 		w.Missed, w.Lost = false, false
 	}
-	w.Ads = slices.Clip(w.Ads) // the previous request still shares the backing array
+	w.Ads = slices.Clip(w.Ads) // prevents append from modifying the array that the previous request still uses
 	for _, ad := range newer.Ads {
 		if !slices.Contains(w.Ads, ad) {
 			w.Ads = append(w.Ads, ad)
@@ -47,7 +48,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 		w.Fill, w.Copied, w.Top = true, newer.Copied, newer.Top
 	}
 	if newer.Follow {
-		if !w.Follow { // an unfinished earlier request keeps its older Until
+		if !w.Follow { // if an earlier Follow request is unfinished, keep its older lower bound (Until)
 			w.Until = newer.Until
 		}
 		w.Follow, w.Since = true, newer.Since
@@ -66,7 +67,9 @@ func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 
 // NoteRevisit is like AddRevisit, but runs within a transaction.
 func NoteRevisit(t *state.Tx, publisher peer.ID, request rows.Revisit) error {
-	if request.All { // the postings of partially written ads may also be lost, so do not resume them
+	if request.All {
+		// Postings may have been lost, including those of partially written ads. Delete the resume points, so that
+		// those ads start over.
 		if err := DropCursors(t, publisher, rows.MaxPosition); err != nil {
 			return err
 		}
@@ -130,7 +133,8 @@ func (c *Store) each(fn func(peer.ID, *state.Publisher)) error {
 	return nil
 }
 
-// onlyLost reports whether a request is complete except for ads that the publisher no longer serves.
+// onlyLost reports whether a publisher's reprocessing request is complete, except for ads that the publisher no longer
+// serves.
 func onlyLost(p *state.Publisher) bool {
 	return p.Revisit.Lost && p.Revisit.Walked && p.Progress.Again == 0
 }
@@ -171,11 +175,12 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 	})
 }
 
-// completeRevisit completes a request after its reprocessing queue has become empty. After a backfill, it extends
-// the ranges to the start of the chain. It keeps the parts of the request that are unfinished: a backfill by
-// copying, and ads that were missed or lost.
+// completeRevisit completes a publisher's reprocessing request after the reprocessing queue has become empty. If the
+// request was a backfill, it extends the store's ranges to the start of the chain. Two unfinished parts of the request
+// remain stored: a backfill that copies from another indexer, and ads that could not be reprocessed (Revisit.Missed and
+// Revisit.Lost).
 //
-// It does nothing until the request's chain walk has finished. Freezing the store or closing the publisher
+// completeRevisit does nothing until the request's chain walk has finished. Freezing the store or closing the publisher
 // resets the walk, so a request for skipped ads cannot complete while content is not accepted.
 func completeRevisit(t *state.Tx, pub peer.ID) error {
 	w := t.Revisit(pub)
@@ -199,16 +204,18 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 	return t.SetRevisit(pub, left)
 }
 
-// filled records that a backfill has reached the first ad of the chain. top is the newest ad that the backfill
-// requested. If top was not applied, the publisher may have abandoned its branch. In that case top is removed
-// from the ranges and the ledger, so that other components do not assume that this store has the previous
-// owner's content.
+// filled records that a backfill has reached the first ad of the chain. The argument top is the newest ad that the
+// backfill requested.
+//
+// If that ad was not applied, the publisher may have abandoned the ad's branch. The ad is then removed from the ranges
+// and the ledger. Otherwise other components would assume that this store has the previous owner's content.
 func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 	entry, known, err := LedgerEntry(t, a.Publisher, top)
 	if err != nil {
 		return err
 	}
-	// top has no ledger entry if part of the backfill was copied, and top is the ad just before that part.
+	// If the newer part of the backfill was copied from another indexer, top is the ad just before that part. Such an
+	// ad has no ledger entry.
 	notApplied := !known || entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen
 	if notApplied && !top.Equals(t.Progress(a.Publisher).Mark.Ad) {
 		a.Ranges = slices.Clone(a.Run())
@@ -220,9 +227,9 @@ func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
 }
 
-// MissAgain removes an ad from the reprocessing queue without reprocessing it, provided that the ad was applied
-// before. The existing content is kept. The request records the miss, because some of the ad's postings may
-// still be lost. lost indicates that the publisher no longer serves the ad's entries.
+// MissAgain removes an ad from the reprocessing queue without reprocessing it, provided that the ad was applied before.
+// The existing content is kept. The reprocessing request records that an ad was missed, because some of the ad's
+// postings may still be lost. The argument lost is true if the publisher no longer serves the ad's entries.
 //
 // If the ad is not queued or was never applied, MissAgain changes nothing and returns false.
 func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error) {
@@ -235,7 +242,8 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 		return false, err
 	}
 	w := t.Revisit(pub)
-	if !w.All { // an earlier release may have deleted the request before its queue was empty
+	if !w.All {
+		// The request may be missing, because an earlier release may have deleted it while ads were still queued.
 		w.All, w.Walked = true, w.Walked || rows.EmptyRevisit(w)
 	}
 	w.Missed, w.Lost = w.Missed || !lost, w.Lost || lost
@@ -263,8 +271,8 @@ func (c *Store) LeansOn(publisher, other peer.ID) error {
 		"record dependency on another publisher for", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })
 }
 
-// NoteLeaning records that publisher depends on other: an ad of publisher was not stored, because the store
-// already has its content from the chain of other.
+// NoteLeaning records that one publisher depends on the content of a second publisher, other. This is the case if the
+// store skipped an ad because it had already applied the same ad in the second publisher's chain.
 func NoteLeaning(t *state.Tx, publisher, other peer.ID) error {
 	key := rows.AppendPart(rows.PeerKey(rows.PrefixLeans, other), publisher)
 	known, err := t.Has(key)

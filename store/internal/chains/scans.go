@@ -25,8 +25,8 @@ func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Positi
 	})
 }
 
-// addVisited is like addPending for ads that are ordered newest first. Their positions are usually unused, which one
-// range scan establishes at less cost than a point read for each ad.
+// addVisited is like addPending for ads that are ordered newest first. Usually no rows exist at the positions of these
+// ads. addVisited checks this with a range scan, which is cheaper than a point read for each ad.
 func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	if len(ads) == 0 {
 		return nil
@@ -50,7 +50,8 @@ func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 		}
 	}
 	for _, ad := range ads {
-		t.Batch.NoteMissing(rows.PeerPosKey(rows.PrefixAbove, pub, ad.Pos)) // Done will look for this row
+		// Cache the absence of this row, because the Done function will look for it.
+		t.Batch.NoteMissing(rows.PeerPosKey(rows.PrefixAbove, pub, ad.Pos))
 		if err := putPending(t, pub, ad, false); err != nil {
 			return err
 		}
@@ -82,7 +83,8 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 	return nil
 }
 
-// moveScan replaces the resume point at from with next.
+// moveScan advances a chain walk. It deletes the walk's old resume point, at position from, and stores the new resume
+// point, next. If next is nil, the walk has finished.
 func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) error {
 	if _, err := drop(t, rows.PrefixScan, pub, from); err != nil {
 		return err
@@ -100,8 +102,8 @@ func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) err
 	return set(t, rows.PrefixScan, pub, next.Pos, known, next)
 }
 
-// recheckMove asks the background task to check whether the progress mark can now move to a new branch. It is
-// called when a chain walk ends, or when an ad or walk fails, because either may have been blocking the move.
+// recheckMove asks the background task to check whether the progress mark can now move to a new branch. It is called
+// when a chain walk ends, or when an ad or walk fails, because that walk or ad may have been blocking the move.
 func recheckMove(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
 		t.ScheduleMove(pub)
@@ -120,7 +122,7 @@ func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
 	return scans, err
 }
 
-// ListScans is like Scans, but reads from r. w must be the publisher's progress in r.
+// ListScans is like Scans, but reads from r. w must be the publisher's progress row, as read from r.
 func ListScans(r engine.Reader, pub peer.ID, w rows.Progress) ([]rows.Scan, error) {
 	if w.Scans == 0 {
 		return nil, nil
@@ -129,7 +131,8 @@ func ListScans(r engine.Reader, pub peer.ID, w rows.Progress) ([]rows.Scan, erro
 	if w.Scans > records.MaxListed {
 		return collect(engine.ScanBack, r, start, end, records.MaxListed, decodeScan)
 	}
-	// A walk leaves a Pebble tombstone above its resume point each time that it advances, so read from below.
+	// Each time a walk advances, it deletes its previous row, which leaves a Pebble tombstone at a higher position.
+	// Scan in ascending order to avoid iterating over these tombstones.
 	scans, err := collect(engine.Scan, r, start, end, int(w.Scans), decodeScan)
 	slices.Reverse(scans)
 	return scans, err
