@@ -28,9 +28,9 @@ func (l Logger) Fatalf(format string, args ...any) {
 	panic("store: " + text)
 }
 
-// MakeDir creates a directory and syncs all of its ancestors, so that its path is durable. Any ancestor may be
-// new, or may have been created by a process that crashed before syncing it. MakeDir skips ancestors that are
-// read-only, inaccessible or do not support syncing, because this process cannot have created entries in them.
+// MakeDir creates a directory and syncs all of its ancestors, so that its path is durable. Any ancestor may be new, or
+// may have been created by a process that crashed before the sync. MakeDir skips ancestors that are read-only,
+// inaccessible or do not support syncing, because this process cannot have created entries in them.
 func MakeDir(fs vfs.FS, dir string) error {
 	err := fs.MkdirAll(dir, 0o755)
 	if errors.Is(err, syscall.EROFS) {
