@@ -11,16 +11,16 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// This file lets caches find out exactly what has changed. DB.Changes is too coarse for a cache that is expensive to
-// refill, because every commit changes it. Writers do a constant amount of work, whatever is cached, and readers take
-// no locks.
+// This file lets caches find out exactly which records, providers and postings have changed. The counter DB.Changes is
+// too coarse for a cache that is expensive to refill, because every commit increments it. The cost for writers does not
+// depend on how much is cached, and readers take no locks.
 
-// RecordLog is a ring buffer of the record IDs whose rows were most recently modified. A position in the log is the
-// number of IDs that were added before it.
+// RecordLog is a ring buffer of the record IDs whose rows were most recently modified. Entries are numbered
+// consecutively from 0, and that number is an entry's position in the log.
 type RecordLog struct {
 	ring    []atomic.Uint64
 	started atomic.Uint64 // end of the log; advanced before a transaction is applied
-	applied atomic.Uint64 // advanced to started after the transaction is applied
+	applied atomic.Uint64 // set to the value of the started field after the transaction is applied
 }
 
 // memoryPerLogEntry sizes the log, which has one 8-byte entry per memoryPerLogEntry bytes of Config.MemoryBytes.
@@ -36,11 +36,11 @@ func (l *RecordLog) add(ids []uint64) {
 	}
 }
 
-// Applied returns the position below which all modifications are visible in the rows.
+// Applied returns a position in the log. All modifications logged below that position are visible in the rows.
 func (l *RecordLog) Applied() uint64 { return l.applied.Load() }
 
-// Since calls fn for each ID from a position to the end of the log, which includes the IDs of a commit in progress. It
-// returns false if some of these IDs have already been overwritten.
+// Since calls fn for each record ID in the log, starting at the given position. The IDs of a commit in progress are
+// included. Since returns false if the ring buffer has already overwritten some of the requested IDs.
 func (l *RecordLog) Since(position uint64, fn func(id uint64)) bool {
 	size := uint64(len(l.ring))
 	end := l.started.Load()
@@ -54,7 +54,8 @@ func (l *RecordLog) Since(position uint64, fn func(id uint64)) bool {
 }
 
 // ProviderVersions tracks changes to the provider information that lookups use: addresses, publisher and extended
-// providers. Providers share slots, so a change can also invalidate an unrelated provider.
+// providers. Providers are hashed into a fixed number of slots, so a change can also invalidate an unrelated provider
+// in the same slot.
 type ProviderVersions struct {
 	current atomic.Uint64
 	changed [1 << 12]atomic.Uint64 // version of the last change to any provider in the slot
@@ -66,18 +67,21 @@ func (v *ProviderVersions) slot(id peer.ID) *atomic.Uint64 {
 	return &v.changed[maphash.String(providerSeed, string(id))%uint64(len(v.changed))]
 }
 
-// Current returns the version to remember for information that is read after the call.
+// Current returns the current version. A cache calls Current before it reads a provider's information, and stores the
+// version with that information. It later passes the version to ChangedSince to check whether its copy is stale.
 func (v *ProviderVersions) Current() uint64 { return v.current.Load() }
 
-// ChangedSince reports whether a provider's information may have changed since Current returned version.
+// ChangedSince reports whether a provider's information may have changed since the Current method returned the given
+// version.
 func (v *ProviderVersions) ChangedSince(id peer.ID, version uint64) bool {
 	return v.slot(id).Load() > version
 }
 
-// change invalidates a provider after its rows have been modified. The caller must hold DB.txMu.
+// change invalidates cached information about a provider, after the provider's rows have been modified. The caller must
+// hold DB.txMu.
 func (v *ProviderVersions) change(id peer.ID) { v.slot(id).Store(v.current.Add(1)) }
 
-// changeAll invalidates all providers. No transaction may be running.
+// changeAll invalidates cached information about all providers. No transaction may be running.
 func (v *ProviderVersions) changeAll() {
 	version := v.current.Add(1)
 	for i := range v.changed {
@@ -120,7 +124,8 @@ func (ws *Watches) Add(w *Watch) {
 	ws.count.Add(1)
 }
 
-// Remove stops counting for a Watch that was added. It increments w.Puts, so that nobody relies on the count afterward.
+// Remove stops counting the postings of w.Hash. w must have been added before. Remove increments w.Puts one last time,
+// so that a cache that has stored the previous count treats its entry as stale.
 func (ws *Watches) Remove(w *Watch) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -135,7 +140,7 @@ func (ws *Watches) Remove(w *Watch) {
 	ws.count.Add(-1)
 }
 
-// put counts postings that have been added to the index.
+// put increments the counters of all watched hashes in hs. It is called after their postings were added to the index.
 func (ws *Watches) put(hs []postings.Hash) {
 	if ws.count.Load() == 0 {
 		return

@@ -14,8 +14,8 @@ func (c *Store) Checkpoint(dir string) error {
 	return c.s.Write("checkpoint store to "+dir, nil, func() error { return c.s.checkpoint(dir) })
 }
 
-// checkpoint copies the log last and blocks log truncation while it runs. The copied log therefore contains
-// every change that is missing from the copied databases.
+// checkpoint copies the store to dir. It copies the log last, and blocks log truncation while it runs. The copied log
+// therefore contains every change that is missing from the copied databases.
 func (s *DB) checkpoint(dir string) error {
 	disk := s.Disk
 	if _, err := disk.Stat(dir); err == nil {

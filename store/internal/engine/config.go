@@ -30,14 +30,14 @@ type Config struct {
 
 // Tuning contains settings for tests. A zero field selects the default.
 type Tuning struct {
-	LeaveDamage      bool // disables automatic repair of damage, and maintenance at rest
+	LeaveDamage      bool // disables automatic repair of damage, and maintenance while the store is idle
 	LockPatience     time.Duration
 	LogBytes         int64 // log size that triggers truncation
 	HealMin, HealMax time.Duration
 	MaxFound         int    // maximum number of records that a lookup returns
 	MaxRegistered    int    // maximum number of providers known only through Register
-	MinReclaim       uint64 // minimum number of dead postings for a reclaim pass
-	MoveRows         int    // maximum number of rows that a progress mark passes in one transaction
+	MinReclaim       uint64 // minimum number of removed postings that triggers reclaiming their space
+	MoveRows         int    // maximum number of ads by which one transaction advances a publisher's checkpoint
 }
 
 // Defaults of Config.

@@ -16,9 +16,9 @@ import (
 
 const (
 	logDir = "log"
-	newLog = ".new" // suffix of the new log directory until it replaces the damaged one
-	// idBytes is a lower bound on the log space used by allocating a record ID. The key of its row alone is 9
-	// bytes.
+	newLog = ".new" // suffix of the new log's directory, until the new log replaces the damaged log
+	// idBytes is a lower bound on the bytes that are logged when a record ID is allocated. The key of the record's row
+	// alone is 9 bytes.
 	idBytes = 16
 )
 
@@ -31,8 +31,9 @@ type damagedLog struct {
 // sstables, calls setAside to move the damaged log away, and installs an empty log. It can be retried after an
 // error.
 //
-// Replay continues past a damaged section as long as no batch of rows is missing. If the recovered rows include
-// changes that may be newer than lost postings, the index is marked as having lost postings.
+// Replay continues past a damaged section as long as no batch of rows is missing. The damaged section may have
+// contained postings. If recovered rows are newer than that section, they may refer to those postings, so the index is
+// marked as having lost postings.
 func SalvageLog(ctx context.Context, cfg Config, setAside func() error) error {
 	cfg.LogBytes = math.MaxInt64 // disable log truncation
 	s := New(cfg)
@@ -84,9 +85,11 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 	return inPart("log", err)
 }
 
-// lostBefore handles a gap in the log that ends at pos and follows the row batch seq. It marks postings as lost
-// if the index had not flushed everything before pos, and the row database contains batches newer than seq.
-// Such rows may refer to postings that were in the gap.
+// lostBefore handles a gap in the log. The gap ends at position pos, and seq is the last batch of rows before the gap.
+// lostBefore marks postings as lost if both of these are true:
+//
+//   - The index had not flushed everything before pos, so postings in the gap may be missing.
+//   - The row database contains batches newer than seq, which may refer to those postings.
 func (s *DB) lostBefore(pos wal.Pos, seq uint64) error {
 	if s.Index == nil || s.rowSeq <= seq || uint64(pos) <= s.Index.Flushed()+1 || s.Index.LostShare() == 1 {
 		return nil
@@ -100,8 +103,8 @@ func (s *DB) flushSalvaged(ctx context.Context) (next wal.Pos, err error) {
 		return 0, fmt.Errorf("flush postings: %w", err)
 	}
 	next = wal.Pos(s.Index.Flushed() + 1)
-	// The index may contain postings for records whose rows were lost. Skip enough record IDs that theirs are
-	// never reused.
+	// The index may contain postings for records whose rows were lost. Advance the ID allocator far enough that the IDs
+	// of those records are never reused.
 	id := s.ids.reserved
 	if next > s.damaged.rows {
 		id += uint64(next-s.damaged.rows)/idBytes + idBlock

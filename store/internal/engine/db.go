@@ -31,20 +31,20 @@ type DB struct {
 	Rows    *pebble.DB
 	blocks  *pebble.Cache // block cache of Rows
 	Log     *wal.Log
-	logged  atomic.Pointer[wal.Log] // Log, for use without locks; nil until the log is open
+	logged  atomic.Pointer[wal.Log] // the same value as the Log field, for use without locks; nil until the log is open
 	Index   *postings.Index
 	Dead    deadSet
 	Metrics *storeMetrics
 	Syncer  *syncer
-	tail    *tail         // recently added keys, for followers
+	tail    *tail         // recently added index keys, for frontends that keep a copy of the keys
 	Changes atomic.Uint64 // incremented before and after each commit, so odd during a commit
 
 	RecordLog        RecordLog
 	ProviderVersions ProviderVersions
 	Watches          Watches
 
-	load  func() error // loads the in-memory state of the layers above, once per incarnation
-	tasks []*Task      // tasks of the layers above, and log truncation
+	load  func() error // loads the in-memory state of the layers above; called on open and after each recovery
+	tasks []*Task      // background tasks: those of the layers above, and log truncation
 
 	lifecycle   sync.RWMutex
 	closed      bool
@@ -69,10 +69,10 @@ type DB struct {
 
 	damaged   *damagedLog // nil except in SalvageLog
 	stopTasks context.CancelFunc
-	running   sync.WaitGroup // the tasks and the syncer
+	running   sync.WaitGroup // tracks the goroutines of the background tasks and the syncer
 
 	view   sync.RWMutex
-	totals rows.Totals // written under txMu and view
+	totals rows.Totals // written with both txMu and the view lock held
 }
 
 // Store implements the methods of store.Store that concern durability, the disk and the stream of index keys.
@@ -88,9 +88,9 @@ func New(cfg Config) *DB {
 	return s
 }
 
-// Open opens the data directory, creating it if necessary. It calls load to read the in-memory state of the
-// layers above, and calls it again after each recovery. The tasks run in the background while the store is
-// open. If Open returns ErrNewerFormat, ErrInUse or ErrCorrupt, the stored content is unchanged, although a
+// Open opens the data directory, creating it if necessary. The function load must read the in-memory state of the
+// layers above. It is called during Open, and again after each recovery. The tasks run in the background while the
+// store is open. If Open returns ErrNewerFormat, ErrInUse or ErrCorrupt, the stored content is unchanged, although a
 // lock file may have been created.
 func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	fs, dir := s.Config.FS, s.Config.Dir
@@ -141,7 +141,9 @@ func (s *DB) openLocked() error {
 	}
 	s.Disk = s.NewDisk()
 	err = s.openParts()
-	if err != nil || !exists { // a failed disk is fatal for a new store, which has no lookups to serve
+	if err != nil || !exists {
+		// An existing store can still serve lookups if the disk has failed. A new store has no content to serve, so the
+		// failure is fatal.
 		err = errors.Join(s.Disk.Err(), err)
 	}
 	if err == nil {
@@ -157,7 +159,7 @@ func (s *DB) openLocked() error {
 	return nil
 }
 
-// NewDisk returns the fail-stop file system for a new incarnation.
+// NewDisk returns a new fail-stop file system (see Disk). Each opening of the databases uses a new one.
 func (s *DB) NewDisk() *Disk {
 	disk := newFailStop(s.Config.FS, s.onFailure)
 	disk.beforeTable = s.syncLog
@@ -166,9 +168,9 @@ func (s *DB) NewDisk() *Disk {
 
 // openParts opens the row database, the log and the index, in that order, and then loads the in-memory state.
 //
-// The log is replayed into the row database before the index is opened, because index compactions need the set
-// of dead record IDs, which is loaded from the rows. This is safe because the opened rows and the replayed log
-// are both durable.
+// The log is replayed into the row database before the index is opened, because index compactions need the set of dead
+// (removed) record IDs, which is loaded from the rows. A compaction may drop postings only if their removal is durable.
+// That is the case here, because the opened rows and the replayed log are both durable.
 //
 // openParts succeeds even if the disk rejects writes, for example because it is full. In that case s.Disk is in
 // the failed state, and the store can still serve lookups.
@@ -248,8 +250,8 @@ func (s *DB) syncLog() error {
 	return nil
 }
 
-// syncLogIfAble is like syncLog, but returns nil if the disk has failed. New sstables are then kept in memory,
-// so they do not have to wait for the log.
+// syncLogIfAble is like syncLog, but returns nil if the disk has failed. New sstables then stay in memory and never
+// reach the disk, so the log does not have to be durable first.
 func (s *DB) syncLogIfAble() error {
 	if err := s.syncLog(); s.Disk.Err() == nil {
 		return err
@@ -286,8 +288,8 @@ func (s *DB) closeParts() error {
 	return errors.Join(errs...)
 }
 
-// startIncarnation starts the syncer and the background tasks after the databases have been opened. It returns the
-// number of commits that the previous incarnation lost.
+// startIncarnation starts the syncer and the background tasks after the databases have been opened. After a recovery,
+// it returns the number of commits that were lost to the disk failure.
 func (s *DB) startIncarnation() (lost Seq) {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stopTasks, lost = stop, s.Syncer.begin(ctx.Done())
@@ -319,7 +321,7 @@ func (s *DB) loadCounts() (err error) {
 func (s *DB) Close() error {
 	s.tail.close()
 	s.stopWatch()
-	s.watcher.Wait() // must come first, because the watcher acquires s.lifecycle
+	s.watcher.Wait() // must precede locking s.lifecycle, because the watcher also acquires that lock
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
 	if s.closed {
@@ -343,8 +345,8 @@ func (s *DB) Close() error {
 	return err
 }
 
-// Named prefixes err with the operation (what) and the peer or ad that it concerns (of, which may be nil). It
-// returns nil if err is nil.
+// Named prefixes an error with the name of the operation, and with the peer or ad that the operation concerns. The peer
+// or ad may be nil. Named returns nil if the error is nil.
 func Named(what string, of fmt.Stringer, err error) error {
 	switch {
 	case err == nil:

@@ -19,12 +19,12 @@ import (
 type deadSet struct {
 	mu    sync.Mutex                  // serializes modifications
 	pages atomic.Pointer[[]*deadPage] // copy-on-write
-	epoch atomic.Uint64               // incremented before IDs are added
+	epoch atomic.Uint64               // incremented before IDs are added, so that readers can detect the change
 
-	// hold prevents IDs from being added while a lookup holds it for reading.
+	// hold is a lock that prevents additions to the set. While a lookup has read-locked it, no IDs can be added.
 	hold sync.RWMutex
-	// Keep disables Forget. It is set when a bulk load starts, because the load may still add postings for
-	// records that have since been removed.
+	// Keep disables the Forget method, so that IDs stay in the set. It is set when a bulk load starts, because the load
+	// may still add postings for records that have since been removed.
 	Keep atomic.Bool
 }
 
@@ -51,7 +51,7 @@ func (d *deadSet) has(id uint64) bool {
 // alive implements postings.Config.Alive.
 func (d *deadSet) alive(id uint64) bool { return !d.has(id) }
 
-// add marks IDs as dead. It waits for any lookups that hold d.hold.
+// add marks IDs as dead. It waits for any lookups that have read-locked d.hold.
 func (d *deadSet) add(ids []uint64) {
 	if len(ids) == 0 {
 		return
@@ -74,22 +74,24 @@ func (d *deadSet) add(ids []uint64) {
 	}
 }
 
-// maxAttempts limits the attempts of Retry. A read restarts if IDs become dead while it runs, which happens at most
-// once per sync. The last attempt prevents IDs from becoming dead, so that even a slow read succeeds.
+// maxAttempts is the maximum number of attempts that Retry makes. A read must restart if record IDs are added to the
+// dead set while it runs, which happens at most once per sync. During the last attempt, additions are blocked, so that
+// even a slow read succeeds.
 const maxAttempts = 4
 
-// Attempt is one attempt of a read that is invalid if IDs become dead while it runs.
+// Attempt is one attempt at a read under Retry. The attempt is invalid if record IDs are added to the dead set while it
+// runs.
 type Attempt struct {
 	First bool // there was no earlier attempt
 	set   *deadSet
 	epoch uint64
 }
 
-// Valid reports whether no ID has become dead since the attempt started.
+// Valid reports whether no record ID has been added to the dead set since the attempt started.
 func (a Attempt) Valid() bool { return a.set.epoch.Load() == a.epoch }
 
-// Retry calls read until it returns true or an error. After a few attempts, Retry keeps IDs from becoming dead until it
-// returns, which delays syncs but guarantees that the attempt is valid.
+// Retry calls the function read until that function returns true or an error. After a few attempts, Retry blocks
+// additions to the dead set until it returns. This delays syncs, but guarantees that the attempt is valid.
 func (d *deadSet) Retry(read func(Attempt) (done bool, err error)) error {
 	for n := 1; ; n++ {
 		if n == maxAttempts {

@@ -8,7 +8,7 @@
 //     again, the engine reopens the databases with exactly the last durable state (recovery.go).
 //  4. Lookups and compactions skip the postings of removed records (dead.go).
 //
-// The period between opening the databases and closing or reopening them is called an incarnation. The layers
-// above pass Open a function that loads their in-memory state for each incarnation, and the tasks to run in the
-// background (task.go). They hold the engine's locks only through the methods in locks.go.
+// The period between opening the databases and closing or reopening them is called an incarnation. The layers above
+// pass two things to Open: a function that loads their in-memory state for each incarnation, and the tasks to run in
+// the background (task.go). Those layers acquire the engine's locks only through the methods in locks.go.
 package engine

@@ -20,9 +20,9 @@ import (
 //	                ▲       ▲
 //	         durable         applied; visible to Find
 //
-// If index keys were added since the last sync, the syncer also waits until all followers have received them
-// (see followers.go). This usually takes a few milliseconds, and up to two seconds if a follower has
-// disappeared.
+// If index keys were added since the last sync, the syncer also waits until all followers (frontends that keep a copy
+// of the keys) have received those keys; see followers.go. This usually takes a few milliseconds, and up to two seconds
+// if a follower has disappeared.
 //
 // Recovery replays a prefix of the log, so a sync guarantees exactly the state that the store had when the sync
 // started. The syncer keeps a snapshot of that state for DurableProgress and AdState.Durable.
@@ -30,25 +30,25 @@ type syncer struct {
 	s *DB
 
 	syncMu   sync.Mutex // serializes syncs
-	followed uint64     // all followers have the keys numbered below this; guarded by syncMu
+	followed uint64     // all frontends that copy the index keys have the keys numbered below this; guarded by syncMu
 
 	seq      Seq // last commit; guarded by DB.txMu
 	unsynced atomic.Int64
 	kick     chan struct{}   // requests an immediate sync
-	hasten   chan struct{}   // like kick, but limited to one sync per hastenEvery
-	quit     <-chan struct{} // closed when the current incarnation ends
+	hasten   chan struct{}   // like the kick channel, but limited to one sync per hastenEvery
+	quit     <-chan struct{} // closed when the databases are about to be closed or reopened
 
 	mu      sync.RWMutex
 	durable Seq
 	waiting time.Time     // time of the oldest commit not covered by a started sync; zero if none
 	syncing time.Time     // time of the oldest commit covered by the running sync; zero if none
-	moved   chan struct{} // closed and replaced when durable advances
-	stopped bool          // the store is closed, so durable will not advance again
-	disk    *Disk         // file system of the current incarnation
-	lost    span          // smallest span that includes all commits lost to disk failures
+	moved   chan struct{} // closed and replaced when the durable field advances
+	stopped bool          // the store is closed, so no further commit will become durable
+	disk    *Disk         // the file system that the open databases use
+	lost    span          // smallest range of sequence numbers that includes all commits lost to disk failures
 
 	snapMu sync.RWMutex     // guards snap
-	snap   *pebble.Snapshot // the durable state
+	snap   *pebble.Snapshot // snapshot of the rows that are durable
 	dying  []dying          // IDs removed by commits that are not durable yet
 }
 
@@ -58,14 +58,15 @@ type Seq uint64
 // span is the range of commits with from < Seq ≤ to.
 type span struct{ from, to Seq }
 
-// dying lists the record IDs that become dead when commit seq is durable.
+// dying lists the record IDs that commit seq removes. They are added to the dead set when that commit is durable.
 type dying struct {
 	seq Seq
 	ids []uint64
 }
 
-// begin resets the syncer for a new incarnation, whose initial state is entirely durable. It returns the number
-// of commits that the previous incarnation lost. Their sequence numbers are not reused.
+// begin resets the syncer after the databases have been opened or reopened, when their entire state is durable. It
+// returns the number of commits that a disk failure lost before the reopening. The sequence numbers of those commits
+// are not reused.
 func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -85,8 +86,9 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 	return lost
 }
 
-// wasLost reports whether a commit was lost to a disk failure. It also returns true for durable commits between
-// two failures, which is harmless because their callers stopped waiting long ago. The caller must hold y.mu.
+// wasLost reports whether a commit was lost to a disk failure. Only one range of lost commits is stored, so after two
+// failures, wasLost also returns true for the durable commits in between. That is harmless, because the callers of
+// those commits stopped waiting long ago. The caller must hold y.mu.
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
 // hastenEvery is the minimum interval between syncs triggered by SyncShortly.
@@ -109,7 +111,7 @@ func (y *syncer) run() {
 		}
 		_ = y.s.Space.Admit(0) // detect freed disk space even when no Put is running
 		if y.unsynced.Load() > 0 {
-			_ = y.Sync() // Disk has already logged the failure
+			_ = y.Sync() // the error can be ignored, because Disk has already logged the failure
 		}
 		for _, t := range y.s.tasks {
 			t.Soon()
@@ -124,8 +126,8 @@ func (y *syncer) wrote(n int) {
 	}
 }
 
-// committed assigns a sequence number to a commit that was just applied, and records the IDs that become dead
-// once it is durable. The caller must hold DB.txMu.
+// committed assigns a sequence number to a commit that was just applied. The argument dead lists the record IDs that
+// the commit removes, which are added to the dead set once the commit is durable. The caller must hold DB.txMu.
 func (y *syncer) committed(dead []uint64) Seq {
 	y.seq++
 	y.mu.Lock()
@@ -168,14 +170,14 @@ func (y *syncer) capture() (Seq, *pebble.Snapshot) {
 	y.unsynced.Store(0)
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if y.syncing.IsZero() { // nonzero if the previous sync failed
+	if y.syncing.IsZero() { // y.syncing is already set only if the previous sync failed
 		y.syncing = y.waiting
 	}
 	y.waiting = time.Time{}
 	return y.seq, y.s.Rows.NewSnapshot()
 }
 
-// publish installs snap as the durable state and then advances the watermark to seq. It returns the previous
+// publish installs snap as the durable state and then marks all commits up to seq as durable. It returns the previous
 // snapshot, which the caller must close.
 func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
 	y.snapMu.Lock()
@@ -267,7 +269,7 @@ func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.hasten) }
 
 // Flush implements store.Store.Flush.
 func (c *Store) Flush() error {
-	// The closure defers reading c.s.Log until Write holds the lock, because a recovery replaces the log.
+	// A recovery replaces c.s.Log, so the field is read in a closure, which runs only when Write holds the lock.
 	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() })
 }
 

@@ -31,14 +31,14 @@ import (
 // A failed sync is treated as a failed write. The data that it covered may be permanently lost, so nothing
 // written later can be reported as durable.
 //
-// A store may stay in the failed state for a long time, and compactions into memory would eventually exhaust
-// it. Therefore pause blocks compactions, and endPause makes them fail.
+// A store may stay in the failed state for a long time, and compactions that write to memory would eventually exhaust
+// the memory. The pause method therefore blocks compactions, and endPause makes them fail.
 //
 // Disk does not wrap ReuseForWrite or OpenReadWrite. Pebble never calls them here, because it runs without its
 // own log and without a shared cache.
 type Disk struct {
 	vfs.FS
-	after  *vfs.MemFS // files created after the failure
+	after  *vfs.MemFS // in-memory file system for the files created after the failure
 	cause  atomic.Pointer[error]
 	failed chan struct{} // closed on the first failure
 	onFail func(error)
@@ -46,7 +46,7 @@ type Disk struct {
 	// must be durable in the log first.
 	beforeTable func() error
 
-	paused     chan struct{} // closed by pause
+	paused     chan struct{} // closed by the pause method
 	pauseEnded chan struct{} // closed by endPause
 	free       sync.Once
 }
@@ -65,8 +65,9 @@ func (f *Disk) endPause() { f.free.Do(func() { close(f.pauseEnded) }) }
 // errReleased aborts a compaction in a failed store.
 var errReleased = fmt.Errorf("%w: compaction was abandoned", ErrFailed)
 
-// waitWhilePaused returns nil if pause has not been called. Otherwise it blocks until endPause and returns errReleased.
-// It sleeps briefly before returning, because Pebble retries a failed compaction immediately and would spin.
+// waitWhilePaused returns nil if compactions are not paused. Otherwise it blocks until endPause is called, and returns
+// errReleased. It sleeps briefly before returning, because Pebble retries a failed compaction immediately and would
+// spin.
 func (f *Disk) waitWhilePaused() error {
 	select {
 	case <-f.paused:
@@ -105,8 +106,9 @@ func (f *Disk) stop(op, name string, cause error) {
 	}
 }
 
-// isTable reports whether a file is an sstable or blob file. Pebble writes these in the background and handles
-// a write error by retrying with a new file. Errors on all other files must be hidden from Pebble.
+// isTable reports whether a file is an sstable or blob file. Pebble writes these files in the background and handles a
+// write error by retrying with a new file, so such errors can be returned to Pebble. Errors on all other files must be
+// hidden from Pebble.
 func isTable(name string) bool {
 	return strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob")
 }
@@ -180,7 +182,8 @@ func (f *Disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil || isTable(name) {
 		return file, err
 	}
-	return f.wrap(file, name, vfs.WriteCategoryUnspecified), nil // wrapped because the log syncs existing segments
+	// The file is wrapped because the log opens existing segments to sync them, and a sync can fail.
+	return f.wrap(file, name, vfs.WriteCategoryUnspecified), nil
 }
 
 func (f *Disk) OpenDir(name string) (vfs.File, error) {
@@ -221,11 +224,13 @@ func (f *Disk) Link(oldname, newname string) error {
 		}
 		f.stop("link", oldname, err)
 	}
-	return vfs.Copy(f, oldname, newname) // copy to memory, because Pebble will read the table that it ingests
+	// The copy goes to memory; it is needed because Pebble will read the table that it ingests.
+	return vfs.Copy(f, oldname, newname)
 }
 
-// Lock acquires the lock file of one of the databases. On a read-only file system, it marks the disk as failed
-// and pretends to succeed. This is safe because the enclosing directory is either locked by DB or read-only.
+// Lock acquires the lock file of one of the databases. On a read-only file system, it marks the disk as failed and
+// pretends to succeed. This is safe because no other process can write to the store: the enclosing directory is either
+// locked by DB or read-only.
 func (f *Disk) Lock(name string) (io.Closer, error) {
 	lock, err := f.FS.Lock(name)
 	if !errors.Is(err, syscall.EROFS) {
@@ -263,8 +268,8 @@ type failStopFile struct {
 	compaction bool
 }
 
-// write runs one write or sync operation, or drops it if the disk has failed. Writes to sstables continue after
-// a failure; they are harmless because no manifest on disk will refer to these files.
+// write runs one write or sync operation, or drops it if the disk has failed. Writes to sstables continue after a
+// failure; such writes are harmless because no manifest on disk will refer to these files.
 func (f *failStopFile) write(op string, do func() error) error {
 	if f.fs.stopped() && !f.table {
 		return nil
@@ -315,7 +320,8 @@ func (f *failStopFile) SyncTo(length int64) (fullSync bool, err error) {
 	return fullSync, err
 }
 
-// Close marks the disk as failed instead of returning an error. Pebble has already synced the file.
+// Close closes the file. If that fails, it marks the disk as failed instead of returning an error. Pebble has already
+// synced the file.
 func (f *failStopFile) Close() error {
 	if err := f.File.Close(); err != nil {
 		f.fs.stop("close", f.name, err)

@@ -13,12 +13,12 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// ErrKeysGone means that the store has discarded keys that a follower still needs. The follower must start over
-// with OpenKeys.
+// ErrKeysGone means that the store has discarded index keys that a follower (a frontend that copies these keys) still
+// needs. The follower must start over with OpenKeys.
 var ErrKeysGone = errors.New("fingerprints are no longer retained")
 
-// KeysLease is how long a follower may rely on its set of keys after a FollowKeys call that brought it fully up
-// to date.
+// KeysLease is how long a follower (a frontend that copies the index keys) may assume that its copy is complete. The
+// lease is granted by a FollowKeys call that brings the follower fully up to date.
 const KeysLease = 2 * time.Second
 
 const (
@@ -31,14 +31,15 @@ const (
 	// within this time can resume where it stopped.
 	keepTail = 10 * time.Minute
 	maxReply = 256 << 10
-	soonKeys = 64 << 10               // this many new keys are sent immediately
-	keysWait = 500 * time.Millisecond // maximum delay for fewer keys, unless a sync is waiting for them
+	soonKeys = 64 << 10 // when this many new keys are waiting, they are sent immediately
+	// Maximum delay for a batch of fewer than soonKeys keys, unless a sync is waiting for the batch.
+	keysWait = 500 * time.Millisecond
 )
 
-// Keys describes where a follower starts in the stream of index keys.
+// Keys describes where a follower (a frontend that copies the index keys) starts in the stream of keys.
 type Keys struct {
 	Epoch   string // random ID that changes with each Open
-	From    uint64 // the from argument for the first call to FollowKeys
+	From    uint64 // the offset to pass to the first call to FollowKeys
 	Entries uint64 // approximate number of keys in the index
 }
 
@@ -93,7 +94,8 @@ func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 	return c.s.Index.ScanFrom(from, fn)
 }
 
-// AwaitFollowers waits until LoadPostings can add keys without overwriting any that a follower still needs.
+// AwaitFollowers waits until the buffer of recent index keys has room. LoadPostings can then add keys without
+// overwriting keys that a follower (a frontend that copies the keys) still needs.
 func (s *DB) AwaitFollowers() { s.tail.waitForRoom(s.Disk.failed) }
 
 // FollowKeys implements store.Store.FollowKeys.
@@ -108,8 +110,8 @@ func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uin
 // keys, so that it need not query this indexer for multihashes that the indexer does not have.
 //
 // Keys are numbered consecutively, and the newest maxTail of them are retained in a ring buffer while there are
-// followers. A follower polls for new keys and receives a lease when it is up to date. The syncer does not
-// report a commit as durable until each follower has acknowledged its keys or lost its lease, so a follower
+// followers. A follower polls for new keys and receives a lease when it is up to date. The syncer does not report a
+// commit as durable until each follower has acknowledged the commit's keys or lost its lease. As a result, a follower
 // with a valid lease knows every key of every durable ad.
 //
 // The tail is preserved when the store recovers from a disk failure.
@@ -122,8 +124,8 @@ type tail struct {
 	urgent      uint64 // a sync is waiting for followers to get the keys numbered below this
 	followers   map[string]*follower
 	heard       time.Time     // time of the last request from any follower
-	closed      bool          // makes room return without waiting
-	changed     chan struct{} // closed and replaced by wake
+	closed      bool          // the store is closing, so waitForRoom returns without waiting
+	changed     chan struct{} // closed and replaced by the wake method
 }
 
 type follower struct {
@@ -149,7 +151,7 @@ func newTail() *tail {
 	return &tail{epoch: rand.Text(), followers: make(map[string]*follower), changed: make(chan struct{})}
 }
 
-// wake makes follow, await and room recheck their conditions. The caller must hold t.mu.
+// wake makes the follow, await and waitForRoom methods recheck their conditions. The caller must hold t.mu.
 func (t *tail) wake() {
 	close(t.changed)
 	t.changed = make(chan struct{})
@@ -272,11 +274,11 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	return keys, KeysLease, nil
 }
 
-// await waits until every follower with a valid lease has acknowledged the keys numbered below before. It
-// returns false if quit is closed first.
+// await waits until every follower with a valid lease has acknowledged all keys numbered below the given limit. It
+// returns false if the quit channel is closed first.
 //
-// The wait lasts at most one lease period, because a lease is renewed only when the follower has acknowledged
-// the previous response and is sent all remaining keys.
+// The wait lasts at most one lease period, because a follower that is behind cannot renew its lease. A renewal requires
+// that the follower has acknowledged the previous response, and that the new response contains all remaining keys.
 func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -301,8 +303,9 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	}
 }
 
-// waitForRoom waits while any follower is more than half the ring behind, so that keys are not overwritten before they
-// are sent. It drops unresponsive followers, and returns early if quit is closed or the store is closing.
+// waitForRoom waits while any follower lags by more than half the capacity of the ring buffer, so that keys are not
+// overwritten before they are sent. It drops unresponsive followers, and returns early if quit is closed or the store
+// is closing.
 func (t *tail) waitForRoom(quit <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -316,7 +319,7 @@ func (t *tail) waitForRoom(quit <-chan struct{}) {
 	}
 }
 
-// close makes current and future calls to room return.
+// close makes current and future calls to waitForRoom return immediately.
 func (t *tail) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -324,8 +327,8 @@ func (t *tail) close() {
 	t.wake()
 }
 
-// wait releases t.mu until the next call to wake or until the duration most has elapsed. It returns false if
-// quit is closed.
+// wait releases t.mu until the wake method is called or the given duration has elapsed. It returns false if the quit
+// channel is closed.
 func (t *tail) wait(most time.Duration, quit <-chan struct{}) bool {
 	changed := t.changed
 	t.mu.Unlock()

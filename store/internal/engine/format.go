@@ -24,7 +24,7 @@ import (
 // range.
 //
 // FormatNumber must also be incremented when the format of store/wal or store/postings changes, because
-// doc/manual/upgrade.md uses it to tell operators which version can open a directory.
+// doc/manual/upgrade.md uses that number to tell operators which version can open a directory.
 const (
 	FormatNumber = 9
 	OldestFormat = 8
@@ -91,8 +91,9 @@ func readFormat(fsys vfs.FS, dir string) (int, error) {
 	return number, nil
 }
 
-// raiseFormat updates the format file to FormatNumber, so that older versions cannot open a directory that this
-// version is about to modify. Because this prevents a rollback, it first calls check, and does nothing if that fails.
+// raiseFormat updates the format file to FormatNumber, so that older versions cannot open a directory that this version
+// is about to modify. The update prevents a rollback, so raiseFormat first calls the function check. If the check
+// fails, the file is left unchanged.
 func raiseFormat(fsys vfs.FS, dir string, check func() error) error {
 	number, err := readFormat(fsys, dir)
 	if err != nil || number == FormatNumber {
@@ -120,8 +121,8 @@ func WriteFormat(fsys vfs.FS, dir string) error {
 // moment to release its lock.
 const lockPatience = 3 * time.Second
 
-// LockDir locks a data directory. It returns ErrInUse if this process already holds the lock, or if another
-// process still holds it after the duration patience.
+// LockDir locks a data directory. It returns ErrInUse if this process already holds the lock, or if another process
+// still holds the lock after the given timeout.
 func LockDir(fsys vfs.FS, dir string, patience time.Duration) (*pebble.Lock, error) {
 	for start := time.Now(); ; time.Sleep(min(50*time.Millisecond, patience-time.Since(start))) {
 		lock, err := pebble.LockDirectory(dir, fsys)

@@ -55,8 +55,8 @@ func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
 	return Named(what, of, fn())
 }
 
-// WithoutTruncation calls fn and returns its error. It waits for a running truncation of the log or checkpoint, and
-// no other starts until fn returns.
+// WithoutTruncation calls fn while the log cannot be truncated, and returns the error of fn. It first waits for any
+// running log truncation or checkpoint. No new truncation or checkpoint starts until fn returns.
 func (s *DB) WithoutTruncation(fn func() error) error {
 	s.truncation.Lock()
 	defer s.truncation.Unlock()
@@ -82,17 +82,19 @@ func (s *DB) Transact(fn func() error) error {
 	return fn()
 }
 
-// lockSpin is how long a transaction may have run before Transact stops spinning for it. It exceeds the time needed to
-// commit one ad.
+// lockSpin limits spinning on the transaction lock. Transact spins only while the current transaction has run for less
+// than this time. The limit exceeds the time needed to commit one ad.
 const lockSpin = 60 * time.Microsecond
 
-// clockStart is the origin of DB.lockedAt.
+// clockStart is the reference time from which DB.lockedAt is measured.
 var clockStart = time.Now()
 
-// spin tries to acquire s.txMu without blocking, because waking a sleeping CPU takes longer than a typical transaction.
-// Only one goroutine spins, and only while the current transaction is young: an older one is long or has lost its CPU,
-// so spinning would waste time. The goroutine does not yield, because on a busy machine it might not be scheduled again
-// for many milliseconds.
+// spin tries to acquire s.txMu by busy-waiting. Blocking would be slower, because waking a sleeping CPU takes longer
+// than a typical transaction.
+//
+// Only one goroutine spins, and only until the current transaction has run for lockSpin. A transaction that takes
+// longer is either large or has been descheduled, so further spinning would waste time. The goroutine does not yield,
+// because on a busy machine it might not be scheduled again for many milliseconds.
 func (s *DB) spin() (locked bool) {
 	if !s.spinner.TryLock() {
 		return false

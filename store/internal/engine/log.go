@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// The two databases share one write-ahead log, which orders rows and postings relative to each other. A crash
-// leaves a prefix of the log, so a progress mark that survives is always preceded by the postings that it
-// covers. There are two kinds of frame:
+// The two databases share one write-ahead log, which orders rows and postings relative to each other. A crash leaves a
+// prefix of the log, so if a publisher's checkpoint (progress mark) survives, the postings of the ads up to that
+// checkpoint survive too. There are two kinds of frame:
 //
 //	KindRows      8-byte sequence number, Pebble batch
 //	kindPostings  8-byte record ID, hashes of 10 bytes each
@@ -32,7 +32,7 @@ const (
 	hashesPerFrame = 1 << 18
 )
 
-// errLogLacks means that the log does not connect to the state in the sstables: it starts too late or ends too
+// errLogLacks means that the log cannot be replayed on top of the sstables, because it starts too late or ends too
 // early.
 var errLogLacks = fmt.Errorf("files are missing or truncated: %w", rows.ErrCorrupt)
 
@@ -86,7 +86,7 @@ func (s *DB) putLogged(id uint64, head []byte, hs []postings.Hash) error {
 		return err
 	}
 	err = s.Index.Put(uint64(pos), id, hs)
-	s.Watches.put(hs) // even a failed Put may have added some
+	s.Watches.put(hs) // even a failed Index.Put may have added some postings
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (s *DB) replayRows() (err error) {
 	}
 	inTables, last, from := s.rowSeq, uint64(0), wal.Pos(0)
 	if inTables == 0 {
-		from = 1 // nothing was flushed, so the log must be complete
+		from = 1 // no rows were flushed to sstables, so the log must be complete from its first position
 	}
 	err = s.replay(from, func(pos wal.Pos, kind byte, payload []byte) error {
 		if kind != KindRows {
@@ -177,8 +177,8 @@ func (s *DB) replayPostings() error {
 	})
 }
 
-// replay calls fn for each log frame from the position from onward, and fails if the log no longer contains
-// that position. If from is 0, it replays all remaining frames.
+// replay calls fn for each log frame, starting at the given position. It fails if the log no longer contains that
+// position. If the position is 0, it replays all frames that remain in the log.
 func (s *DB) replay(from wal.Pos, fn func(pos wal.Pos, kind byte, payload []byte) error) error {
 	if s.damaged != nil {
 		return s.replayDamaged(fn)

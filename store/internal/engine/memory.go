@@ -1,14 +1,13 @@
 package engine
 
-// memory is the division of Config.MemoryBytes.
+// memory describes how the budget Config.MemoryBytes is divided.
 //
 //	├── work ──┤── rows ──┤──────────────── postings ────────────────┤
 //	            memtables, memtable  memtable   cache,     flushes,
 //	            cache      filling   flushing   filters    compactions
 //
-// A quarter of the budget, up to 32 MiB, is working memory. It covers the log buffer, sstables being written,
-// blocks being merged, sstable readers and scratch buffers, and the same amount again for garbage awaiting
-// collection.
+// A quarter of the budget, up to 32 MiB, is working memory. It covers the log buffer, sstables being written, blocks
+// being merged, sstable readers and scratch buffers, and an equal amount of garbage that awaits collection.
 //
 // The row database gets a quarter of the remainder, and the postings index gets the rest. The index uses a
 // quarter of its share for each of its two memtables, and a quarter for its cache and Bloom filters.

@@ -20,8 +20,8 @@ func (s *DB) PebbleOptions() *pebble.Options {
 		DisableWAL:         true, // the store has its own log; see log.go
 		Logger:             database.Logger{Log: s.Config.Logger},
 		EventListener:      s.eventListener(),
-		// Pebble charges its memtables to the cache. There can be up to four: one active, and the others being
-		// flushed.
+		// Pebble charges its memtables to the cache. There can be up to four memtables: one is active, and the others
+		// are being flushed.
 		CacheSize:                   memory,
 		MemTableSize:                uint64(min(max(memory/8, 256<<10), 64<<20)),
 		MemTableStopWritesThreshold: 4,
@@ -47,7 +47,8 @@ func (s *DB) PebbleOptions() *pebble.Options {
 
 func (s *DB) eventListener() *pebble.EventListener {
 	log := s.Config.Logger
-	// Pebble retries a failed compaction immediately, and does not report its eventual success.
+	// Rate-limit the warnings, because Pebble retries a failed compaction immediately. It does not report when a retry
+	// succeeds.
 	warnings := &rate.Sometimes{Interval: time.Minute}
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {

@@ -35,7 +35,8 @@ func GetRow[T any](r pebble.Reader, key []byte, decode func([]byte) (T, error)) 
 	return row, err == nil, errors.Join(err, closer.Close())
 }
 
-// Get reads peer p's row of type T. If there is none, it returns the zero value and ok is false.
+// Get reads the row of type T that belongs to the peer p. If there is no such row, it returns the zero value and ok is
+// false.
 func Get[T any, P interface {
 	*T
 	rows.PeerRow
@@ -120,8 +121,8 @@ func NewCursor(r pebble.Reader, prefix byte) (*Cursor, error) {
 	return &Cursor{it}, err
 }
 
-// Get returns the value of a row, or nil if it does not exist. If near is true, key must not be less than the key of
-// the previous call, and Get steps forward to it instead of seeking.
+// Get returns the value of a row, or nil if it does not exist. If the argument near is true, Get steps the iterator
+// forward instead of seeking. In that case the key must not be less than the key of the previous call.
 func (c *Cursor) Get(key []byte, near bool) ([]byte, error) {
 	if !near {
 		c.it.SeekGE(key)
@@ -137,7 +138,7 @@ func (c *Cursor) Get(key []byte, near bool) ([]byte, error) {
 	return nil, c.it.Error()
 }
 
-// KeyFrom returns the first key that is not less than key, or nil if there is none.
+// KeyFrom returns the first key in the database at or after the given key, or nil if there is none.
 func (c *Cursor) KeyFrom(key []byte) ([]byte, error) {
 	if !c.it.SeekGE(key) {
 		return nil, c.it.Error()

@@ -26,15 +26,16 @@ import (
 // the rest. This is necessary because, after a failed sync, the operating system may still return cached data
 // that no later sync will write to disk. Anything appended after that data would be lost.
 //
-// Each incarnation therefore starts from exactly the durable state of the previous one. Every commit above the
-// durable watermark is treated as lost, and WaitDurable returns ErrFailed for it from then on.
+// The reopened store (the next incarnation) therefore starts from exactly the last durable state. Every commit that was
+// not durable is treated as lost, and WaitDurable returns ErrFailed for it from then on.
 
 const (
-	// healMin and healMax are the bounds of the backoff between recovery attempts. The minimum keeps a disk
-	// that fails again immediately from occupying the indexer with constant recoveries.
+	// healMin and healMax are the bounds of the backoff between recovery attempts. Without the minimum, a disk that
+	// fails again immediately would keep the indexer busy with constant recoveries.
 	healMin = time.Second
 	healMax = 30 * time.Second
-	// probeBytes is the size of the test file. It exceeds the size of a single write to the log.
+	// probeBytes is the size of the file that is written to test a failed disk. It exceeds the size of a single write
+	// to the log.
 	probeBytes = 1 << 20
 	ProbeFile  = "PROBE"
 )
@@ -77,9 +78,9 @@ func (s *DB) watch(ctx context.Context) {
 
 // pause quiesces a failed store, so that it only serves lookups.
 //
-// It first halts the index, which releases blocked Puts. It then acquires txMu to wait for the running
-// transaction; no new one can start on a failed disk. At that point no writer is waiting for a compaction, so
-// compactions can be blocked. Otherwise they could write gigabytes of output to memory.
+// It first halts the index, which releases blocked Puts. It then acquires txMu to wait for the running transaction; no
+// new one can start on a failed disk. At that point no writer is waiting for a compaction, so pause can safely block
+// compactions. If compactions continued, they could write gigabytes of output to memory.
 func (s *DB) pause() {
 	s.Index.Halt()
 	s.txMu.Lock()
@@ -88,9 +89,10 @@ func (s *DB) pause() {
 	s.Disk.pause()
 }
 
-// UntilFailure is like Write for long-running work, and cancels the context passed to work if the disk fails.
-// Any method that waits for a compaction must use it to avoid a deadlock: compactions are blocked in a failed
-// store, and recovery waits for all methods to return.
+// UntilFailure is like the Write method, but for long-running work: it cancels the work's context if the disk fails.
+//
+// Any method that waits for a compaction must use UntilFailure. Otherwise there would be a deadlock, because
+// compactions are blocked in a failed store, and recovery waits for all methods to return.
 func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Context) error) error {
 	return s.Write(what, nil, func() error {
 		ctx, cancel := context.WithCancelCause(ctx)
@@ -103,8 +105,8 @@ func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Co
 			case <-ctx.Done():
 			}
 		}()
-		// Include the disk error explicitly. After a failure, work may return a mere "closed" error just before
-		// ctx is canceled.
+		// Include the disk error explicitly. After a failure, the work function may return an uninformative "closed"
+		// error just before ctx is canceled.
 		return errors.Join(work(ctx), cmp.Or(disk.Err(), context.Cause(ctx)))
 	})
 }
@@ -136,9 +138,8 @@ func (s *DB) probe(cause error) error {
 	return cmp.Or(database.WriteFile(fs, name, make([]byte, probeBytes)), fs.Remove(name))
 }
 
-// reopen starts the next incarnation: it closes and reopens the databases, and reloads the in-memory state.
-// After an error the databases remain closed, and every method returns ErrFailed until a later attempt
-// succeeds.
+// reopen closes and reopens the databases after a disk failure, and reloads the in-memory state. After an error the
+// databases remain closed, and every method returns ErrFailed until a later attempt succeeds.
 func (s *DB) reopen(cause error) error {
 	s.Disk.endPause()
 	s.lifecycle.Lock()
@@ -148,7 +149,7 @@ func (s *DB) reopen(cause error) error {
 		s.down = cause
 		_ = s.stopIncarnation() // errors are expected, because the disk has failed
 	}
-	if err := s.lockDir(); err != nil { // not locked yet if the file system was read-only
+	if err := s.lockDir(); err != nil { // the directory is not locked yet if the file system was read-only
 		return err
 	}
 	s.Disk = s.NewDisk()

@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Free space is measured every spaceEvery, and whenever hashes totaling 1/spaceParts of the reserve have been
-// put. A hash occupies 10 bytes in the log, 10 in an sstable and up to about 30 more during compaction, so Puts
-// consume less than a tenth of the reserve between two measurements.
+// Free space is measured every spaceEvery, and also whenever the hashes put since the last measurement add up to
+// 1/spaceParts of the reserve (Config.ReserveBytes). A hash occupies 10 bytes in the log, 10 in an sstable and up to
+// about 30 more during compaction, so Puts consume less than a tenth of the reserve between two measurements.
 const (
 	spaceParts = 64
 	spaceEvery = 250 * time.Millisecond
@@ -71,7 +71,8 @@ func (w *space) isDue() bool {
 	return due == nil || !w.now().Before(*due)
 }
 
-// err returns nil if the last measurement found enough free space for content.
+// err returns nil if the last measurement found enough free space for content. Otherwise it returns an error that wraps
+// ErrNoSpace.
 func (w *space) err() error {
 	if low := w.low.Load(); low != nil {
 		return *low
@@ -82,7 +83,8 @@ func (w *space) err() error {
 // resumeThreshold returns the free space at which the store resumes accepting content.
 func (w *space) resumeThreshold() uint64 { return w.reserve + w.reserve/spaceSlack }
 
-// remeasure measures the free space now, and returns the result as err does.
+// remeasure measures the free space now. It returns an error that wraps ErrNoSpace if there is not enough space for
+// content.
 func (w *space) remeasure() error {
 	w.due.Store(nil)
 	return w.Admit(0)

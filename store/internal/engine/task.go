@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Task is a background job that the engine runs while the store is open. It runs each time the syncer wakes up,
-// and when Soon is called. After an error, it does not run again for taskRetry.
+// Task is a background job that the engine runs while the store is open. It runs each time the goroutine that syncs the
+// log wakes up, and when the Soon method is called. After an error, it does not run again for taskRetry.
 type Task struct {
 	wake    chan struct{}
 	run     func(context.Context) error

@@ -8,22 +8,23 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// The log is truncated when it reaches Config.LogBytes, and when the store is at rest.
+// The log is truncated when it reaches Config.LogBytes, and when the store is at rest (nearly idle).
 //
-// At rest, the log can be much larger than the databases, because it still holds content that has been removed.
-// Emptying it requires a flush of the index, which can lead to compactions that rewrite the whole index. The store
-// therefore empties only a log that is a sizable share of its disk usage. This bounds the bytes written for each
-// byte logged, however slowly advertisements arrive.
+// At rest, the log can be much larger than the databases, because the log still contains content that has been removed.
+// Emptying the log requires a flush of the index, which can lead to compactions that rewrite the whole index. The store
+// therefore empties only a log that is a sizable share of its disk usage. This bounds the write amplification, no
+// matter how slowly advertisements arrive.
 
 const (
-	// logSegments is the number of segments in a log that has reached Config.LogBytes. The log needs several,
+	// logSegments is the number of segments in a log that has reached Config.LogBytes. The log needs several segments,
 	// because the active segment is never dropped.
 	logSegments = 4
 
-	// The store is at rest if the log has grown by less than restBytes in restTime.
+	// The store is considered at rest (nearly idle) if the log has grown by less than restBytes within restTime.
 	restTime  = 10 * time.Second
 	restBytes = 64 << 10
-	// At rest, the log is emptied if it has at least smallLog bytes, and is at least 1/restShare of the store.
+	// When the store is idle, the log is emptied if its size is at least smallLog bytes and at least 1/restShare of the
+	// store's disk usage.
 	smallLog  = 1 << 20
 	restShare = 8
 )
@@ -40,8 +41,8 @@ func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 				return err
 			}
 		}
-		// Log an empty frame of postings, so that the index's flushed position reaches the end of the log even
-		// if only rows have changed.
+		// Log an empty frame of postings. The index's flushed position advances only with frames of postings, so
+		// without this frame it would not reach the end of the log if only rows had changed.
 		if err := errors.Join(s.putLogged(0, make([]byte, 8), nil), s.Index.Flush(ctx)); err != nil {
 			return err
 		}
@@ -58,13 +59,15 @@ func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 	return s.Log.Drop(min(rows, wal.Pos(s.Index.Flushed())+1))
 }
 
-// restDetector observes the growth of the log in consecutive intervals of at least restTime.
+// restDetector detects that the store is idle, by measuring the growth of the log in consecutive intervals of at least
+// restTime.
 type restDetector struct {
 	since time.Time // start of the current interval
-	next  wal.Pos   // end of the log at that time
+	next  wal.Pos   // end of the log at the start of the interval
 }
 
-// rested reports whether an interval has just ended in which the store was at rest. next is the end of the log.
+// rested reports whether the store was idle during a measurement interval that has just ended. The argument next is the
+// current end of the log.
 func (d *restDetector) rested(next wal.Pos) bool {
 	if time.Since(d.since) < restTime {
 		return false
@@ -74,8 +77,8 @@ func (d *restDetector) rested(next wal.Pos) bool {
 	return rested
 }
 
-// worthEmptying reports whether a store at rest should empty a log of the given size. It should not if the disk is
-// nearly full, because a flush that does not fit would stop the store.
+// worthEmptying reports whether an idle store should empty a log of the given size. It returns false if the disk is
+// nearly full: emptying the log requires a flush, and a flush that does not fit would stop the store.
 func (s *DB) worthEmptying(size int64) bool {
 	return size >= smallLog && size >= s.Bytes()/restShare && s.Space.err() == nil && !s.Config.LeaveDamage
 }
@@ -86,7 +89,7 @@ func (s *DB) newTruncationTask() *Task {
 		next    wal.Pos
 		flushed uint64
 	}
-	var seen state // state at the last truncation
+	var seen state // end of the log and flushed position of the index at the last truncation
 	var rest restDetector
 	return NewTask("cannot truncate the write-ahead log; will retry", func(ctx context.Context) error {
 		size, now := s.Log.Size(), state{s.Log.Next(), s.Index.Flushed()}

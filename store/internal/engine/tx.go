@@ -46,7 +46,8 @@ func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 // Begin starts a transaction. Begin and Commit must be called within one call to Transact.
 func (s *DB) Begin(t *Tx) error {
 	if err := s.Disk.Err(); err != nil {
-		return err // pause relies on no transaction starting after a failure
+		// The DB.pause method requires that no transaction starts after a disk failure.
+		return err
 	}
 	t.Batch, t.ids, t.Totals = s.NewBatch(), s.ids, s.totals
 	return nil
@@ -65,7 +66,7 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	defer s.Changes.Add(1)
 	s.RecordLog.add(t.Records)
 	err = s.apply(t.Batch.Batch)
-	// A batch may have been applied even if the disk has failed.
+	// Invalidate caches even after an error, because the batch may have been applied although the disk has failed.
 	s.RecordLog.applied.Store(s.RecordLog.started.Load())
 	for _, id := range t.providers {
 		s.ProviderVersions.change(id)
