@@ -16,17 +16,20 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// An adopted publisher gets one range, from the start of its chain. That is exact if the store has
-// applied the chain from its first advertisement. It is only an approximation for other content: an
-// imported index may lack the start of a chain, and may contain records that no chain provides any
-// more. Such content is therefore also recorded as an off-chain part with a unique name. The pool
-// already preserves off-chain parts: it releases one only after another indexer has copied it.
+// Adopting a publisher gives the store a role for content that it already has. The role gets one range, which starts at
+// the first advertisement of the chain.
+//
+// The range is exact if the store has applied the chain from its first advertisement. For other content it is only an
+// approximation: an imported index may be missing the start of a chain, and may contain records that no chain provides
+// any more. Such content is therefore also recorded, under a unique name, as an off-chain part: content that other
+// indexers cannot fetch from the publisher. The pool releases an off-chain part only after another indexer has copied
+// it.
 
 const (
 	// batchSize is the number of publishers or records in one transaction.
 	batchSize = 256
-	// placeholderStride is the distance between the epoch and a placeholder mark. It equals the room
-	// that a handoff leaves for older advertisements.
+	// placeholderStride is the number of positions left free below a placeholder progress mark (see markOffChain),
+	// counted from rows.Progress.Epoch. A handoff leaves the same number of positions free for older advertisements.
 	placeholderStride = rows.Position(1) << 32
 )
 
@@ -54,7 +57,7 @@ func (c Store) Adopt(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, e
 	return adopted, err
 }
 
-// publishers returns the publishers that match, in ascending order.
+// publishers returns the publishers that satisfy the predicate, in ascending order.
 func (c Store) publishers(match func(*state.Publisher) bool) (ids []peer.ID) {
 	c.s.View(func(v state.View) {
 		for id, p := range v.Publishers() {
@@ -67,7 +70,8 @@ func (c Store) publishers(match func(*state.Publisher) bool) (ids []peer.ID) {
 	return ids
 }
 
-// isAdoptable reports whether the store knows a publisher, has no role for it, and has not released it.
+// isAdoptable reports whether the store can become a publisher's owner by adoption. The store must know the publisher,
+// must have no role for it, and must not have released it.
 func isAdoptable(p *state.Publisher) bool {
 	if p.Assignment.Role != 0 || isReleased(p) {
 		return false
@@ -75,7 +79,8 @@ func isAdoptable(p *state.Publisher) bool {
 	return p.Progress.Chain() || p.Progress.Multihashes > 0 || len(p.Info.Addrs) > 0
 }
 
-// isReleased reports whether a publisher was released and none of its chain has been recorded since.
+// isReleased reports whether Store.Release has ended the role for a publisher, and no part of the publisher's chain has
+// been recorded since.
 func isReleased(p *state.Publisher) bool {
 	return p.Assignment.Role == 0 && p.Progress.Epoch > 0 && !p.Progress.Chain()
 }
@@ -96,11 +101,12 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
 	return nil
 }
 
-// own makes the store the owner of a publisher that has no role.
+// own makes the store the owner of a publisher for which it has no role yet.
 func own(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
 	if p := t.Publisher(id); t.Committed().Frozen() && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
-		// A freeze records content above the mark only for owners, so assume that there is some.
+		// On a freeze, the store notes whether it has content above the progress mark, but only for publishers that it
+		// owns. This publisher was not owned then, so assume that there is such content.
 		above, err := chains.ListRefs(t.Batch, rows.PrefixAbove, id, p.Progress.Mark.Pos, 1)
 		if err != nil {
 			return err
@@ -111,11 +117,12 @@ func own(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	return t.Assign(assignment)
 }
 
-// markOffChain records all of a publisher's content in this store as one off-chain part.
+// markOffChain records all of a publisher's content in this store as one off-chain part. That is content that other
+// indexers cannot fetch from the publisher, and must copy instead.
 //
-// Handoffs and copies identify content by the advertisement at which it ends. If nothing is known about the
-// chain, markOffChain sets a placeholder progress mark. When the publisher serves its chain, the store treats
-// that as a new branch and keeps the older content.
+// Handoffs and copies identify content by the advertisement at which it ends. If nothing is known about the chain,
+// markOffChain therefore sets the progress mark to a placeholder advertisement. When the publisher later serves its
+// chain, the store treats the chain as a new branch and keeps the older content.
 func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	if progress := t.Progress(id); !progress.Chain() {
 		mark := rows.AdRef{Ad: bulk.NewPlaceholder(), Pos: progress.Epoch + placeholderStride}
@@ -139,7 +146,8 @@ func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	return nil
 }
 
-// adoptRelayed converts the relayed records of all allowed providers, and returns their publishers.
+// adoptRelayed converts the relayed records (see store.Store.Relay) of all allowed providers into ordinary records, and
+// returns the publishers of those records.
 func (c Store) adoptRelayed(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, err error) {
 	var providers []peer.ID
 	err = c.eachProvider(ctx, math.MaxInt, func(provider, _ peer.ID, relayed bool) {
@@ -162,9 +170,9 @@ func (c Store) adoptRelayed(ctx context.Context, a bulk.Adoption) (adopted []pee
 	return adopted, nil
 }
 
-// convert turns the relayed records of a provider into records of its publisher, and returns the
-// publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was unassigned.
-// The role is written first, so the conversion can be interrupted and repeated.
+// convert turns a provider's relayed records (see store.Store.Relay) into ordinary records of the provider's publisher,
+// and returns the publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was
+// unassigned. The role is written first, so the conversion can be interrupted and repeated.
 func (c Store) convert(ctx context.Context, provider peer.ID, a bulk.Adoption) (publisher peer.ID, err error) {
 	_, err = c.s.Update(func(t *state.Tx) error {
 		if publisher, err = records.RegisterRelayed(t, provider); err != nil {

@@ -1,15 +1,15 @@
 // Package inventory implements [bulk.Inventory], which keeps the records of a store and its roles in
 // agreement.
 //
-// The invariant is that the publisher of every record has a role. Records and roles can diverge in
-// three ways:
+// The invariant is that the store has a role (owner or holder) for the publisher of every record. Records and roles can
+// diverge in three ways:
 //
-//  1. Content arrives without a role, by an import, through a relay, or while the indexer runs
-//     standalone. Adopt creates the roles (adopt.go).
+//  1. Content arrives for a publisher that has no role. This happens in an import, through a relay, or while the
+//     indexer runs standalone. Adopt creates the roles (adopt.go).
 //  2. A role ends while records remain, because the provider also has records of other publishers.
 //     SweepReleased deletes them (sweep.go).
-//  3. Content cannot be adopted, because a relay still writes it or an operator has unassigned its
-//     publisher. Unassigned reports it, so that the pool keeps the indexer (unassigned.go).
+//  3. Content cannot be adopted, because a relay still writes it or an operator has unassigned its publisher. The
+//     Unassigned method reports such content, so that the pool keeps the indexer (unassigned.go).
 package inventory
 
 import (

@@ -12,24 +12,24 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// scanRows is the number of record rows that a sweep reads from one snapshot.
+// scanRows is the number of record rows that SweepReleased reads from one snapshot.
 const scanRows = 1 << 14
 
-// hasRole reports whether the store owns or holds a publisher.
+// hasRole reports whether the store is an owner or a holder (former owner) of a publisher.
 func hasRole(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner || p.Assignment.Role == rows.RoleHolder
 }
 
-// mayBeUnassigned reports whether a publisher has no role but may still have records. A sweep resets a
-// publisher's multihash count when no records remain, so a nonzero count means that a sweep is still needed,
-// even after a restart.
+// mayBeUnassigned reports whether the store has no role for a publisher, but may still have records of that publisher.
+// SweepReleased resets the publisher's multihash count when no records remain. A nonzero count therefore means that a
+// sweep is still needed, even after a restart.
 func mayBeUnassigned(p *state.Publisher) bool { return !hasRole(p) && p.Progress.Multihashes > 0 }
 
-// sweep is one pass over all records.
+// sweep is one pass over all records, which deletes the content of released publishers.
 type sweep struct {
 	s *state.State
-	// suspects holds the publishers that had no role when the pass started, with their state at that time. A
-	// publisher is deleted from the map when the pass finds one of its records that must be kept.
+	// suspects contains the publishers that had no role when the pass started, with their state at that time. If the
+	// pass finds a record of such a publisher that must be kept, it deletes the publisher from the map.
 	suspects map[peer.ID]*state.Publisher
 }
 
@@ -57,8 +57,8 @@ func (c Store) SweepReleased(ctx context.Context) error {
 	return pass.finish()
 }
 
-// find scans records starting at the ID from, and returns those that a released publisher has written to. next
-// is the ID at which to continue, or 0 after the last record.
+// find scans records starting at the given ID, and returns the IDs of the records that a released publisher has written
+// to. The result next is the ID at which to continue, or 0 after the last record.
 func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
 	err = w.s.ReadSnapshot("find records of released publishers", nil, func(r engine.Reader) error {
 		removed := *w.s.Peers.Removed.Load()

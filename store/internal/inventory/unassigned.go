@@ -13,15 +13,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// maxExamined is the maximum number of providers for which Unassigned reads a record. The assigner waits for
+// maxExamined is the maximum number of providers for which the Unassigned method reads a record. The assigner waits for
 // the result whenever it reads the roles, so the time must not grow with the number of providers.
 const maxExamined = 20_000
 
 // Unassigned implements bulk.Inventory.
 //
-// It combines two independent sources. The multihash counts identify every publisher that may have records;
-// released publishers are excluded because other indexers have their content. As a safeguard that does not
-// depend on those counts, Unassigned also reads one record of each provider, which is enough to detect a store
+// It finds content for which the store has no role, in two independent ways. First, the multihash counts identify every
+// publisher that may have records. Released publishers are excluded, because other indexers have their content. Second,
+// as a safeguard against wrong counts, Unassigned reads one record of each provider. That is enough to detect a store
 // that has content but no roles.
 func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bulk.Unassigned, err error) {
 	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
@@ -41,8 +41,8 @@ func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bu
 	return u, err
 }
 
-// eachProvider calls fn for up to limit providers that lookups can find, with the publisher of one of
-// their records. A provider that has both ordinary and relayed records is reported twice.
+// eachProvider calls fn for each provider that lookups can find, up to the given limit. It also passes the publisher of
+// one of the provider's records. A provider that has both ordinary and relayed records is reported twice.
 func (c Store) eachProvider(ctx context.Context, limit int, fn func(provider, publisher peer.ID, relayed bool)) error {
 	return c.s.ReadSnapshot("list providers with records", nil, func(r engine.Reader) error {
 		removed := *c.s.Peers.Removed.Load()
@@ -75,9 +75,10 @@ func (c Store) eachProvider(ctx context.Context, limit int, fn func(provider, pu
 	})
 }
 
-// firstFindable returns the first record at or after a context key that has metadata and multihashes,
-// and one of its generations. It also stops at any record of a removed provider, so that the caller can
-// skip that provider. The record is zero if there is none.
+// firstFindable scans the context rows from the given key, and returns the first record that has both metadata and
+// multihashes. It also returns one of that record's generations (groups of postings). The scan stops early at any
+// record of a removed provider, so that the caller can skip that provider. The result is the zero record if nothing
+// matches.
 func firstFindable(r engine.Reader, from []byte, removed map[uint32]bool) (found rows.Record, gen rows.Generation, err error) {
 	err = engine.Scan(r, from, []byte{rows.PrefixContext + 1}, func(_, value []byte) error {
 		id, err := rows.DecodeID(value)
