@@ -11,17 +11,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A store can backfill the older part of a publisher's chain by copying it from another store (FillByCopy). The
-// source must have a complete part of the chain that ends at the top of the backfill request, and reports where
-// that part starts. Unless it starts at the first ad, the request continues with the older ads:
+// A store can backfill the older part of a publisher's chain by copying it from another store (FillByCopy). The newest
+// ad that the backfill requests is called the top. The source must have a complete part of the chain that ends at the
+// top, and reports where that part starts. Unless the part starts at the first ad, the request continues with the older
+// ads:
 //
 //	target, before                 ├──────► growing    the top is the ad after which the range starts
 //	source          ├─────────────────────┤            everything up to the top is copied
 //	target, after   ├──────────────┼──────► growing    the start of the copied part is the next top
 //
-// The copy must not restore removed content. The source has applied the removals up to its own progress mark,
-// and the target remembers all removals that it applies after the request was made. If the source's mark was
-// behind the target's at that time, the target reapplies the removals and updates in between (see
+// The copy must not restore removed content. The source has applied the removals up to its own progress mark, and the
+// target remembers all removals that it applies after the request was made. If the source's mark was behind the
+// target's mark when the request was made, the target reapplies the removals and updates between the two marks (see
 // Revisit.Follow).
 
 // FillLeft implements bulk.Store.
@@ -61,7 +62,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 			epoch, at := t.Progress(publisher).Epoch, t.Revisit(publisher).Top.Pos
 			a.Tail = epoch + (at-epoch)/4*3 // reserve positions for the ads of the copied part
 			if p.From.Defined() && !a.Run()[0].From.Equals(p.From) {
-				a.Tail = 0 // the copied part connects to an older range
+				a.Tail = 0 // the copied part of the chain adjoins an older range that this store already has
 				tail, err := positionOf(t, a, p.From)
 				if err != nil {
 					return err
@@ -146,7 +147,8 @@ func (c Store) AddLedger(entries []bulk.LedgerRow) error {
 	})
 }
 
-// addImported copies the ledger entry of an imported advertisement, unless this store has its own.
+// addImported copies the ledger entry of an imported advertisement, unless this store already has an entry for the
+// advertisement.
 func addImported(t *state.Tx, key []byte) error {
 	_, _, known, err := chains.LedgerAt(t, key)
 	if err != nil || known {

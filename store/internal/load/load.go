@@ -21,20 +21,21 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// loader implements bulk.Loader. Postings bypass the write-ahead log: they go directly to the index's memtable,
-// and reach the disk with its next flush. A cursor is stored only after the postings of its Put are durable, so
-// after a crash the load resumes from the last stored cursor.
+// loader implements bulk.Loader. Postings bypass the write-ahead log: they go directly to the index's memtable, and
+// reach the disk with its next flush. The cursor that is passed to Put is stored only after the postings of that call
+// are durable. After a crash, the load can therefore resume from the last stored cursor.
 type loader struct {
 	s           *state.State
 	name        string
-	incarnation uint64 // value of DB.Incarnation when Loader was called
+	incarnation uint64 // value of DB.Incarnation when the loader was created
 	peers       uint32 // first unallocated peer number when the load started; 0 if unknown
 	cursor      []byte // the cursor that is currently stored
 	next        place  // the cursor to store next
 	newest      place
 }
 
-// place is a cursor that may be stored once Index.Loaded has reached number.
+// place is a cursor that is waiting for its postings to become durable. The cursor may be stored once Index.Loaded
+// returns at least place.number.
 type place struct {
 	number uint64
 	cursor []byte // nil if there is none
@@ -64,8 +65,8 @@ func (c Store) Loader(name string) (bulk.Loader, error) {
 	return l, nil
 }
 
-// key returns the key of one of the load's rows. Row 0 holds the caller's cursor. Every other row describes a
-// range of record IDs, starting at id, whose postings have not been counted yet.
+// key returns the key of one of the load's rows. If id is 0, the row holds the caller's cursor. Otherwise the row
+// describes a range of record IDs that starts at id. The postings of those records have not been counted yet.
 func (l *loader) key(id uint64) []byte {
 	return rows.PeerPosKey(rows.PrefixCursor, rows.Load(l.name), rows.Position(id))
 }
@@ -109,8 +110,8 @@ func (l *loader) Cursor() []byte { return l.cursor }
 // Hash implements bulk.Loader.
 func (l *loader) Hash(mh multihash.Multihash) postings.Hash { return l.s.Index.HashOf(mh) }
 
-// addRecords is the number of records created per transaction. putPostings is the number of postings added
-// before other writers get a turn.
+// addRecords is the number of records created per transaction. putPostings is the number of postings added at a time,
+// before other writers can run.
 const (
 	addRecords  = 1024
 	putPostings = 1 << 16
@@ -171,8 +172,8 @@ func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 	return removed, err
 }
 
-// removed reports whether a provider has been removed since the load started. Removal gives a provider a new
-// number, so it suffices to check whether its number was allocated after the start.
+// removed reports whether a provider has been removed since the load started. Removal gives a provider a new peer
+// number, so it suffices to check whether the provider got a new number after the load started.
 func (l *loader) removed(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)
@@ -210,8 +211,8 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 	})
 }
 
-// write stores the next cursor, whose postings must already be durable. It must run in WithoutTruncation, so that
-// Checkpoint cannot copy the cursor without its postings.
+// write stores the next cursor, whose postings must already be durable. It must run within WithoutTruncation, which
+// excludes Checkpoint. Otherwise Checkpoint could copy the cursor without its postings.
 func (l *loader) write() error {
 	if l.next.cursor == nil {
 		return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Limits on the sample that Metering takes: the number of postings that it reads, and the number of postings
-// that it keeps because their hash is in several records.
+// Limits on the sample that the Metering method takes. meteredPostings limits the postings that are read. meteredShared
+// limits the postings that are kept in memory, namely those whose hash occurs in several records.
 const (
 	meteredPostings = 1 << 26
 	meteredShared   = 1 << 19
@@ -24,8 +24,9 @@ const (
 
 // metered holds the counters for one provider.
 type metered struct {
-	// slots is the total number of postings, and largest is the number in the largest generation. again is the
-	// number of sampled postings whose hash was already counted for this provider.
+	// The field slots is the provider's total number of postings. The field largest is the number of postings in the
+	// provider's largest generation (group of postings with one record ID). The field again counts duplicates: sampled
+	// postings whose hash was already counted for this provider.
 	slots, largest, again uint64
 	last                  postings.Hash
 }
@@ -36,7 +37,7 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 	if err != nil {
 		return nil, 0, err
 	}
-	providers := make(map[uint64]uint32, len(shared)) // by record ID
+	providers := make(map[uint64]uint32, len(shared)) // maps a record ID to its provider's number
 	for _, p := range shared {
 		providers[p.ID] = 0
 	}
@@ -89,9 +90,9 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 	return counts, uint64(float64(multihashes) / part), err
 }
 
-// shared samples a prefix of the index. It returns the postings whose hash occurs more than once, the number of
-// distinct hashes in the sample, and the fraction of the index that was sampled. Keyed hashes are uniformly
-// distributed, so any prefix is a representative sample.
+// shared reads a sample from the start of the index. It returns the postings whose hash occurs more than once, the
+// number of distinct hashes in the sample, and the fraction of the index that was sampled. Keyed hashes are uniformly
+// distributed, so the sample is representative.
 func (c Store) shared(ctx context.Context) (found []postings.Posting, hashes uint64, part float64, err error) {
 	var ps []postings.Posting
 	next, lost := postings.Hash{}, 0.0 // lost is the fraction of the index that is unreadable

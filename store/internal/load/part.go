@@ -54,7 +54,9 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 		return p, false, err
 	}
 	end, last := rows.MaxPosition, rows.MaxPosition
-	if inLedger { // copied ads are recorded one position below their content
+	if inLedger {
+		// The ledger entry of an ad that was copied from another indexer is one position below the ad's content, so
+		// include the next position too.
 		end, last = entry.Pos+1, entry.Pos
 	}
 	if !known.Runs.LeftAmong(0, last) {
@@ -86,7 +88,7 @@ func namesOf[To, From ~[16]byte](from []From) (names []To) {
 	return names
 }
 
-// inRun reports whether the ad at pos is within the assignment's newest contiguous ranges.
+// inRun reports whether the ad at pos is in the newest contiguous part of the chain that the assignment's ranges cover.
 func inRun(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	stand := t.Stand(a.Publisher)
 	switch {
@@ -103,8 +105,8 @@ func inRun(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	return tail > 0 && pos > tail, err
 }
 
-// positionOf returns the position of from, the ad after which a range starts. It returns 0 if the position is
-// unknown.
+// positionOf returns the position of the given ad, which is the exclusive start of a range. It returns 0 if the
+// position is unknown.
 func positionOf(t *state.Tx, a rows.Assignment, from cid.Cid) (rows.Position, error) {
 	if a.Tail > 0 && from.Equals(a.Run()[0].From) {
 		return a.Tail, nil
