@@ -1,4 +1,4 @@
-// Package pagecache reads file data that is in the kernel's page cache with a raw system call, which bypasses the Go
+// Package pagecache reads file data from the kernel's page cache. It uses a raw system call, which bypasses the Go
 // scheduler. This is safe because the call fails instead of waiting for the disk.
 //
 // An ordinary system call would wake the runtime's sysmon thread for nearly every lookup; package internal/fastpath

@@ -10,18 +10,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reader reads one file's data from the page cache without blocking. After misses it backs off, by skipping a number of
-// reads. It is safe for concurrent use.
+// Reader reads one file's data from the page cache without blocking. After cache misses, it backs off: a number of
+// subsequent calls return false without trying. It is safe for concurrent use.
 type Reader struct {
 	pause atomic.Int32 // reads to skip after the next miss; grows eightfold on a miss and halves on a hit
 	skip  atomic.Int32 // remaining reads to skip
 }
 
-// longestPause is the maximum backoff, which a mostly uncached file reaches. A miss makes the kernel allocate memory,
-// which can take milliseconds. Such delays must be rare in a call that bypasses the scheduler.
+// longestPause is the maximum number of reads that are skipped after a cache miss. A mostly uncached file reaches this
+// limit. Misses must be rare, because a miss makes the kernel allocate memory. That can take milliseconds, which is too
+// long for a call that bypasses the Go scheduler.
 const longestPause = 1024
 
-// Read fills b from offset at of the file. If it returns false, the caller must fall back to an ordinary read.
+// Read fills b with the file's data at the given offset. If it returns false, the caller must fall back to an ordinary
+// read.
 func (r *Reader) Read(fd uintptr, b []byte, at int64) bool {
 	if r.skip.Load() > 0 {
 		r.skip.Add(-1)
