@@ -11,7 +11,7 @@ type Change struct {
 	*state.Tx
 	Ad      Ad
 	pub     uint32 // peer number of the ad's publisher; 0 if the ad does not concern a record
-	ID      uint64 // ID of Rec; 0 if the record does not exist yet
+	ID      uint64 // ID of the record in the Rec field; 0 if the record does not exist yet
 	Rec     rows.Record
 	Again   bool // the ad is at or below the progress mark, so it is being reprocessed
 	gone    bool // a newer ad has already removed the record
@@ -20,14 +20,15 @@ type Change struct {
 
 // Written describes the multihashes that an ad's writer has put.
 type Written struct {
-	ID    uint64        // record ID of the generation that received them
-	First rows.Position // the generation's first position
+	ID    uint64        // the record ID in the postings of these multihashes, which identifies their generation
+	First rows.Position // position of the oldest ad in that generation
 	Count uint64        // number of multihashes, deduplicated within each Put
 }
 
 // LoadRecord reads the record that the ad refers to.
 func (c *Change) LoadRecord(w Written) (err error) {
-	if CheckRecord(c.Ad) != nil { // the writer has verified that such an ad affects no record
+	if CheckRecord(c.Ad) != nil {
+		// An invalid ad affects no record. AdWriter has already verified that its effect is empty.
 		return nil
 	}
 	if c.pub, err = c.MakeNumber(c.Ad.Publisher); err != nil {
@@ -79,8 +80,8 @@ func (c *Change) effect(w Written, e Effect) error {
 	return nil
 }
 
-// keepGeneration adds the ad's multihashes to the posting counts. It returns ErrConflict if their generation
-// has been removed since they were put.
+// keepGeneration adds the ad's multihashes to the posting counts. It returns ErrConflict if a removal has ended their
+// generation (the group of postings that they were added to) since they were put.
 func (c *Change) keepGeneration(w Written) error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, w.First)
 	if err != nil {
@@ -89,8 +90,8 @@ func (c *Change) keepGeneration(w Written) error {
 	if !ok || gen.ID != w.ID {
 		return engine.ErrConflict
 	}
-	// Do not count a reprocessed ad twice. The exception is a generation that contains only this ad and has no
-	// postings counted: it was just created, so its postings are new.
+	// Do not count the postings of a reprocessed ad twice. There is one exception: if the generation contains only this
+	// ad and its posting count is zero, the generation was just created, so the postings are new.
 	if c.Counted && !(gen.First == gen.Last && gen.Postings == 0) {
 		return nil
 	}
@@ -103,8 +104,8 @@ func (c *Change) keepGeneration(w Written) error {
 	return setGeneration(c.Tx, c.ID, &c.Rec, gen)
 }
 
-// dropAttempt removes the generation that an earlier attempt at this ad left behind, provided that no other ad
-// shares it.
+// dropAttempt removes the postings that an earlier, uncommitted attempt at this ad left behind. It does so by ending
+// their generation, and does nothing if another ad shares that generation.
 func (c *Change) dropAttempt() error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, c.Ad.Pos)
 	if err != nil || !ok || gen.Last != c.Ad.Pos {
@@ -161,8 +162,8 @@ func (c *Change) setRecord() (err error) {
 	return writeRecord(c.Tx, c.ID, c.Rec)
 }
 
-// OnlyHeld restricts an effect to the records, providers and extended provider sets that already exist in the
-// store. It changes the verdict to SkippedFrozen if the ad's metadata or addresses have nothing to update.
+// OnlyHeld restricts an effect to the records, providers and extended provider sets that already exist in the store. If
+// the ad would update a record or provider that does not exist, OnlyHeld changes the verdict to SkippedFrozen.
 func (c *Change) OnlyHeld(e Effect) (Effect, error) {
 	known, err := c.Has(rows.PeerKey(rows.PrefixProvider, c.Ad.Provider))
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// convertedPos is the position of converted records. It is below that of every advertisement, so all
-// updates and removals apply to them.
+// convertedPos is the position that a relayed record gets when it is converted to an ordinary record. The position is
+// below that of every advertisement, so all updates and removals apply to the converted record.
 const convertedPos = rows.Position(1)
 
-// RegisterRelayed returns the publisher to which the relayed records of a provider belong, and adds
-// the provider to the registry if necessary. A relay does not name publishers, so a provider is treated as
-// its own publisher unless the registry has another.
+// RegisterRelayed returns the publisher to which the relayed records of a provider belong, and adds the provider to the
+// registry if necessary. Calls to Relay do not specify a publisher, so a provider is treated as its own publisher,
+// unless the registry names a different publisher.
 func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err error) {
 	entry, _, err := engine.Get[rows.Provider](t.Batch, provider)
 	if err != nil || entry.Last.Publisher != "" {
@@ -27,9 +27,9 @@ func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err erro
 	return provider, TakeOverProvider(t, Provider{ID: provider, Publisher: provider}, 0)
 }
 
-// ConvertRelayed turns up to limit relayed records of a provider into ordinary records of a publisher.
-// The records keep their IDs, so no posting is rewritten. The caller passes nil as from in the first
-// call, and then the returned key until that is nil.
+// ConvertRelayed turns up to limit relayed records of a provider into ordinary records of a publisher. The records keep
+// their IDs, so no posting is rewritten. The argument from is nil in the first call. The caller then repeats the call
+// with the returned key, until the returned key is nil.
 func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, from []byte, limit int) (next []byte, err error) {
 	number, err := t.ProviderNumber(rows.Relayed(provider))
 	if err != nil || number == 0 {
@@ -55,8 +55,9 @@ func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, from []byte, limit
 	return next, err
 }
 
-// convertRecord converts one relayed record. If advertisements have already written or removed the same
-// context, they take precedence, and the relayed record is deleted. The caller deletes its context row.
+// convertRecord converts one relayed record to an ordinary record. If advertisements have already written or removed
+// the same context, they take precedence, and the relayed record is deleted. The caller must delete the relayed
+// record's context row.
 func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID) error {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok {

@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 )
 
-// fairValues is like values for any number of IDs. It returns at most limit records, chosen as described at Find, and
-// does not use the record cache.
+// fairValues is like the values method, but handles any number of IDs. It returns at most limit records, chosen
+// round-robin as described at store.Store.Find. It does not use the record cache.
 func (l *lookup) fairValues(ids []uint64, limit int) ([]Value, error) {
 	m, err := new(summary).update(l.s, l.rows(), ids, nil)
 	if err != nil {
@@ -29,7 +29,7 @@ func (l *lookup) fairValues(ids []uint64, limit int) ([]Value, error) {
 	found, err := readRefs(l.s, l.rows(), refs)
 	values := make([]Value, len(found))
 	for i, v := range found {
-		values[i] = *v // not nil, because the summary was made from the same snapshot
+		values[i] = *v // v is not nil, because the summary was made from the same snapshot
 	}
 	return values, err
 }
@@ -40,8 +40,9 @@ type providerRefs struct {
 	refs     [][]bulk.Ref
 }
 
-// byProviderAndProtocols combines the groups that differ only in their publisher or their extended providers.
-// Positions of different publishers are not comparable, so the publisher that created a record last counts as newer.
+// byProviderAndProtocols merges the summary's groups into one list per provider and set of protocols. The groups in a
+// list differ only in their publisher or their extended providers. Positions of different publishers are not
+// comparable, so publishers are ordered by the ID of their newest record, highest first.
 func (m *summary) byProviderAndProtocols() []providerRefs {
 	merged := make(map[groupKey][]bulk.Ref)
 	var keys []groupKey
@@ -73,7 +74,8 @@ func (m *summary) byProviderAndProtocols() []providerRefs {
 	return providers
 }
 
-// interleave takes one element from each of the non-empty lists in turn, until it has limit elements. It modifies lists.
+// interleave takes elements from the lists round-robin, until it has limit elements or the lists are exhausted. No list
+// may be empty. interleave modifies the outer slice.
 func interleave(lists [][]bulk.Ref, limit int) []bulk.Ref {
 	var refs []bulk.Ref
 	for round := 0; len(lists) > 0 && len(refs) < limit; round++ {

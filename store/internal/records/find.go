@@ -121,15 +121,15 @@ const defaultMaxFound = 16384
 
 func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxFound) }
 
-// readConsistently calls find, and retries until it has seen a consistent point-in-time view.
+// readConsistently calls the function find, and retries until that function has seen a consistent point-in-time view.
 //
 // The point in time is that of a snapshot of the rows, taken before the index is read. Postings added later are
-// harmless, because either the snapshot does not contain their record ID or their ad is uncommitted. But if an
-// ID becomes dead after the snapshot, the index may already have dropped postings of a record that the snapshot
-// still contains, so the lookup restarts.
+// harmless, because either the snapshot does not contain their record ID or their ad is uncommitted. A later removal is
+// not harmless: once it is durable, the index may drop postings of a record that the snapshot still contains. The
+// lookup restarts in that case.
 //
-// The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid
-// if no row changed between its start and the snapshot, or its end if it needed no snapshot.
+// The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid if no row
+// changed between its start and the snapshot. If the attempt took no snapshot, no row may have changed before its end.
 func readConsistently(s *state.State, find func(l *lookup) error) error {
 	return s.Dead.Retry(func(attempt engine.Attempt) (bool, error) {
 		l := newLookup(s)
@@ -149,7 +149,7 @@ type lookup struct {
 	changes uint64              // value of DB.Changes at the start of the attempt
 	snap    *engine.Snapshot    // nil as long as all records came from the cache
 	late    bool                // rows changed between the start of the attempt and the snapshot
-	removed [2]*map[uint32]bool // removed provider numbers, loaded before and after the snapshot
+	removed [2]*map[uint32]bool // the set of removed providers' numbers, as loaded before and after the snapshot
 	ids     []uint64
 }
 
@@ -192,7 +192,7 @@ func (l *lookup) close() error {
 	return l.snap.Close()
 }
 
-// limitedValues returns the records for the postings of a multihash, up to the limit of Find.
+// limitedValues returns the records for the postings of a multihash, up to the maximum number that Find returns.
 func (l *lookup) limitedValues(ids []uint64) ([]Value, error) {
 	limit := maxFound(l.s)
 	if len(ids) > min(bulk.MaxFew, limit) {
@@ -224,7 +224,8 @@ func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
 	return dst, nil
 }
 
-// valueOf returns the lookup result for a record. provider may be the pseudo peer ID of relayed records.
+// valueOf returns the lookup result for a record. For a relayed record, the provider argument is a pseudo peer ID (see
+// rows.Relayed).
 func valueOf(provider, publisher peer.ID, pos rows.Position, contextID, metadata []byte) Value {
 	if p, ok := rows.CutRelayed(provider); ok {
 		return Value{Provider: p, ContextID: contextID, Metadata: metadata, Relayed: true}
@@ -245,7 +246,8 @@ func peersOf(s *state.State, r engine.Reader, providerNumber, publisherNumber ui
 
 // held resolves a posting's ID to its record. It returns nil if the record has been removed or has no metadata.
 func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
-	// Once there is a snapshot, the cache is consistent with it only until the next commit.
+	// If the lookup has taken a snapshot, use the cache only if there has been no commit since the lookup started.
+	// Otherwise the cache may be newer than the snapshot.
 	if rec := l.s.Records.Get(id); rec != nil && (l.snap == nil || l.changes%2 == 0 && l.s.Changes.Load() == l.changes) {
 		if gone, err := l.gone(rec.Provider); gone || err != nil {
 			return nil, err
@@ -269,8 +271,8 @@ func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 	return rec, nil
 }
 
-// follow reads the record for a posting's ID, following a forward row if necessary. ok is false if the
-// posting's generation has been removed.
+// follow reads the record for a posting's ID. If the row of that ID is a forward (a pointer to another record row),
+// follow reads the target. ok is false if the postings with this ID have been removed.
 func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
 	recID = id
 	row, ok, err := engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rec rows.Record, err error) {
@@ -284,7 +286,8 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 	case err != nil || !ok:
 		return 0, row, false, err
 	case recID == id:
-		// The record's row can outlive the generation that used the record's own ID.
+		// A record's first generation of postings uses the record's own ID. The row can outlive that generation, so
+		// check that the generation still exists.
 		return id, row, row.Own.ID == id, nil
 	}
 	row, ok, err = ReadRecord(r, recID)
@@ -294,15 +297,15 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 	return recID, row, ok, err
 }
 
-// gone reports whether a provider number had been removed at the lookup's point in time. The in-memory sets
-// only identify candidates, because they are not updated atomically with the snapshot. For a candidate, the
-// snapshot decides.
+// gone reports whether the provider with the given number had been removed at the lookup's point in time. The in-memory
+// sets of removed providers are not updated atomically with the snapshot, so they only identify candidates. For a
+// candidate, the row in the snapshot decides.
 func (l *lookup) gone(provider uint32) (bool, error) {
 	if !(*l.removed[0])[provider] && !(*l.removed[1])[provider] {
 		return false, nil
 	}
-	// If the snapshot has no such row, then either the provider was removed after the snapshot, or its records
-	// had all been deleted and the snapshot contains none of them.
+	// A missing row means that the provider need not be hidden. Either it was removed after the snapshot, or all of its
+	// records had already been deleted, so the snapshot contains none of them.
 	return engine.Has(l.rows(), rows.NumberKey(rows.PrefixRemoved, provider))
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// JoinGeneration finds or creates the generation that receives an ad's postings, and returns its record ID and
-// first position. The ID is 0 if a newer ad has already removed the record.
+// JoinGeneration finds or creates the generation (group of postings with one record ID) that receives an ad's postings.
+// It returns the generation's record ID and first position. The ID is 0 if a newer ad has already removed the record.
 func JoinGeneration(t *state.Tx, ad Ad) (id uint64, first rows.Position, err error) {
 	recID, rec, err := Record(t, ad.Provider, ad.ContextID)
 	if err != nil || ad.Pos <= rec.SeenList.Of(ad.Publisher).Removed {
@@ -22,8 +22,8 @@ func JoinGeneration(t *state.Tx, ad Ad) (id uint64, first rows.Position, err err
 	return gen.ID, gen.First, err
 }
 
-// joinGeneration is like JoinGeneration for a record that the caller has already read. It writes the changed
-// rows, and updates recID and rec to match. made reports whether it created a generation.
+// joinGeneration is like JoinGeneration for a record that the caller has already read. It writes the changed rows, and
+// updates recID and rec to match. The result made reports whether it created a generation.
 func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen rows.Generation, made bool, err error) {
 	pub, err := t.MakeNumber(ad.Publisher)
 	if err != nil {
@@ -52,7 +52,8 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 	return gen, true, setGeneration(t, *recID, rec, gen)
 }
 
-// GenerationAt returns a publisher's latest generation in a record that starts at or below pos.
+// GenerationAt returns the latest generation (group of postings) that starts at or below pos. It considers only the
+// generations that the given publisher has in the given record.
 func GenerationAt(t *state.Tx, recID uint64, rec rows.Record, pub uint32, pos rows.Position) (gen rows.Generation, ok bool, err error) {
 	if own := rec.Own; own.ID != 0 && own.Publisher == pub && own.First <= pos {
 		gen, ok = own, true
@@ -71,13 +72,15 @@ func GenerationAt(t *state.Tx, recID uint64, rec rows.Record, pub uint32, pos ro
 	return gen, ok && err == nil, err
 }
 
-// Generation returns a publisher's generation in a record that starts exactly at the position first.
+// Generation returns the generation (group of postings) that starts exactly at the given position. It considers only
+// the generations that the given publisher has in the given record.
 func Generation(t *state.Tx, recID uint64, rec rows.Record, pub uint32, first rows.Position) (gen rows.Generation, ok bool, err error) {
 	gen, ok, err = GenerationAt(t, recID, rec, pub, first)
 	return gen, ok && gen.First == first, err
 }
 
-// setGeneration writes a generation, either to the record's row or to the generation's separate row.
+// setGeneration stores a generation. The generation that uses the record's own ID is stored in the record's row. Any
+// other generation has a separate row.
 func setGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generation) error {
 	if gen.ID == recID {
 		rec.Own = gen
@@ -108,7 +111,8 @@ func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 	return t.Delete(rows.GenerationKey(recID, gen.Publisher, gen.First))
 }
 
-// Generations calls fn for every generation of a record. fn may call endGeneration on its argument.
+// Generations calls fn for every generation (group of postings with one record ID) of a record. fn may call
+// endGeneration on its argument.
 func Generations(r engine.Reader, recID uint64, rec rows.Record, fn func(rows.Generation) error) error {
 	if rec.Own.ID != 0 {
 		if err := fn(rec.Own); err != nil {

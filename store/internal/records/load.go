@@ -13,13 +13,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Load creates a record for a bulk load, and returns the ID to use for its postings. It is idempotent: if an
-// earlier call created the generation, Load returns the same ID and made is false. The ID is 0 if a newer ad
+// Load creates a record for a bulk load, and returns the ID to use for its postings. It is idempotent: if an earlier
+// call has already loaded the record, Load returns the same ID, and the result made is false. The ID is 0 if a newer ad
 // has removed the record, or if the backfill that the record belongs to is no longer requested.
 //
-// The record is treated as if a single old ad had written it. That ad's position is the top of the publisher's
-// backfill request if there is one, and otherwise its progress mark. Newer ads therefore take precedence,
-// whether they are applied before or after the load.
+// The record is treated as if a single old ad had written it. If the publisher has a backfill request, that ad has the
+// position of the newest requested ad (Revisit.Top). Otherwise it has the position of the publisher's progress mark.
+// Newer ads therefore take precedence, whether they are applied before or after the load.
 func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	fill := t.Revisit(r.Publisher)
 	if r.Top.Defined() && !(fill.Fill && fill.Copied && fill.Top.Ad.Equals(r.Top)) {
@@ -58,7 +58,7 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	return gen.ID, made, writeRecord(t, recID, rec)
 }
 
-// CountLoaded sets the posting count for an ID returned by Load, if the count was unknown at that time.
+// CountLoaded sets the posting count for an ID returned by Load, if the count was unknown when Load was called.
 func CountLoaded(t *state.Tx, id, postings uint64) error {
 	recID, _, known, err := follow(t.Batch, id)
 	if err != nil || !known { // the generation has been removed
@@ -77,7 +77,7 @@ func CountLoaded(t *state.Tx, id, postings uint64) error {
 	})
 }
 
-// count sets the posting count of a generation whose count was zero, and adds it to the totals.
+// count sets the posting count of a generation whose count was zero, and adds the new count to the totals.
 func count(t *state.Tx, publisher peer.ID, recID uint64, rec *rows.Record, gen rows.Generation, postings uint64) error {
 	gen.Postings = postings
 	t.Totals.Postings += postings

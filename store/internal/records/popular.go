@@ -18,24 +18,27 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Lookups implements bulk.Lookups. It caches a summary for each recently requested popular multihash.
+// Lookups implements bulk.Lookups. A multihash is popular if it has more than bulk.MaxFew postings. Lookups caches a
+// summary of the records of each popular multihash that was requested recently.
 //
-// Writers never update a summary. They count the postings of cached multihashes (engine.Watches), and log the IDs of
-// all modified records (engine.RecordLog). Each lookup checks both, and updates the summary if necessary. Writing an
-// ad therefore costs the same whether or not it contains a popular multihash, and takes effect immediately.
+// Writers never update a summary. Writers only count the new postings of cached multihashes (engine.Watches), and log
+// the IDs of all modified records (engine.RecordLog). Each lookup checks both, and updates the summary if necessary.
+// Writing an ad therefore costs the same whether or not it contains a popular multihash, and takes effect immediately.
 type Lookups struct {
 	s *state.State
 
 	mu      sync.Mutex
 	entries *simplelru.LRU[postings.Hash, *popularEntry]
-	bytes   int64 // sum of the entries' bytes
+	bytes   int64 // total size of all cache entries
 }
 
 const (
-	// popularMemoryShare limits the cache to this fraction of Config.MemoryBytes. With the default, that is half a
-	// million records. A single larger summary is still cached, until another multihash is looked up.
+	// popularMemoryShare limits the cache to 1/popularMemoryShare of Config.MemoryBytes. With the default memory
+	// budget, that is enough for half a million records. A single larger summary is still cached, until another
+	// multihash is looked up.
 	popularMemoryShare = 16
-	// entryBytes is charged for each entry in addition to its summary. It also bounds the number of watched hashes.
+	// entryBytes is the size that is counted for each cache entry, in addition to the size of its summary. Because each
+	// entry watches one hash, this overhead also limits the number of watched hashes.
 	entryBytes = 4 << 10
 )
 
@@ -44,7 +47,7 @@ type popularEntry struct {
 	watch    engine.Watch
 	evicted  atomic.Bool
 	bytes    int64         // guarded by Lookups.mu
-	updating chan struct{} // holds a value while a lookup updates the entry
+	updating chan struct{} // semaphore that a lookup holds while it updates the entry
 	updates  atomic.Uint64 // number of updates started
 	cached   atomic.Pointer[cachedSummary]
 }
@@ -52,10 +55,10 @@ type popularEntry struct {
 // cachedSummary is a summary with the information needed to check that it is still valid.
 type cachedSummary struct {
 	*summary
-	update      uint64        // value of popularEntry.updates for the update that made it
+	update      uint64        // value of popularEntry.updates for the update that produced this summary
 	incarnation uint64        // value of DB.Incarnation
 	puts        uint64        // value of Watch.Puts before the postings were read
-	checked     atomic.Uint64 // position in the record log below which all modifications are reflected
+	checked     atomic.Uint64 // the summary reflects all modifications below this position in engine.RecordLog
 }
 
 // NewLookups returns a Lookups with an empty cache.
@@ -105,7 +108,7 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 		return nil, false, findError(s, mh, err)
 	}
 	if popular {
-		c.entry(h) // makes the next call cheaper
+		c.entry(h) // with a cache entry, the next call detects a popular multihash without reading the index
 		return nil, true, nil
 	}
 	countLookup(s, len(values))
@@ -119,7 +122,8 @@ func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (bulk
 		return nil, err
 	}
 	defer s.Exit()
-	// A provider leaves this set after its records have been deleted, so it must be loaded before the summary.
+	// Load the set of removed providers before the summary. A provider leaves the set once its records have been
+	// deleted, so a set loaded later could omit a provider whose records are still in the summary.
 	removed := *s.Peers.Removed.Load()
 	m, err := c.summaryOf(ctx, c.entry(s.Index.HashOf(mh)))
 	if err != nil && ctx.Err() != nil {
@@ -191,7 +195,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 	case err != nil || len(m.ids) <= bulk.MaxFew:
 		c.entries.Remove(e.watch.Hash)
 	default:
-		c.entries.Get(e.watch.Hash) // marks it as recently used
+		c.entries.Get(e.watch.Hash) // marks the entry as recently used
 		c.charge(e, entryBytes+m.bytes())
 	}
 	if err != nil {
@@ -200,7 +204,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 	return m.summary, nil
 }
 
-// isCurrent reports whether nothing that m depends on has changed.
+// isCurrent reports whether the cached summary m is still valid, because none of its postings or records have changed.
 func (c *Lookups) isCurrent(e *popularEntry, m *cachedSummary) bool {
 	if m == nil || m.incarnation != c.s.Incarnation || m.puts != e.watch.Puts.Load() || e.evicted.Load() {
 		return false
@@ -210,11 +214,13 @@ func (c *Lookups) isCurrent(e *popularEntry, m *cachedSummary) bool {
 	if len(modified) > 0 || !complete {
 		return false
 	}
-	m.checked.Store(applied) // if concurrent calls move it backward, some IDs are merely checked twice
+	// Concurrent calls may move this position backward. That is harmless: some IDs are merely checked twice.
+	m.checked.Store(applied)
 	return true
 }
 
-// modifiedSince returns the modified rows that m depends on. complete is false if the log has dropped some.
+// modifiedSince returns the IDs of the rows that the summary m depends on and that have been modified since it was last
+// checked. The result complete is false if the log of modified records has already overwritten some IDs.
 func (c *Lookups) modifiedSince(m *cachedSummary) (ids []uint64, complete bool) {
 	complete = c.s.RecordLog.Since(m.checked.Load(), func(id uint64) {
 		if m.dependsOn(id) {
@@ -224,12 +230,12 @@ func (c *Lookups) modifiedSince(m *cachedSummary) (ids []uint64, complete bool) 
 	return ids, complete
 }
 
-// update makes a new summary, reusing what is still valid of old, which may be nil.
+// update builds a new summary. It reuses the parts of the old summary that are still valid. The old summary may be nil.
 func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary, err error) {
 	s := c.s
 	next := &cachedSummary{update: e.updates.Add(1), incarnation: s.Incarnation}
-	// The snapshot contains all modifications below this position, and possibly later ones, which the next update reads
-	// again.
+	// The snapshot taken below contains all modifications up to this position in the log of modified records. It may
+	// also contain later modifications, whose rows the next update simply reads again.
 	next.checked.Store(s.RecordLog.Applied())
 	snap, ids, err := c.snapshotAndPostings(e, next)
 	if err != nil {
@@ -251,8 +257,8 @@ func (c *Lookups) update(e *popularEntry, old *cachedSummary) (_ *cachedSummary,
 	return next, nil
 }
 
-// snapshotAndPostings takes a snapshot of the rows, and then reads the postings. It sets next.puts. Like readConsistently, it
-// starts over if IDs become dead in between.
+// snapshotAndPostings takes a snapshot of the rows, and then reads the postings. It sets next.puts. Like
+// readConsistently, it starts over if a removal becomes durable between the two steps.
 func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (snap *engine.Snapshot, ids []uint64, err error) {
 	s := c.s
 	err = s.Dead.Retry(func(attempt engine.Attempt) (done bool, err error) {

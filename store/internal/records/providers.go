@@ -39,7 +39,8 @@ func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
 	}
 	w.AddrsFrom.Prune(c.Passed)
 	if known && w.Last.Publisher == oldPublisher && slices.Equal(w.Addrs, oldAddrs) {
-		// Most ads do not change the ProviderView. Writing to the batch directly keeps cached views valid.
+		// This ad, like most, does not change the ProviderView. Write to the batch directly, because Tx.Put would
+		// invalidate cached views of the provider.
 		err = c.Batch.Set(rows.Key(&w, c.Ad.Provider), rows.Encode(&w), nil)
 	} else {
 		err = c.Put(c.Ad.Provider, &w)
@@ -109,8 +110,8 @@ func (c *Store) RegisterProvider(p Provider) error {
 	return c.s.Change("register provider", p.ID, func(t *state.Tx) error { return TakeOverProvider(t, p, 0) })
 }
 
-// TakeOverProvider imports a provider's entry as of the position at in its publisher's chain. Older ads in that
-// chain cannot overwrite the entry afterward.
+// TakeOverProvider imports a provider's entry from another indexer. The entry is valid at the given position in the
+// publisher's chain. Older ads in that chain cannot overwrite the entry afterward.
 func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 	if p.Publisher == "" {
 		at = 0
@@ -156,7 +157,8 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 		if err := t.Set(key, rows.Encode(&row)); err != nil {
 			return err
 		}
-		// Summaries depend on a context's extended providers, but only notice modified records.
+		// The cached summaries of popular multihashes depend on a context's extended providers, but are refreshed only
+		// when a record is modified. Report the context's record as modified.
 		id, err := recordID(t, p.ID, set.ContextID)
 		if err != nil {
 			return err
@@ -168,12 +170,15 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 	return nil
 }
 
-// clockTolerance is how far in the future another indexer's time may be and still be trusted.
+// clockTolerance is the allowed clock skew. A timestamp from another indexer is not trusted if it is further in the
+// future than this.
 const clockTolerance = time.Minute
 
-// supersedes reports whether another indexer's entry p, valid at a position of its publisher's chain (0 if
-// unknown), replaces this store's entry. The order of the chain decides where it is known, because the
-// times come from different clocks.
+// supersedes reports whether p, a provider entry from another indexer, should replace this store's entry. The argument
+// at is the position in the publisher's chain at which p is valid, or 0 if that is unknown.
+//
+// If the order of the two entries in the chain is known, that order decides. Timestamps are only a fallback, because
+// they come from different clocks.
 func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (bool, error) {
 	if own.Last.Publisher == p.Publisher && own.Last.Pos > 0 && p.LastAd.Defined() && p.LastAd != own.LastAd {
 		ad, known, err := engine.GetRow(t.Batch, t.State.KeySecret.LedgerKey(p.LastAd), rows.Decode[rows.Ledger])
@@ -274,8 +279,8 @@ func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	})
 }
 
-// readProvider builds a Provider from its row. It adds the extended providers, and the publisher's addresses,
-// last error and freeze point.
+// readProvider builds a Provider from its row. It adds the extended providers, and the publisher's addresses, last
+// error and progress at the time of the freeze or handoff.
 func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) (Provider, error) {
 	p := Provider{ID: id, Addrs: w.Addrs, LastAd: w.LastAd, LastAdTime: w.LastAdTime, Publisher: w.Last.Publisher}
 	err := engine.ScanPrefix(r, rows.PeerKey(rows.PrefixExtended, id), func(k, v []byte) error {
@@ -296,7 +301,8 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		}
 		return err
 	})
-	// These are read from the durable state, because other indexers rely on FrozenAt and SkippedAbove.
+	// Read the assignment and the reprocessing request from the durable state. They determine FrozenAt and
+	// SkippedAbove, on which other indexers rely.
 	var a rows.Assignment
 	var revisit rows.Revisit
 	err = errors.Join(err, s.Syncer.Read(func(r engine.Reader) (err error) {
@@ -321,10 +327,11 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, frozenAt
 	case revisit.Skipped:
 		p.SkippedAbove = &revisit.Floor
-	case known.Revisit.Skipped: // the store has just been unfrozen
+	case known.Revisit.Skipped:
+		// The request for skipped ads is not durable yet, because the store has just been unfrozen.
 		p.SkippedAbove = new(known.Revisit.Floor)
 	}
-	if a.Role != rows.RoleHolder { // for a holder, the new owner is responsible for the skipped content
+	if a.Role != rows.RoleHolder { // after a handoff, the new owner is responsible for the skipped content
 		p.LeftOut = known.LeftOut
 	}
 	return p, err

@@ -13,10 +13,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A reclaim pass frees the space of removed records. It goes through the index and drops every posting with a
-// dead record ID, so it does not need to know which multihashes a record had. A pass starts automatically when
-// a fifth of all postings are garbage, even if the store is frozen, and on demand through Compact. It rewrites
-// the index in parts, and needs free space for only one part, about 300 MB. After a crash, the pass starts
+// A reclaim pass frees the space of removed records. It goes through the index and drops every posting with a dead
+// (removed) record ID, so the pass does not need to know which multihashes a record had. A pass starts automatically
+// when a fifth of all postings are garbage, even if the store is frozen, and on demand through Compact. The pass
+// rewrites the index in parts, and needs free space for only one part, about 300 MB. After a crash, the pass starts
 // over.
 //
 //	removal ─► row under PrefixDead ─► sync ─► ID is dead for lookups and compactions
@@ -24,23 +24,24 @@ import (
 //	                                              ▼
 //	                                           row deleted, ID dropped from the dead set
 //
-// If a removal is applied above its publisher's progress mark, the record remains as a tombstone so that older
-// ads cannot restore it. Tombstones are also listed under PrefixDead, and are deleted by the first pass after
-// the mark has moved past the removal.
+// If a removal is applied above its publisher's progress mark, the record remains as a tombstone so that older ads
+// cannot restore the record. Tombstones are also listed under PrefixDead, and are deleted by the first pass after the
+// mark has moved past the removal.
 
 const (
-	// reclaimShare is the fraction of dead postings that triggers a pass. It trades space for write
-	// amplification: garbage is limited to this fraction, and the index is rewritten 1/reclaimShare times for
-	// each complete turnover of its content.
+	// reclaimShare is the fraction of all postings that must belong to removed records before their space is reclaimed.
+	// It trades space for write amplification: garbage is limited to this fraction, and the index is rewritten
+	// 1/reclaimShare times for each complete turnover of its content.
 	reclaimShare = 0.2
-	// minReclaim is the minimum number of dead postings that justifies a pass. They occupy about 2.5 MB.
+	// minReclaim is the minimum number of removed postings that justifies a reclaim pass. That many postings occupy
+	// about 2.5 MB.
 	minReclaim = 1 << 18
 	// tidyRows is the maximum number of rows that one transaction cleans up.
 	tidyRows = 4096
 )
 
-// ReclaimRemoved deletes the records of removed providers, and then runs a reclaim pass if enough postings are
-// dead.
+// ReclaimRemoved deletes the records of removed providers. If enough postings belong to removed records, it then runs a
+// reclaim pass to free their space.
 func ReclaimRemoved(ctx context.Context, s *state.State) error {
 	if err := sweepRemoved(ctx, s); err != nil {
 		return err
@@ -64,7 +65,8 @@ func reclaimPass(ctx context.Context, s *state.State) (err error) {
 	}
 	snap := s.Rows.NewSnapshot()
 	defer func() { err = errors.Join(err, snap.Close()) }()
-	// The IDs that the snapshot lists as removed become dead only when their removal is durable.
+	// Sync first. The index drops the postings of a removed ID only when the removal is durable, and the pass must drop
+	// all IDs that the snapshot lists as removed.
 	if err := s.Syncer.Sync(); err != nil {
 		return err
 	}
@@ -86,7 +88,8 @@ func reclaimPass(ctx context.Context, s *state.State) (err error) {
 	return nil
 }
 
-// changeEach calls fn for each row of r under a prefix, in transactions of up to tidyRows rows.
+// changeEach calls fn for each row under a prefix in the reader r. The calls run in transactions of up to tidyRows rows
+// each.
 func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byte, fn func(t *state.Tx, k, v []byte) error) error {
 	var list [][2][]byte
 	change := func() error {
@@ -114,8 +117,9 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 	return change()
 }
 
-// forgetDead cleans up a row under PrefixDead after all postings with its ID have been dropped. It keeps the
-// row, with a count of zero, if the record is a tombstone that is still needed.
+// forgetDead cleans up a row under PrefixDead after all postings with the row's ID have been dropped. If the record is
+// a tombstone that is still needed, the row is kept with a posting count of zero, so that a later pass deletes the
+// tombstone.
 func forgetDead(t *state.Tx, k, v []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixDead, k)
 	postings, countErr := rows.DecodeCount(v)
@@ -152,8 +156,9 @@ func noteRemoval(t *state.Tx, id uint64) error {
 	return t.Set(key, []byte{0})
 }
 
-// forgetRemoval deletes a tombstone record if the progress marks have passed all of its removals. remembers is
-// true if the record is a tombstone that is still needed.
+// forgetRemoval deletes a tombstone record that is no longer needed. That is the case when each publisher's progress
+// mark has reached the removals in the tombstone, so no older ad can restore the record. The result remembers is true
+// if the record is a tombstone that is still needed.
 func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok || !rec.OnlyRemembers() {

@@ -20,11 +20,11 @@ import (
 //  2. Each posting belongs to a generation, which is an interval of one publisher's positions that contains no
 //     removal. An ad extends the preceding generation only if all older ads are done. Otherwise a removal might
 //     still turn up between the two, so the ad starts a new generation.
-//  3. A removal at position p ends its publisher's generations below p. The record remembers p until the
-//     progress mark has passed it, so an older ad that is applied later has no effect.
-//  4. Between publishers, the order of application decides. If a removal is its publisher's newest ad for the
-//     record, it also permanently removes everything that other publishers have written so far. An older
-//     removal is treated as if it had been applied just before that newest ad, and does not affect other
+//  3. A removal at position p ends the same publisher's generations below p. The record stores p until the progress
+//     mark has reached p, so an older ad that is applied later has no effect.
+//  4. Between publishers, the order of application decides. If a removal is its publisher's newest ad for the record,
+//     it also permanently removes everything that other publishers have written so far. If the publisher has a newer ad
+//     for the record, the removal is treated as if it had been applied just before that ad, and does not affect other
 //     publishers.
 //
 // In this example, the ad at position 6 is a removal that is applied last. It ends the first generation, but
@@ -57,8 +57,8 @@ func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, err
 	return id, rec, err
 }
 
-// recordOfWriter returns the ad's record, like Record. If the ad's multihashes went to the record's own
-// generation, their ID is the record's ID, which saves reading the context row.
+// recordOfWriter returns the ad's record, like the Record function. If the ad's multihashes were put under the record's
+// own ID, it reads the record by that ID. This saves reading the row that maps the context to the ID.
 func recordOfWriter(t *state.Tx, ad Ad, w Written) (uint64, rows.Record, error) {
 	if n, err := t.ProviderNumber(ad.Provider); err == nil && w.ID != 0 {
 		if rec, ok, err := recordOf(t, w.ID); err == nil && ok && rec.Own.ID == w.ID && rec.Provider == n {
@@ -94,7 +94,7 @@ func newRecord(t *state.Tx, rec *rows.Record, provider peer.ID, ctx []byte) (id 
 	return id, t.Set(t.State.KeySecret.RecordIDKey(rec.Provider, ctx), binary.AppendUvarint(nil, id))
 }
 
-// makeProviderNumber returns the number of a provider, and allocates one if it has none.
+// makeProviderNumber returns the peer number of a provider, and allocates a number if the provider has none.
 func makeProviderNumber(t *state.Tx, provider peer.ID) (uint32, error) {
 	number, err := t.ProviderNumber(provider)
 	if err != nil || number != 0 {

@@ -51,8 +51,8 @@ func registerAddrs(t *state.Tx, p peer.ID, addrs []string, seq, expired uint64) 
 	return errors.Join(t.Put(p, &w), t.Put(p, &reg))
 }
 
-// roomForRegistered ensures that one more provider fits within MaxRegistered, evicting expired ones if
-// necessary.
+// roomForRegistered ensures that one more provider fits within MaxRegistered. If necessary, it evicts the providers
+// whose registration has expired.
 func roomForRegistered(t *state.Tx, expired uint64) error {
 	n := 0
 	var old []peer.ID
@@ -79,7 +79,7 @@ func roomForRegistered(t *state.Tx, expired uint64) error {
 	return nil
 }
 
-// forgetRegistered deletes a registration. It also deletes the provider's entry, unless an ad has updated it.
+// forgetRegistered deletes a registration. It also deletes the provider's entry, unless an ad has updated that entry.
 func forgetRegistered(t *state.Tx, p peer.ID) error {
 	w, ok, err := engine.Get[rows.Provider](t.Batch, p)
 	if err == nil && ok && w.Last.Publisher == "" {

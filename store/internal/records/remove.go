@@ -50,8 +50,8 @@ func removeProvider(t *state.Tx, p peer.ID) (known bool, err error) {
 	return true, nil
 }
 
-// sweepRecords is the maximum number of records that one transaction deletes, so that a sweep does not starve
-// other commits.
+// sweepRecords is the maximum number of records that one transaction deletes, so that deleting a removed provider's
+// records does not starve other commits.
 const sweepRecords = 256
 
 // sweepRemoved deletes the records of removed providers, which turns their postings into garbage.
@@ -105,8 +105,8 @@ func sweepRecord(t *state.Tx, id uint64) error {
 	return t.Delete(rows.IDKey(rows.PrefixRecord, id))
 }
 
-// DropPublishers deletes from a record the multihashes of the publishers for which drop is true. It
-// deletes the metadata as well if no other publisher has multihashes in the record.
+// DropPublishers deletes some publishers' multihashes from a record. The predicate drop selects the publishers. If no
+// other publisher has multihashes in the record, the metadata is deleted as well.
 func DropPublishers(t *state.Tx, id uint64, drop func(publisher peer.ID) bool) error {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok {

@@ -29,9 +29,10 @@ type recordCursor struct {
 }
 
 const (
-	// rowsPerTurn is the number of rows that a cursor reads per unit of work. Shorter scans never wait for a turn.
+	// rowsPerTurn is the number of rows that a cursor reads before it renews its permission to use a CPU
+	// (postings.Turn). A scan of fewer rows never waits for that permission.
 	rowsPerTurn = 1024
-	// nearIDs is the largest distance between IDs at which stepping is faster than seeking.
+	// nearIDs is the largest distance between two record IDs for which stepping the iterator is faster than seeking.
 	nearIDs = 3
 )
 
@@ -73,19 +74,22 @@ type scan struct {
 	extended *engine.Cursor
 
 	forwards []forward
-	keys     []groupKey // in order of discovery
+	keys     []groupKey // keys of the groups, in the order in which the groups were found
 	refs     map[groupKey]*[]bulk.Ref
 
-	contextual map[uint32]peer.ID // by provider number: its ID if it has contextual extended providers, otherwise empty
-	done, left int                // number of rows that each has read, and has yet to read
+	// contextual caches the results of withContextual. It maps a provider's number to the provider's peer ID. The value
+	// is empty if none of the provider's contexts has extended providers.
+	contextual map[uint32]peer.ID
+
+	done, left int // number of rows already read, and still to be read, in the current pass
 	protocols  []byte
-	lastKey    groupKey // consecutive records usually belong to the same group
+	lastKey    groupKey // group of the previous record; cached because the next record usually has the same group
 	lastRefs   *[]bulk.Ref
-	lastPeer   peer.ID // contextual[lastKey.provider]
+	lastPeer   peer.ID // cached value of contextual[lastKey.provider]
 }
 
-// scanRecords reads the records that the postings with the given ascending IDs refer to. Like lookup.held, it skips
-// removed generations and records without metadata.
+// scanRecords reads the records for the given posting IDs, which must be in ascending order. Like lookup.held, it skips
+// the IDs of removed postings, and records without metadata.
 func scanRecords(s *state.State, r engine.Reader, ids []uint64) (*scan, error) {
 	sc := &scan{s: s, r: r, refs: make(map[groupKey]*[]bulk.Ref), contextual: make(map[uint32]peer.ID)}
 	var err error
@@ -102,7 +106,7 @@ func scanRecords(s *state.State, r engine.Reader, ids []uint64) (*scan, error) {
 	return sc, errors.Join(err, sc.extended.Close())
 }
 
-// each calls fn with the row of each ID, which is nil if it does not exist.
+// each reads the row of each ID and passes it to fn. If the row does not exist, fn receives nil.
 func (sc *scan) each(ids []uint64, fn func(id uint64, row []byte) error) error {
 	cursor, err := newRecordCursor(sc.s, sc.r)
 	if err != nil {
@@ -132,7 +136,8 @@ func (sc *scan) addPosting(id uint64, row []byte) error {
 		return err
 	}
 	var head rows.RecordHead
-	if err := head.Decode(row); err != nil || !head.HasOwn { // the row can outlive the generation that used the record's own ID
+	if err := head.Decode(row); err != nil || !head.HasOwn {
+		// The postings that use the record's own ID may have been removed, although the row still exists.
 		return err
 	}
 	return sc.add(id, &head)
@@ -140,7 +145,7 @@ func (sc *scan) addPosting(id uint64, row []byte) error {
 
 func (sc *scan) addTarget(id uint64, row []byte) error {
 	var head rows.RecordHead
-	if err := head.Decode(row); err != nil { // also if the row is missing
+	if err := head.Decode(row); err != nil { // decoding also fails if the row is missing
 		return err
 	}
 	return sc.add(id, &head)
@@ -176,7 +181,8 @@ func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
 		}
 	}
 	if refs := *sc.lastRefs; len(refs) == cap(refs) && len(refs) >= bulk.MaxFew {
-		// Growing in the small steps of append would take much of the time, so extrapolate the final size of the group.
+		// Growing the slice in append's small steps would dominate the time of the scan, so extrapolate the final size
+		// of the group.
 		expected := int(float64(sc.left) * float64(len(refs)) / float64(max(sc.done, len(refs))))
 		*sc.lastRefs = slices.Grow(refs, expected+len(refs))
 	}
@@ -206,7 +212,8 @@ func (sc *scan) take(key groupKey) []bulk.Ref {
 }
 
 // sortNearlySorted sorts refs by newestFirst. Record IDs are allocated almost in the order of the ads, so an insertion
-// sort is usually several times faster than a general one. It falls back to the latter if there is more disorder.
+// sort is usually several times faster than a general sort. If the insertion sort needs too many moves,
+// sortNearlySorted falls back to a general sort.
 func sortNearlySorted(refs []bulk.Ref) {
 	movesLeft := 32 * len(refs)
 	for i := 1; i < len(refs); i++ {
@@ -224,7 +231,8 @@ func sortNearlySorted(refs []bulk.Ref) {
 	}
 }
 
-// withContextual returns the ID of a provider if any of its contexts has extended providers, and otherwise "".
+// withContextual returns the peer ID of the provider with the given number, if any of the provider's contexts has
+// extended providers. Otherwise it returns "".
 func (sc *scan) withContextual(number uint32) (peer.ID, error) {
 	id, ok := sc.contextual[number]
 	if ok {
@@ -245,8 +253,8 @@ func (sc *scan) withContextual(number uint32) (peer.ID, error) {
 
 var extendedSeed = maphash.MakeSeed()
 
-// hashExtended returns a hash of the extended providers of a context, or 0 if it has none. Of their metadata, the hash
-// covers only the protocols.
+// hashExtended returns a hash of the extended providers of a context, or 0 if it has none. The hash includes only the
+// protocol codes of each extended provider's metadata, and ignores the rest of that metadata.
 func (sc *scan) hashExtended(provider peer.ID, contextID []byte) (uint64, error) {
 	row, err := sc.extended.Get(rows.ContextKey(rows.PrefixExtended, provider, contextID), false)
 	if err != nil || row == nil {
@@ -258,7 +266,8 @@ func (sc *scan) hashExtended(provider peer.ID, contextID []byte) (uint64, error)
 	}
 	for i := range w.Set.Providers {
 		if x := &w.Set.Providers[i]; len(x.Metadata) > 0 {
-			x.Metadata = appendProtocols([]byte{0}, x.Metadata) // never empty, which would mean the record's metadata
+			// The leading zero keeps the result non-empty, because empty metadata means "use the record's metadata".
+			x.Metadata = appendProtocols([]byte{0}, x.Metadata)
 		}
 	}
 	return maphash.Bytes(extendedSeed, rows.Encode(&rows.Extended{Set: w.Set})) | 1, nil

@@ -61,7 +61,7 @@ func recordsOnlyBy(ctx context.Context, s *state.State, r engine.Reader, provide
 	return only, err
 }
 
-// RetireProvider removes a provider if gone returns true for every publisher in its registry entry.
+// RetireProvider removes a provider if all publishers in its registry entry are gone, according to the predicate gone.
 func RetireProvider(t *state.Tx, p peer.ID, gone func(peer.ID) bool) error {
 	w, ok, err := engine.Get[rows.Provider](t.Batch, p)
 	if err != nil || !ok || !onlyBy(w, gone) {
@@ -71,7 +71,7 @@ func RetireProvider(t *state.Tx, p peer.ID, gone func(peer.ID) bool) error {
 	return err
 }
 
-// onlyBy reports whether gone returns true for every publisher in a registry entry.
+// onlyBy reports whether all publishers in a provider's registry entry are gone, according to the predicate gone.
 func onlyBy(w rows.Provider, gone func(peer.ID) bool) bool {
 	for _, g := range []rows.Register{w.Last, w.AddrsFrom} {
 		if g.Publisher != "" && !gone(g.Publisher) {

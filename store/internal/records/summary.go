@@ -15,19 +15,19 @@ import (
 )
 
 // A posting contains only a record ID, so the provider of a record is unknown until its row has been read. To find
-// every provider of a multihash, a lookup must therefore read all of its rows. A summary keeps the outcome in 32 bytes
-// per record, and can be updated by reading only the rows that have changed.
+// every provider of a multihash, a lookup must therefore read the rows of all records of that multihash. A summary
+// caches the result in 32 bytes per record, and can be updated by reading only the rows that have changed.
 
-// summary describes all records of one multihash at one point in time, including those of removed providers that have
-// not been deleted yet. It is immutable. The zero value describes a multihash without postings.
+// summary describes all records of one multihash at one point in time, including records of removed providers that have
+// not been deleted yet. A summary is immutable. The zero value describes a multihash without postings.
 type summary struct {
-	ids      []uint64  // record IDs in the postings, ascending, whether or not they lead to a record
-	forwards []forward // those that refer to a record indirectly, sorted by record
+	ids      []uint64  // the IDs in all postings of the multihash, ascending, including IDs without a record
+	forwards []forward // the IDs that refer to a record indirectly, sorted by the record's ID
 	keys     []groupKey
 	groups   []bulk.Group[Value] // groups[i] has the key keys[i]
 }
 
-// forward maps the ID of a generation to the ID of its record.
+// forward maps the ID in a posting to the ID of the posting's record, for postings in which the two differ.
 type forward struct{ id, record uint64 }
 
 // groupKey holds the properties that the records of a group share.
@@ -38,7 +38,7 @@ type groupKey struct {
 	extended  uint64 // hash of the context's extended providers; 0 if there are none
 }
 
-// dependsOn reports whether a modification of the row with a record ID may change the summary.
+// dependsOn reports whether the summary may change when the row with the given record ID is modified.
 func (m *summary) dependsOn(id uint64) bool {
 	if len(m.ids) > 0 && id <= m.ids[len(m.ids)-1] && contains(m.ids, id) {
 		return true
@@ -52,8 +52,9 @@ func contains(sorted []uint64, id uint64) bool {
 	return ok
 }
 
-// update returns the summary for the postings ids as of the snapshot r. modified must include every ID that m depends
-// on and whose row has been modified since m was made.
+// update returns a new summary, based on the old summary m and the snapshot r. The argument ids lists the IDs in the
+// current postings of the multihash. The argument modified must include every ID that m depends on and whose row has
+// been modified since m was built.
 func (m *summary) update(s *state.State, r engine.Reader, ids, modified []uint64) (*summary, error) {
 	next := &summary{ids: ids}
 	var stale, reread []uint64
@@ -90,9 +91,11 @@ func (m *summary) update(s *state.State, r engine.Reader, ids, modified []uint64
 	return next, next.readNewest(s, r, unread)
 }
 
-// invalidate determines the effect of new postings and modified rows. It returns the IDs of the records that must be
-// dropped from the groups, the postings that must be resolved again, and the forwards that remain valid. The IDs are
-// in ascending order.
+// invalidate determines which parts of the summary are outdated by new postings and modified rows. It returns:
+//
+//   - stale, the IDs of the records that must be dropped from the groups, in ascending order;
+//   - reread, the posting IDs that must be resolved again, in ascending order;
+//   - forwards, the entries of m.forwards that remain valid.
 func (m *summary) invalidate(ids, modified []uint64) (stale, reread []uint64, forwards []forward) {
 	stale = sortedSet(append(symmetricDifference(m.ids, ids), modified...))
 	var targets []uint64
@@ -133,7 +136,8 @@ func (m *summary) readNewest(s *state.State, r engine.Reader, groups []int) erro
 	return nil
 }
 
-// groupBytes approximates the memory of a group, without its references and its newest record's variable-length fields.
+// groupBytes is the approximate fixed memory of a group. It excludes the group's Refs, and the context ID and metadata
+// of the group's newest record.
 const groupBytes = 256
 
 // bytes returns the approximate memory that the summary uses.
@@ -146,8 +150,8 @@ func (m *summary) bytes() int64 {
 	return int64(n)
 }
 
-// readRefs reads records in key order, bypassing the record cache. The i-th result belongs to refs[i], and is nil if r
-// does not contain that version of the record.
+// readRefs reads records in key order, bypassing the record cache. The i-th result belongs to refs[i], and is nil if
+// the reader r does not contain the version of the record that refs[i] describes.
 func readRefs(s *state.State, r engine.Reader, refs []bulk.Ref) ([]*Value, error) {
 	if len(refs) == 0 {
 		return nil, nil
@@ -185,7 +189,8 @@ func readRefs(s *state.State, r engine.Reader, refs []bulk.Ref) ([]*Value, error
 	return found, cursor.close()
 }
 
-// newestFirst orders the records of one publisher by the position of their last ad, and then by their creation.
+// newestFirst is a comparison function for the records of one publisher. It sorts by the position of each record's last
+// ad, and then by record ID, both in descending order.
 func newestFirst(a, b bulk.Ref) int {
 	if a.Pos != b.Pos {
 		return cmp.Compare(b.Pos, a.Pos)
@@ -193,7 +198,8 @@ func newestFirst(a, b bulk.Ref) int {
 	return cmp.Compare(b.ID, a.ID)
 }
 
-// without returns the references whose IDs are not in stale. It does not modify refs, but may return it.
+// without returns refs with the references to stale IDs removed. It does not modify refs, but may return the same
+// slice.
 func without(refs []bulk.Ref, stale []uint64) []bulk.Ref {
 	isStale := func(ref bulk.Ref) bool {
 		return ref.ID >= stale[0] && ref.ID <= stale[len(stale)-1] && contains(stale, ref.ID)
@@ -204,7 +210,8 @@ func without(refs []bulk.Ref, stale []uint64) []bulk.Ref {
 	return slices.DeleteFunc(slices.Clone(refs), isStale)
 }
 
-// mergeRefs returns the union of two lists that are sorted by newestFirst. It may return one of them.
+// mergeRefs returns the union of two lists that are sorted by newestFirst. If one list is empty, it returns the other
+// list without copying.
 func mergeRefs(a, b []bulk.Ref) []bulk.Ref {
 	if len(a) == 0 {
 		return b

@@ -43,9 +43,9 @@ type Effect struct {
 	// Provider changes the registry entry of the ad's provider; nil leaves it
 	// untouched.
 	Provider *ProviderUpdate
-	// HeldOnly restricts the ad to updating the records, providers and extended provider sets that already
-	// exist, as on a frozen store. If the ad's metadata or addresses have nothing to update, its verdict
-	// becomes SkippedFrozen. The verdict SkippedFrozen implies HeldOnly.
+	// HeldOnly restricts the ad to updating the records, providers and extended provider sets that already exist, as on
+	// a frozen store. If the ad would update a record or provider that does not exist, its verdict becomes
+	// SkippedFrozen. The verdict SkippedFrozen implies HeldOnly.
 	HeldOnly bool
 }
 
@@ -80,18 +80,20 @@ type Provider struct {
 	Addrs      []string
 	LastAd     cid.Cid
 	LastAdTime time.Time
-	// Publisher is the publisher of LastAd. PublisherAddrs, FrozenAt, LeftOut and LastError refer to it.
+	// Publisher is the publisher of LastAd. The fields PublisherAddrs, FrozenAt, LeftOut and LastError describe this
+	// publisher.
 	Publisher      peer.ID
 	PublisherAddrs []string
-	Extended       *rows.ExtendedSet // chain-level set; nil if there is none
-	Contextual     []ContextualSet   // at most MaxListed
+	Extended       *rows.ExtendedSet // the extended providers of the whole chain; nil if there are none
+	Contextual     []ContextualSet   // the extended providers of individual contexts; at most MaxListed sets
 	FrozenAt       cid.Cid           // publisher's durable progress at the freeze or handoff; undefined if none
 	FrozenAtTime   time.Time
 	LeftOut        uint64 // number of ads whose content was skipped because the store is frozen
 	LastError      string
 	LastErrorTime  time.Time
-	// SkippedAbove is not nil while the store accepts the publisher's content again, but has yet to fetch content that
-	// it skipped during a freeze or handoff. It is the progress just before the skipped ads.
+	// SkippedAbove is set if the store skipped some of the publisher's ads during a freeze or handoff, and has not
+	// fetched their content yet. It is set only once the store accepts the publisher's content again. Its value is the
+	// progress just before the skipped ads.
 	SkippedAbove *rows.Stand
 }
 
