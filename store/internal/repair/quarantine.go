@@ -23,8 +23,8 @@ import (
 
 // Quarantine's action depends on what is damaged:
 //
-//   - Postings sstables: they are linked into the aside directory, and their readable content stays in the
-//     index. The store records which hash ranges may be lost, and requests reprocessing of all publishers.
+//   - Postings sstables: they are linked into the quarantine directory, and their readable content stays in the index.
+//     The store records which hash ranges may be lost, and requests reprocessing of all publishers.
 //   - The log: its readable content is flushed to sstables, and it is moved aside; see engine.SalvageLog.
 //     Postings in any hash range may be lost, and are handled as above.
 //   - A postings index that cannot be opened: it is moved aside, and a new index is built from the log.
@@ -37,14 +37,14 @@ type Quarantined struct {
 	Damages []Damage
 	// Aside lists the files and directories that are now in the quarantine directory.
 	Aside []string
-	// Anew is true if the store was replaced with a new one that has no content.
+	// Anew is true if the damaged store was replaced with a new store that has no content.
 	Anew bool
-	// Publishers lists the publishers whose ads must be reprocessed. LostShare is the fraction of all
-	// multihashes, from 0 to 1, that may be missing until then. Both are also recorded in the store.
+	// Publishers lists the publishers whose ads must be reprocessed. LostShare is the fraction of all multihashes, from
+	// 0 to 1, that may be missing until the reprocessing has finished. Both fields are also recorded in the store.
 	Publishers []peer.ID
 	LostShare  float64
-	// GivenUp lists the publishers that the store only held, and whose content may now be incomplete. They are
-	// not reprocessed, because another indexer owns them.
+	// GivenUp lists the publishers that the store had handed off, and whose content may now be incomplete. They are not
+	// reprocessed, because another indexer owns them.
 	GivenUp []peer.ID
 }
 
@@ -82,7 +82,8 @@ func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarant
 	}
 }
 
-// quarantine repairs the most fundamental of the damaged parts. done is true if no further check is needed.
+// quarantine repairs one kind of damage. If several parts of the store are damaged, it starts with the most fundamental
+// part, such as the format file. The result done is true if no further check is needed.
 func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) (done bool, err error) {
 	has := func(part string, fatal bool) bool {
 		return slices.ContainsFunc(found, func(d Damage) bool { return d.Part == part && (d.fatal || !fatal) })
@@ -94,7 +95,7 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 		}
 		err := move(c.FS, c.FS.PathJoin(c.Dir, name), to)
 		if isMissing(err) {
-			return nil // the damage is that the file is missing
+			return nil // there is nothing to move, because the file is missing
 		}
 		if err == nil {
 			q.Aside = append(q.Aside, to)
@@ -106,7 +107,8 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 		return false, errors.Join(setAside(engine.FormatFile, engine.FormatFile), engine.WriteFormat(c.FS, c.Dir))
 	}
 	if has("rows", true) || has("postings", true) {
-		// Pebble opens without its options files, but fails if they exist and are unreadable.
+		// Pebble can open a database without its options files, but fails if those files exist and are unreadable. Move
+		// them aside first, in case they are the cause.
 		options, err := optionFiles(c)
 		if err != nil || len(options) > 0 {
 			for _, name := range options {
@@ -119,7 +121,8 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	case has("rows", false):
 		return true, replaceStore(c, q, aside)
 	case has("postings", true):
-		return false, setAside("postings", "postings") // the next round finds the log incomplete, and salvages it
+		// The caller's next check finds that the log cannot rebuild the whole index, and then salvages the log.
+		return false, setAside("postings", "postings")
 	case has("log", false):
 		err := engine.SalvageLog(ctx, c, func() error { return setAside("log", "log") })
 		if _, ok := openDamage(err); ok {
@@ -161,7 +164,7 @@ func optionFiles(c engine.Config) (files []string, err error) {
 	return files, nil
 }
 
-// quarantinePostings copies the damaged postings sstables to the aside directory, repairs the index, and requests
+// quarantinePostings copies the damaged postings sstables to the quarantine directory, repairs the index, and requests
 // reprocessing of the affected publishers.
 func quarantinePostings(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) error {
 	for _, d := range found {
@@ -174,7 +177,7 @@ func quarantinePostings(ctx context.Context, c engine.Config, q *Quarantined, fo
 		}
 		q.Aside = append(q.Aside, to)
 	}
-	c.LeaveDamage = true // leave the damage to the explicit Repair below
+	c.LeaveDamage = true // disable automatic repair, because Repair is called explicitly below
 	s, err := open.Store(c)
 	if err != nil {
 		return err
@@ -210,12 +213,12 @@ func (q *Quarantined) sort() {
 	}
 }
 
-// newSuffix is appended to the directory name of a replacement store until the damaged store has been moved
-// aside.
+// newSuffix is appended to the directory name of a replacement store. The suffix is removed once the damaged store has
+// been moved aside.
 const newSuffix = ".new"
 
-// replaceStore moves the damaged store aside, and replaces it with a new store that has the publishers and roles
-// that could still be read.
+// replaceStore moves the damaged store aside, and replaces it with a new store. The new store gets the publishers and
+// roles that could still be read from the damaged store.
 func replaceStore(c engine.Config, q *Quarantined, aside string) error {
 	left, err := readRemains(c)
 	if err != nil {
@@ -261,7 +264,7 @@ func finishReplacement(c engine.Config) error {
 }
 
 // fillReplacement writes the salvaged publishers, owner roles and policy to a new store. It omits publishers that the
-// old store only held or had unassigned, because another indexer is responsible for them.
+// old store had handed off or unassigned, because another indexer is responsible for them.
 func fillReplacement(s *state.State, left remains, q *Quarantined) error {
 	q.Publishers, q.GivenUp = nil, nil
 	var owned []peer.ID

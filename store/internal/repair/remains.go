@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// remains holds the rows salvaged from a damaged store, by key. It covers publishers, their addresses and
+// remains is the set of rows salvaged from a damaged store, indexed by key. It covers publishers, their addresses and
 // roles, and the policy.
 type remains map[string]version
 
@@ -53,8 +53,8 @@ func (r remains) keep(key []byte, seq uint64, kind pebble.InternalKeyKind, value
 // remainingPrefixes lists the prefixes of the rows that are salvaged.
 var remainingPrefixes = []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixAssignment, rows.KeyPolicy[0]}
 
-// readRemains salvages rows by reading each sstable directly, without opening the database, and then the log.
-// It skips anything that is unreadable.
+// readRemains salvages rows from a damaged store without opening the database. It reads each sstable directly, and then
+// reads the log. It skips anything that is unreadable.
 func readRemains(c engine.Config) (remains, error) {
 	s := engine.New(c)
 	s.Disk = s.NewDisk()
@@ -93,7 +93,7 @@ func readTable(s *engine.DB, path string, left remains) (err error) {
 		for kv := it.SeekGE([]byte{prefix}, 0); kv != nil && kv.K.UserKey[0] == prefix; kv = it.Next() {
 			value, _, err := kv.Value(nil)
 			if err != nil {
-				break // it.Error returns the error below
+				break // the iterator's Error method returns this error at the end of the function
 			}
 			left.keep(kv.K.UserKey, uint64(kv.K.SeqNum()), kv.K.Kind(), value)
 		}

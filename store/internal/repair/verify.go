@@ -23,14 +23,16 @@ type verifier struct {
 	r   pebble.Reader
 	bad func(key []byte, err error) error
 
-	ended    error // error returned by bad, which aborts the verification
+	ended    error // error returned by the callback v.bad; it aborts the verification
 	counted  rows.Totals
 	lastPeer uint32
-	// Numbers of generation rows and forward rows, which must be equal.
+	// The number of generation rows and the number of forward rows. Each generation row has one forward row, so the two
+	// numbers must be equal.
 	generations, forwards int
 }
 
-// VerifyRows calls bad for every row that is malformed or inconsistent, and for every unreadable key range.
+// VerifyRows calls the function bad for every row that is malformed or inconsistent, and for every unreadable key
+// range.
 func VerifyRows(ctx context.Context, s *state.State, r pebble.Reader, bad func(key []byte, err error) error) error {
 	v := &verifier{s: s, r: r, bad: bad}
 	t, _, err := engine.GetRow(r, []byte(rows.KeyTotals), rows.Decode[rows.Totals])
@@ -75,8 +77,8 @@ func wrong(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), rows.ErrCorrupt)
 }
 
-// decoded returns the check for one kind of row. The check decodes the key and the value, and then calls each
-// function in agree to verify that the row is consistent with other rows.
+// decoded builds the function that checks one kind of row. That function decodes the key and the value. It then calls
+// each of the agree functions, which verify that the row is consistent with other rows.
 func decoded[K, V any](
 	parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), agree ...func(k []byte, key K, value V) error,
 ) func(k, value []byte) error {
@@ -180,8 +182,8 @@ func (v *verifier) progress(pub peer.ID) (rows.Progress, error) {
 	return w, err
 }
 
-// waits checks a row for a completed, pending or queued ad, or for a chain walk. An ad that is queued for
-// reprocessing must not also be pending. All other rows must be above the progress mark.
+// waits checks a row that describes an ad (completed, pending or queued for reprocessing) or a chain walk. An ad that
+// is queued for reprocessing must not also be pending. All other rows must be above the publisher's progress mark.
 func (v *verifier) waits(k, value []byte) error {
 	pub, pos, err := rows.ParsePeerPosKey(k[0], k)
 	if err != nil {
@@ -218,8 +220,8 @@ func (v *verifier) context(k []byte, n uint32, id uint64) error {
 	return err
 }
 
-// record checks that the record's context row points back to it, that its generation count is correct, and that
-// its peer numbers can be resolved.
+// record checks a record row. The record's context row must point back to the record, the count of generations must be
+// correct, and the peer numbers must be resolvable.
 func (v *verifier) record(k, value []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixRecord, k)
 	if err != nil {
@@ -228,7 +230,8 @@ func (v *verifier) record(k, value []byte) error {
 	if reserved, _, err := engine.GetRow(v.r, []byte(rows.KeyNextID), rows.DecodeSeq); err != nil || id >= reserved {
 		return errors.Join(err, wrong("ID was never allocated"))
 	}
-	if rows.IsForward(value) { // the generation method checks the target of each forward
+	if rows.IsForward(value) {
+		// The row points to another record row. The target is checked by verifier.generation.
 		v.forwards++
 		_, err := rows.DecodeForward(value)
 		return err
