@@ -56,8 +56,9 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 	return t.Assign(a)
 }
 
-// own runs one transaction per publisher, syncs once at the end, and returns one error per publisher. change
-// returns ErrStop if a publisher needs no change.
+// own makes the store the owner of the given publishers. It runs the function change as one transaction per publisher,
+// syncs once at the end, and returns one error per publisher. The function must return ErrStop if a publisher needs no
+// change.
 func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, n int) error) []error {
 	errs := make([]error, len(publishers))
 	err := c.s.Administer(what, func() error {
@@ -121,8 +122,8 @@ func (c *Store) Backfill(publisher peer.ID) error {
 	})
 }
 
-// revisitSkipped requests reprocessing of the ads that were skipped above at, if any ad above at has been
-// processed.
+// revisitSkipped requests reprocessing of the skipped ads that are newer than the given progress. It does nothing if no
+// newer ad has been processed, because none can have been skipped.
 func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil

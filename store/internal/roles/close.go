@@ -12,20 +12,21 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Closed is the point in its chain at which a publisher was closed for handoff.
+// Closed is the point in a publisher's chain at which the store stopped ingesting, to hand the publisher off.
 type Closed struct {
 	Publisher  peer.ID
-	rows.Stand           // Ad is undefined if the store has no ad of the publisher
-	Applied    []cid.Cid // always empty: the next owner ingests everything above Stand
-	Err        error     // ErrNotFound if the store neither owns nor holds the publisher
+	rows.Stand           // the progress at the handoff; Stand.Ad is undefined if no ad is done
+	Applied    []cid.Cid // always empty, because the next owner ingests all ads after Stand.Ad
+	Err        error     // ErrNotFound if the store is neither an owner nor a holder of the publisher
 }
 
 // CloseRoles implements store.Store.CloseRoles.
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {
-		// Wait for running Puts, as setFrozen does. An ad that is skipped because its publisher is closed is
-		// then always above the reported progress, and follows this change in the log.
+		// Wait for running Puts, as setFrozen does. This gives two guarantees for an ad that is skipped because its
+		// publisher is closed: the ad is newer than the reported progress, and its commit follows this role change in
+		// the log.
 		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
 			result := engine.ErrStop
 			for n, pub := range publishers {
@@ -58,8 +59,8 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		return a, err
 	}
 	a = a.Ended(a.Stop)
-	// The reported progress is now final, so cancel the requests for skipped ads and for a backfill. A Follow
-	// request is kept.
+	// The progress that the store reports for the publisher is now final, so cancel the requests to fetch skipped ads
+	// and to backfill. Keep a request to apply only removals and updates (Revisit.Follow).
 	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
 		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
 		w.Number++
@@ -70,9 +71,10 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	return a, t.Assign(a)
 }
 
-// noteAbove updates Assignment.Above for an owned publisher when the store freezes or unfreezes. On a freeze,
-// it records whether the store has content above the reported progress. This cannot be determined later,
-// because the progress mark continues to advance over skipped ads. On an unfreeze, it clears the field.
+// noteAbove updates Assignment.Above for an owned publisher when the store freezes or unfreezes. On a freeze, it
+// records whether the store has content of ads that are newer than the progress that the store reports. This cannot be
+// determined later, because the progress mark continues to advance over skipped ads. On an unfreeze, it clears the
+// field.
 func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	if a.Role != rows.RoleOwner {
 		return nil
@@ -88,8 +90,8 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove returns one ad above a publisher's reported progress whose content this store may have, or nil if
-// there is none.
+// doneAbove checks whether the store may have content of ads that are newer than the progress that it reports for a
+// publisher. It returns one such ad, or nil if there is none.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	mark := t.Progress(pub).Mark
 	if t.Stand(pub).Pos < mark.Pos {

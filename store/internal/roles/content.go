@@ -34,13 +34,13 @@ func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 // CheckTakes verifies at commit time that an ad's effect agrees with whether the store currently accepts
 // content. It returns:
 //
-//   - ErrFrozen if the ad adds content, but the store is frozen or the publisher is closed. The next owner
+//   - ErrFrozen if the ad adds content, but the store is frozen or has closed the publisher for handoff. The next owner
 //     continues from the progress that this store has reported, and would not know about the later content.
 //   - ErrTaken if the ad's content was skipped, but the store accepts content again. The store searches for
 //     skipped ads only when it resumes accepting content, so it would miss this one.
 //
-// ErrTaken does not apply to ads whose content the previous owner has: those at or below the progress mark that
-// are not queued for reprocessing, and those covered by Revisit.Follow.
+// ErrTaken is not returned if the previous owner has the ad's content. That is the case for ads covered by
+// Revisit.Follow, and for ads at or below the progress mark that are not queued for reprocessing.
 func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
 	skips, takes := e.HeldOnly || e.Verdict == rows.SkippedFrozen, t.Takes(ad.Publisher)
 	if e.Kind == records.EffectContent && !takes {

@@ -1,6 +1,6 @@
-// Package roles tracks which publishers the store owns or holds, and which ranges of their chains it has. An
-// owner ingests new content. A holder, which is a former owner after a handoff, does not, and neither does a
-// frozen store.
+// Package roles tracks the store's role for each publisher, and the ranges of the publisher's chain that the store has.
+// An owner ingests new content. A holder is a former owner after a handoff, and ingests no new content. A frozen store
+// ingests no new content in either role.
 //
 // Each role change is a single transaction that is durable before the method returns, so it can safely be
 // retried after a crash. The changes are assignment (assign.go), the two sides of a handoff (close.go,

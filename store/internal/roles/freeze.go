@@ -36,8 +36,8 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
 			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true))
-			// Ads that are reprocessed during the freeze are skipped, so the request's chain walk must restart
-			// when the store accepts content again.
+			// Ads that are reprocessed during the freeze are skipped. Reset the chain walk of the reprocessing request,
+			// so that the ads are queued again when the store accepts content again.
 			if w := p.Revisit; rows.BearsOnMark(w) {
 				w.Walked = false
 				w.Number++
@@ -68,9 +68,11 @@ func (c *Store) Unfreeze() error {
 	})
 }
 
-// setFrozen runs change, which must freeze or unfreeze the store, and makes it durable. It waits for running
-// Puts, and later Puts see the new state only after its row has been logged. An ad that is skipped because of
-// the freeze is therefore always above FrozenAt, and follows the freeze in the log.
+// setFrozen runs the transaction change, which must freeze or unfreeze the store, and makes the result durable.
+//
+// It waits for running Puts, and later Puts see the new state only after the transaction has been logged. This gives
+// two guarantees for an ad that is skipped because of the freeze: the ad is newer than Provider.FrozenAt, and its
+// commit follows the freeze in the log.
 func (c *Store) setFrozen(what string, frozen bool, change func(*state.Tx) error) error {
 	s := c.s
 	return s.Administer(what, func() error {

@@ -11,12 +11,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// FetchLacking migrates a data directory whose assignments list content that is missing from their ranges (see
-// rows.Lack). store.Open calls it after opening the store.
+// FetchLacking migrates a data directory in which some ads are listed as missing, although they are within the store's
+// ranges (see rows.Lack). store.Open calls FetchLacking after opening the store.
 //
-// The missing ads are requested in the same way as skipped ads. Until they are applied, the store reports the
-// start of its newest contiguous ranges as the publisher's progress, so that no frontend mistakes an empty
-// result for a definite "not found".
+// The missing ads are requested in the same way as skipped ads. Until they are applied, the store reports a lower
+// progress for the publisher: the start of the newest contiguous part of the chain that the store has. As a result, no
+// frontend mistakes an empty result for a definite "not found".
 func FetchLacking(s *state.State) error {
 	return s.Administer("fetch what another indexer has", func() error {
 		_, err := s.Update(func(t *state.Tx) error {
@@ -29,7 +29,8 @@ func FetchLacking(s *state.State) error {
 					}
 				}
 			}
-			return errors.Join(result, t.DeletePrefix([]byte{rows.PrefixElsewhere})) // these rows duplicate Lacks
+			// These rows only repeat the information in Assignment.Lacks.
+			return errors.Join(result, t.DeletePrefix([]byte{rows.PrefixElsewhere}))
 		})
 		return err
 	})
@@ -45,7 +46,8 @@ func fetchLacking(t *state.Tx, a rows.Assignment) error {
 		floor = rows.Stand{Ad: run[0].From, Pos: a.Tail, Height: t.Publisher(a.Publisher).Runs.At(a.Tail).Height}
 	}
 	a.Lacks = nil
-	if a.Role != rows.RoleOwner { // only an owner can fetch the content, so leave the ranges to others
+	if a.Role != rows.RoleOwner {
+		// Only an owner can fetch the missing content. Drop the incomplete ranges, and leave them to other indexers.
 		a.Ranges, a.Tail, a.Stop, floor = nil, 0, floor, rows.Stand{}
 	}
 	return errors.Join(t.Assign(a), chains.NoteRevisit(t, a.Publisher, rows.Revisit{Skipped: true, Floor: floor, Ads: ads}))

@@ -21,7 +21,8 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 			return engine.ErrStop
 		}
 		err := errors.Join(retire(t, publisher, providers, gone), resetProgress(t, publisher), t.Unassign(publisher))
-		// If the publisher is assigned again, the store must not claim its former off-chain content.
+		// Forget the publisher's abandoned branches and imported content. If the publisher is assigned again, the store
+		// must not claim that it still has them.
 		p := t.ChangePublisher(publisher)
 		p.Runs = p.Runs.ForgetLeft(rows.MaxPosition)
 		return err
@@ -29,8 +30,8 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 	return known && err == nil, err
 }
 
-// retire removes each of the providers for which gone returns true for all of its publishers. It also requests
-// reprocessing of the publishers that depend on the retired publisher's content.
+// retire removes each of the given providers whose publishers are all gone, according to the predicate gone. It also
+// requests reprocessing of the publishers that depend on the retired publisher's content.
 func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) error {
 	for _, p := range providers {
 		if err := records.RetireProvider(t, p, gone); err != nil {
@@ -58,7 +59,8 @@ func (c *Store) RetirePublisher(
 		st.Removals++
 		st.Addrs, st.LastAd = info.Addrs, t.Progress(publisher).Mark.Ad
 		info.Addrs = nil
-		if w := t.Revisit(publisher); w.Fill && w.Copied { // cancel the copy, which would restore the content
+		if w := t.Revisit(publisher); w.Fill && w.Copied {
+			// Cancel the backfill from another indexer, because it would restore the removed content.
 			w.Fill, w.Copied, w.Top = false, w.Follow, rows.AdRef{}
 			w.Number++
 			if err := t.SetRevisit(publisher, w); err != nil {
@@ -70,8 +72,8 @@ func (c *Store) RetirePublisher(
 	return st, done && err == nil, err
 }
 
-// resetProgress resets a publisher's progress. It raises the epoch above all positions used so far, which
-// invalidates the ledger entries of the publisher's ads.
+// resetProgress resets a publisher's progress. It raises Progress.Epoch above all positions used so far. Ledger entries
+// at or below that position are ignored, so this invalidates the stored outcomes of the publisher's ads.
 func resetProgress(t *state.Tx, pub peer.ID) error {
 	top, err := chains.TopWithin(t.Batch, pub, t.Progress(pub))
 	if err != nil {
@@ -85,11 +87,13 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	p := t.ChangePublisher(pub)
 	w := &p.Progress
 	p.Runs = p.Runs.Ended(w.Mark.Pos)
-	// A running chain walk may assign positions up to one stride above top, so the epoch must cover those too.
+	// A running chain walk may assign positions up to anewStride above the highest stored position (top). The epoch
+	// must cover those positions too.
 	*w = rows.Progress{Epoch: top + anewStride, Multihashes: w.Multihashes}
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
 }
 
-// anewStride is the number of positions reserved for older ads between an epoch and the next progress mark. It
-// equals the gap that package ingest leaves between two chain walks.
+// anewStride is the number of positions that are left free after a reset of a publisher's progress, between
+// Progress.Epoch and the next progress mark. They are reserved for older ads. The value equals the gap that package
+// ingest leaves between two chain walks.
 const anewStride = rows.Position(1) << 32

@@ -14,18 +14,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements the methods of store.Store that concern which publishers the store owns or holds, and
-// whether it accepts content.
+// Store implements the methods of store.Store that concern the store's role for each publisher, and whether the store
+// accepts content.
 type Store struct{ s *state.State }
 
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Assignment describes the store's role for a publisher that it owns or holds. Continued is the indexer from
-// which the publisher was last taken over, or empty if there is none.
+// Assignment describes the store's role for a publisher (owner or holder), and the ranges of the chain that the store
+// has. Continued is the indexer from which the publisher was last taken over, or empty if there is none.
 //
-// Adjacent ranges form one contiguous part of the chain. They are listed separately because the publisher was
-// closed at their boundary, and another indexer may have continued from there.
+// Adjacent ranges form one contiguous part of the chain. They are listed separately because the publisher was closed
+// for handoff at their boundary, and another indexer may have continued from there.
 type Assignment struct {
 	Publisher peer.ID
 	Continued peer.ID
@@ -41,8 +41,8 @@ type Assignment struct {
 // Deprecated: use Ranges.
 func (a Assignment) Lacks() []rows.Lack { return nil }
 
-// Also returns ads beyond the last range whose content the store ingested before the publisher was closed. The
-// list may be incomplete. The caller must not modify the slice.
+// Also returns ads that are newer than the last range, but whose content the store has. The store ingested these ads
+// before it closed the publisher for handoff. The list may be incomplete. The caller must not modify the slice.
 func (a Assignment) Also() []cid.Cid { return a.also }
 
 // assignmentOf converts an assignment row to the public type.
@@ -75,15 +75,15 @@ func (c *Store) Assignment(publisher peer.ID) (Assignment, bool) {
 	return assignmentOf(a), hasRole(a)
 }
 
-// PutCount is the cumulative number of multihashes ingested from a publisher. Steady is true if the store owns
-// the publisher, accepts its content and has almost no backlog. The growth of Multihashes then reflects the
-// rate at which the publisher publishes.
+// PutCount is the cumulative number of multihashes ingested from a publisher. Steady is true if the store owns the
+// publisher, accepts its content and has almost no backlog. The growth of the Multihashes field then reflects the rate
+// at which the publisher publishes.
 type PutCount struct {
 	Multihashes uint64
 	Steady      bool
 }
 
-// steadyPending is the maximum number of pending ads for which a publisher is still considered steady.
+// steadyPending is the maximum number of pending ads that a publisher may have while PutCount.Steady is true.
 const steadyPending = 64
 
 // PutCounts implements store.Store.PutCounts.
@@ -108,29 +108,30 @@ type RoleState struct {
 	rows.Stand
 	Pending int // number of ads that are known but not done
 	Gaps    int // number of chain walks that are blocked by a failure
-	Walks   int // number of unfinished chain walks, including Gaps
+	Walks   int // number of unfinished chain walks, including the blocked ones
 	Filling bool
-	// Behind is true if ads above Stand were skipped and still have to be reprocessed.
+	// Behind is true if ads newer than the reported progress (Stand) were skipped and still have to be reprocessed.
 	Behind bool
-	// For an owner on a frozen store, Stand is the progress at the time of the freeze, because the progress
-	// mark continues to advance over skipped ads. Top is then an upper bound on the height of any ad applied
-	// above Stand, or 0 if there is none. Unsure is true if Top is not final yet.
+	// Top and Unsure apply only to an owner on a frozen store. There, the reported progress (Stand) is the progress at
+	// the time of the freeze, because the progress mark continues to advance over skipped ads. Top is an upper bound on
+	// the height of any applied ad that is newer than the reported progress, or 0 if there is no such ad. Unsure is
+	// true if Top is not final yet.
 	Top    uint64
 	Unsure bool
-	// LeftOut is the number of ads whose content a frozen owner has skipped. Passed is the newest of these ads,
-	// or a later ad.
+	// LeftOut is the number of ads whose content the owner has skipped because it is frozen. The field Passed
+	// identifies the newest skipped ad, or a later ad.
 	LeftOut uint64
 	Passed  rows.Stand
-	// OffChain is true if the store has content from ads that are no longer in the publisher's chain.
-	// OffChainParts lists names for that content. A store that lists a name has all the content of that part.
-	// An empty name represents content that cannot be identified.
+	// OffChain is true if the store has content from ads that are no longer in the publisher's chain. OffChainParts
+	// lists one name for each part of that content, such as an abandoned branch. If a store lists a name, it has all
+	// the content of the named part. An empty name represents content that cannot be identified.
 	OffChain      bool
 	OffChainParts []string
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
-	// AppliedAbove is the number of advertisements above Stand that an owner has applied. It is an upper bound if Behind
-	// or Unsure is set.
+	// AppliedAbove is the number of advertisements that an owner has applied beyond the reported progress (Stand). The
+	// number is only an upper bound if the field Behind or Unsure is true.
 	AppliedAbove uint64
 }
 
@@ -171,7 +172,8 @@ func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 	return st, ok && err == nil, err
 }
 
-// readRoles returns the assignments of all owned and held publishers, and a hash of their rows as a version.
+// readRoles returns the assignments of all publishers for which the store is an owner or a holder. It also returns a
+// version, which is a hash of the assignment rows.
 func readRoles(r engine.Reader) (version string, as []rows.Assignment, err error) {
 	sum := sha256.New()
 	err = engine.Each(r, func(id peer.ID, a rows.Assignment) error {
@@ -212,7 +214,9 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		if at := known.Info.Frozen; at.Pos < st.Pos {
 			st.Passed, st.Stand = st.Stand, at
 		}
-		if len(a.Above) > 0 { // the mark passes these ads once no ad is pending
+		if len(a.Above) > 0 {
+			// The progress mark reaches the ads in a.Above once no ad is pending, so its height is then an upper bound
+			// for them.
 			st.Top, st.Unsure = w.Height, w.Pending > 0 || w.Scans > 0
 		}
 		st.LeftOut = known.LeftOut

@@ -17,12 +17,13 @@ import (
 type Takeover struct {
 	Publisher, From peer.ID
 	Time            time.Time
-	// Mark is the ad after which this store continues. If it is undefined, the store ingests the whole chain.
-	// The caller sets its position as if the store knew nothing about the publisher, and the store adjusts it.
+	// Mark is the ad after which this store continues. If it is undefined, the store ingests the whole chain. The
+	// caller chooses Mark.Pos as if the store knew nothing about the publisher. The store adjusts the position if
+	// necessary.
 	Mark      rows.AdRef
 	Height    uint64
-	Place     rows.Place // place of Mark, if known
-	Applied   []cid.Cid  // ignored: the store ingests everything above Mark
+	Place     rows.Place // chain ID and height of the ad in the Mark field, if known
+	Applied   []cid.Cid  // ignored, because the store ingests all ads after Mark
 	Providers []records.Provider
 	Addrs     []string // publisher's addresses; used only if the store has none
 }
@@ -63,7 +64,9 @@ func takeOver(t *state.Tx, o Takeover) error {
 		}
 		a.Ranges, a.Tail = nil, 0 // the store has no ads of the publisher yet
 	}
-	a = a.Ended(t.Stand(pub)) // an unassigned publisher still has an open range; end it at the reported progress
+	// If the publisher was unassigned, its last range is still open. End the range at the progress that the store
+	// reports.
+	a = a.Ended(t.Stand(pub))
 	at, err := continueAt(t, o)
 	if err != nil {
 		return err
@@ -83,8 +86,8 @@ func takeOver(t *state.Tx, o Takeover) error {
 	return t.Assign(a)
 }
 
-// continueAt sets the progress mark of a publisher that is being taken over, and returns the start of its new
-// range.
+// continueAt sets the progress mark of a publisher that is being taken over, and returns the start of the publisher's
+// new range.
 func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	pub, at := o.Publisher, rows.Stand{Ad: o.Mark.Ad, Pos: o.Mark.Pos, Height: o.Height}
 	knows, until := t.Progress(pub).Chain(), t.Progress(pub).Mark.Ad
@@ -124,7 +127,8 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
 }
 
-// continueAtKnown is the case of continueAt in which the store already knows the handoff ad, at position pos.
+// continueAtKnown implements continueAt for the case that the store already knows the ad at which the handoff takes
+// place. pos is the position of that ad.
 func continueAtKnown(t *state.Tx, o Takeover, at rows.Stand, pos rows.Position) (rows.Stand, error) {
 	pub := o.Publisher
 	at.Pos = pos
