@@ -1,8 +1,8 @@
 // Package rowcache lets transactions read recently used rows without asking Pebble.
 //
-// Applying a small advertisement takes several transactions, and each reads rows that an earlier one has just written
-// or found missing. A Pebble point read costs several microseconds even if the row is in the memtable, so these reads
-// would be the store's largest cost.
+// Applying a small advertisement takes several transactions, and each transaction reads rows that an earlier
+// transaction has just written or found missing. A Pebble point read costs several microseconds even if the row is in
+// the memtable, so these reads would be the store's largest cost.
 //
 // The cache is write-through. It learns about writes by decoding each transaction's batch, so no writer can forget to
 // update it. It relies on two rules:
@@ -50,9 +50,10 @@ const (
 type Cache struct {
 	seed  maphash.Seed
 	ring  []byte
-	slots []uint64 // by hash of the key: the position of the newest entry, or 0
+	slots []uint64 // hash table that maps a key to the position of its newest entry, or to 0
 	end   uint64   // position of the next entry
-	// cleared holds, for each first byte of a key, the position up to which entries are invalid.
+	// cleared is indexed by the first byte of a key. Entries with that first byte are invalid if their position is at
+	// or below the stored value.
 	cleared [256]uint64
 }
 
@@ -99,7 +100,7 @@ func (c *Cache) lookup(pos uint64, key []byte) (value []byte, exists, cached boo
 func (c *Cache) put(key, value []byte, exists bool) {
 	slot := c.slot(key)
 	if old, existed, _ := c.lookup(*slot, key); existed && exists && len(old) == len(value) {
-		copy(old, value) // a row that every advertisement rewrites must not evict the others
+		copy(old, value) // update in place, so that a row that every ad rewrites does not evict other rows
 		return
 	}
 	length := uint64(headerBytes + len(key) + len(value))
@@ -125,11 +126,12 @@ func (c *Cache) put(key, value []byte, exists bool) {
 }
 
 // Batch is a transaction's batch whose point reads use a Cache. While the transaction runs, the cache may contain its
-// uncommitted writes. The caller must call CatchUp before it commits the batch, and Rollback if it does not commit it.
+// uncommitted writes. The caller must call CatchUp before committing the batch, and Rollback if the batch is not
+// committed.
 type Batch struct {
 	*engine.Batch
 	cache *Cache
-	seen  int // bytes of the batch's operations that the cache reflects
+	seen  int // length in bytes of the batch's operations that have been applied to the cache
 }
 
 // Wrap returns b with its point reads served from the cache.
@@ -155,7 +157,7 @@ func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 	return value, closer, err
 }
 
-// NoteMissing tells the cache that a row does not exist, which the caller has established with a range scan.
+// NoteMissing tells the cache that a row does not exist. The caller must have verified this with a range scan.
 func (b *Batch) NoteMissing(key []byte) {
 	if isCached(key) {
 		b.CatchUp()
@@ -167,7 +169,7 @@ type noClose struct{}
 
 func (noClose) Close() error { return nil }
 
-// CatchUp applies to the cache the writes that were added to the batch since the last call.
+// CatchUp updates the cache with the writes that were added to the batch since the last call.
 func (b *Batch) CatchUp() {
 	if b.Empty() {
 		return
@@ -177,7 +179,7 @@ func (b *Batch) CatchUp() {
 	for len(ops) > 0 {
 		kind, key, value, _, err := ops.Next()
 		switch {
-		case err != nil: // Pebble rejects this batch too
+		case err != nil: // the batch is malformed, so Pebble will reject it too
 			b.cache.clearAll()
 			return
 		case kind == pebble.InternalKeyKindSet, kind == pebble.InternalKeyKindDelete:
