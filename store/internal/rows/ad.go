@@ -83,7 +83,8 @@ func (t Trouble) IsZero() bool {
 	return t.Attempts == 0 && nanos(t.Since) == 0 && nanos(t.Next) == 0 && t.Reason == ""
 }
 
-// fields encodes the zero Trouble as no bytes, and truncates the reason to MaxReasonBytes.
+// fields encodes or decodes a Trouble. The zero Trouble is encoded as no bytes, and the reason is truncated to
+// MaxReasonBytes.
 func (t *Trouble) fields(c *codec) {
 	if !c.more(!t.IsZero()) {
 		return
@@ -115,8 +116,8 @@ func CutReason(s string) string {
 	return s[:n]
 }
 
-// Scan is an unfinished walk backward along a publisher's chain, which has not reached a known ad yet. The walk
-// resumes at the ad Next, whose position is Pos.
+// Scan is an unfinished walk backward along a publisher's chain, which has not reached a known ad yet. The walk resumes
+// at the ad in the Next field, and Pos is the position of that ad.
 //
 //	pos   ≤ mark        Pos          pending
 //	      ✓ ✓ ✓   ?  ?  Next ◄─────  ·  ·  ·  ·  head
@@ -124,12 +125,12 @@ func CutReason(s string) string {
 type Scan struct {
 	Next    cid.Cid
 	Pos     Position // stored in the row's key
-	Depth   int      // number of ads left to visit, after which older ads are considered done; 0 means no limit
+	Depth   int      // number of ads left to visit, or 0 for no limit; ads beyond the limit are considered done
 	Trouble Trouble
 }
 
-// fields encodes Depth only if it is nonzero, which is rare. In that case, the row starts with an undefined CID
-// as a marker, followed by Depth and then Next.
+// fields encodes or decodes a Scan. Depth is rarely nonzero, and is stored only then. In that case, the row starts with
+// an undefined CID as a marker, followed by the fields Depth and Next.
 func (w *Scan) fields(c *codec) {
 	depth := uint64(w.Depth)
 	if depth > 0 {

@@ -20,7 +20,8 @@ type PeerRow interface {
 	prefix() byte
 }
 
-// Key returns the key of peer p's row of the same type as w.
+// Key returns the key of a row that belongs to the peer p. The argument w only selects the kind of row, and its value
+// is ignored.
 func Key(w PeerRow, p peer.ID) []byte { return PeerKey(w.prefix(), p) }
 
 // Encode returns the encoding of a row.
@@ -59,15 +60,15 @@ type codec struct {
 // whole reports whether the input was consumed completely and without errors.
 func (c *codec) whole() bool { return !c.bad && len(c.b) == 0 }
 
-// need marks the input as corrupt if the condition is false. It does nothing when encoding.
+// need marks the input as corrupt if the given condition is false. It does nothing when encoding.
 func (c *codec) need(is bool) {
 	if c.reading && !is {
 		c.bad, c.b = true, nil
 	}
 }
 
-// more reports whether the row continues with optional trailing fields. When decoding, that is the case if
-// input remains. When encoding, more returns write.
+// more reports whether the row continues with optional trailing fields. When decoding, that is the case if input
+// remains. When encoding, the method returns its argument.
 func (c *codec) more(write bool) bool {
 	if c.reading {
 		return len(c.b) > 0
@@ -173,8 +174,8 @@ func nanos(t time.Time) int64 {
 	return t.UnixNano()
 }
 
-// pos encodes or decodes a position. Most positions are multiples of 2^32, because the indexer leaves gaps
-// between ads, so these have a short encoding.
+// pos encodes or decodes a position. Most positions are multiples of 2^32, because the indexer leaves gaps between ads,
+// so such multiples have a short encoding.
 func (c *codec) pos(v *Position) {
 	const low = 1<<32 - 1
 	u := uint64(*v)<<1 | 1

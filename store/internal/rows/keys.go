@@ -14,11 +14,11 @@ import (
 const (
 	PrefixAbove      = 'a' // a peer pos8           completed ad above the publisher's progress mark
 	PrefixAssignment = 'c' // c peer                the store's role and ranges for a publisher
-	PrefixGeneration = 'd' // d id8 num4 pos8       additional generation, by record, publisher and first position
+	PrefixGeneration = 'd' // d id8 num4 pos8       extra generation of postings, by record, publisher, first position
 	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error and progress when frozen
 	PrefixProvider   = 'g' // g peer                provider's registry entry
 	PrefixCursor     = 'h' // h peer pos8           resume point within a publisher's uncommitted ad
-	PrefixRecord     = 'i' // i id8                 record, or forward from a generation's ID to its record
+	PrefixRecord     = 'i' // i id8                 record, or pointer from a posting's ID to its record
 	PrefixAnnounced  = 'j' // j peer                publisher's latest unprocessed announce
 	PrefixContext    = 'k' // k num4 hash12         record ID of (provider, context ID)
 	PrefixLedger     = 'l' // l hash12              outcome of an ad, by CID
@@ -29,13 +29,13 @@ const (
 	PrefixPeer       = 'q' // q num4                peer number to peer ID
 	PrefixRevisit    = 'r' // r peer                request to reprocess a publisher's ads
 	PrefixScan       = 's' // s peer pos8           resume point of a walk along a publisher's chain
-	PrefixTombstone  = 't' // t peer pos8 peer ctx  obsolete: removal to clean up after the mark passes pos
+	PrefixTombstone  = 't' // t peer pos8 peer ctx  obsolete: removal that awaits cleanup
 	PrefixRenumbered = 'v' // v peer                current number of a provider that has been removed before
 	PrefixPending    = 'w' // w peer pos8           publisher's ad that is waiting to be applied
 	PrefixExtended   = 'x' // x peer ctx            extended providers of a context; chain-level if ctx is empty
 	PrefixDead       = 'y' // y id8                 removed record ID whose postings or tombstone await cleanup
 	PrefixRemoved    = 'z' // z num4                number of a removed provider whose records await deletion
-	PrefixLeans      = 'L' // L peer peer           second publisher relies on content stored for the first
+	PrefixLeans      = 'L' // L peer peer           the second publisher depends on content of the first
 	PrefixState      = 'S' // S peer                publisher's liveness and polling state
 	PrefixPlaces     = 'H' // H peer                mapping from a publisher's positions to chain heights
 	PrefixRegistered = 'R' // R peer                sequence number of a provider's last register request
@@ -45,7 +45,7 @@ const (
 	KeyLogSeq = "b" // sequence number of the last batch of rows applied to the database
 	KeyNextID = "n" // first record ID that has not been reserved
 	KeyTotals = "u" // totals reported by Stats
-	KeyPolicy = "P" // the caller's policy on which publisher may publish for which provider
+	KeyPolicy = "P" // the caller's policy: the publishers that may publish for each provider
 )
 
 const (
@@ -125,8 +125,8 @@ func GenerationKey(record uint64, publisher uint32, first Position) []byte {
 	return binary.BigEndian.AppendUint64(GenerationPrefix(record, publisher), uint64(first))
 }
 
-// KeyEnd returns the smallest key that is greater than all keys with the prefix k. k must not consist entirely
-// of 0xff bytes, which no key in the schema does.
+// KeyEnd returns the smallest key that is greater than all keys with the prefix k. k must not consist entirely of 0xff
+// bytes. All keys in the schema meet this requirement.
 func KeyEnd(k []byte) []byte {
 	end := append([]byte(nil), k...)
 	for i := len(end) - 1; i >= 0; i-- {
@@ -236,7 +236,7 @@ func (c *codec) contextPart() []byte {
 	return append([]byte(nil), ctx...)
 }
 
-// CheckSize returns ErrInvalid unless least ≤ n ≤ most. what describes the value in the error message.
+// CheckSize returns ErrInvalid unless least ≤ n ≤ most. The argument what describes the value in the error message.
 func CheckSize(what string, n, least, most int) error {
 	if n < least || n > most {
 		return fmt.Errorf("%s of %d bytes: %w", what, n, ErrInvalid)
@@ -244,7 +244,7 @@ func CheckSize(what string, n, least, most int) error {
 	return nil
 }
 
-// CheckPeer returns ErrInvalid if a peer ID is empty or too long for a key. what describes the peer in the
+// CheckPeer returns ErrInvalid if a peer ID is empty or too long for a key. The argument what describes the peer in the
 // error message.
 func CheckPeer(what string, p peer.ID) error {
 	if len(p) == 0 || len(p) > MaxPeerBytes {
@@ -253,8 +253,8 @@ func CheckPeer(what string, p peer.ID) error {
 	return nil
 }
 
-// CheckCID returns ErrInvalid if a CID is undefined or too long for a row. what describes the CID in the error
-// message.
+// CheckCID returns ErrInvalid if a CID is undefined or too long for a row. The argument what describes the CID in the
+// error message.
 func CheckCID(what string, c cid.Cid) error {
 	if !c.Defined() || c.ByteLen() > maxCIDBytes {
 		return fmt.Errorf("%s CID of %d bytes: %w", what, c.ByteLen(), ErrInvalid)

@@ -22,21 +22,23 @@ type Place struct {
 
 const maxRuns = 1024
 
-// Run maps evenly spaced positions to consecutive heights. It covers the positions Pos, Pos+step, and so on up
-// to end, and Place is the place of Pos.
+// Run maps evenly spaced positions to consecutive heights. It covers the positions Pos, Pos+step, and so on, up to the
+// position in the end field. The embedded Place is the chain ID and height of the ad at Pos.
 //
-// If end is 0, the run extends to the progress mark; only the last run may do so. If step is 0, the run has
-// only one position so far. If Height is 0, the places are unknown.
+// If the end field is 0, the run extends to the progress mark; only the last run may do so. If step is 0, the run has
+// only one position so far. If Height is 0, the heights are unknown.
 type Run struct {
 	Pos, step, end Position
 	Place
 }
 
-// Runs maps one publisher's positions to places, and also records the abandoned branches of its chain. It is
-// sorted by position. A Runs value is immutable: methods that change it return a new slice.
+// Runs maps one publisher's positions to places (chain ID and height), and also records the abandoned branches of the
+// publisher's chain. The runs are sorted by position. A Runs value is immutable: methods that change it return a new
+// slice.
 type Runs []Run
 
-// At returns the place of a position at or below the progress mark, or the zero Place if it is unknown.
+// At returns the place (chain ID and height) of the ad at pos, which must be at or below the progress mark. It returns
+// the zero Place if the place is unknown.
 func (rs Runs) At(pos Position) Place {
 	n, found := slices.BinarySearchFunc(rs, pos, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
 	if found && rs[n].Height > 0 {
@@ -53,7 +55,8 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
-// Ended returns rs with its last run ended at mark, if that run is still open-ended.
+// Ended returns rs with the last run ending at the given position, which is that of the progress mark. If the last run
+// already has an end, rs is returned unchanged.
 func (rs Runs) Ended(mark Position) Runs {
 	n := len(rs)
 	if n == 0 || rs[n-1].end != 0 {
@@ -64,8 +67,8 @@ func (rs Runs) Ended(mark Position) Runs {
 	return rs
 }
 
-// With ends the last run at mark and appends r, which covers a single position above mark. It does not append a
-// run of unknown places directly after another one.
+// With returns rs with the run r appended. It first ends the last run at the position of the progress mark. r must
+// cover a single position above the mark. If the heights of both r and the last run are unknown, r is not appended.
 func (rs Runs) With(mark Position, r Run) Runs {
 	rs = rs.Ended(mark)
 	if len(rs) > 0 && r.Height == 0 && rs[len(rs)-1].Height == 0 {
@@ -74,8 +77,8 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	return append(rs.room(1), r)
 }
 
-// room returns rs with enough runs evicted that n more can be added without exceeding maxRuns. It evicts the
-// oldest runs first, and keeps those that describe abandoned branches if possible.
+// room evicts runs from rs until n more can be added without exceeding maxRuns, and returns the result. It evicts the
+// oldest runs first. If possible, it keeps the runs that describe abandoned branches.
 func (rs Runs) room(n int) Runs {
 	for len(rs)+n > maxRuns {
 		i := max(slices.IndexFunc(rs, func(r Run) bool { return !rs.isLeft(r) && !r.isName() }), 0)
@@ -84,7 +87,8 @@ func (rs Runs) room(n int) Runs {
 	return slices.Clip(rs)
 }
 
-// Next returns rs extended by the position to, whose ad directly follows the ad at position from.
+// Next returns rs extended by one ad. The first argument is the position of the ad's predecessor, and the second is the
+// position of the ad itself.
 func (rs Runs) Next(from, to Position) Runs {
 	if len(rs) == 0 {
 		return rs
@@ -104,13 +108,14 @@ func (rs Runs) Next(from, to Position) Runs {
 	}
 	place := rs.At(from)
 	place.Height++
-	if place.Height == 1 { // from is not in the run
+	if place.Height == 1 { // the predecessor's height is unknown, because no run covers its position
 		place = Place{}
 	}
 	return rs.With(from, Run{Pos: to, Place: place})
 }
 
-// Before returns rs truncated to the positions below pos, which must be at or below mark.
+// Before returns rs truncated to the positions below pos. The argument mark is the position of the progress mark, and
+// pos must not exceed it.
 func (rs Runs) Before(pos, mark Position) Runs {
 	n := len(rs)
 	for n > 0 && rs[n-1].Pos >= pos {
@@ -130,13 +135,13 @@ func (rs Runs) Before(pos, mark Position) Runs {
 // leftBranch is a sentinel ChainID for a run that covers an abandoned branch: ads that are no longer in the
 // publisher's chain. Such a run has height 0, so that earlier releases treat its places as unknown.
 //
-// A branch may have a name, which is the same in all stores that have its content. The name is stored as the
-// ChainID of the following run, which covers a single unused position.
+// A branch may have a name, which is the same in all stores that have the branch's content. The name is stored as the
+// ChainID of the next run in the list, which covers a single unused position.
 var leftBranch = ChainID{1}
 
 func (r Run) isName() bool { return r.Height == 0 && r.Chain != ChainID{} && r.Chain != leftBranch }
 
-// LeftNames returns the names of the abandoned branches. An unnamed branch is reported as the zero ChainID.
+// LeftNames returns the names of the chain's abandoned branches. An unnamed branch is reported as the zero ChainID.
 func (rs Runs) LeftNames() (names []ChainID) {
 	for n, r := range rs {
 		if !rs.isLeft(r) {
@@ -150,7 +155,8 @@ func (rs Runs) LeftNames() (names []ChainID) {
 	return names
 }
 
-// joined combines several branch names into one. The result is zero if any of the names is zero.
+// joined combines the names of several abandoned branches into one name. The result is the zero ChainID if any branch
+// is unnamed.
 func joined(names []ChainID) (name ChainID) {
 	if len(names) == 1 {
 		return names[0]
@@ -165,16 +171,17 @@ func joined(names []ChainID) (name ChainID) {
 	return name
 }
 
-// Leave returns rs with the positions in (pos, last] marked as an abandoned branch. The chain continues at
-// position next. name identifies the branch's content, and is zero if this store may not have all of that
-// content.
+// Leave returns rs with the positions in (pos, last] marked as an abandoned branch. The argument next is the position
+// at which the chain continues. The argument name identifies the branch's content, and is zero if this store may be
+// missing some of that content.
 func (rs Runs) Leave(pos, last, next Position, name ChainID) Runs {
 	kept := rs.Before(pos+1, last)
 	if pos >= last {
 		return kept
 	}
 	left := append(kept.room(2), Run{Pos: pos + 1, end: last, Place: Place{Chain: leftBranch}})
-	// The name can be stored only if there is an unused position between last and next.
+	// The branch's name is stored in a run of its own, so it needs an unused position between the end of the branch and
+	// the next ad.
 	name = joined(append(rs[len(kept):].LeftNames(), name))
 	if name != (ChainID{}) && last+1 < next {
 		left = append(left, Run{Pos: last + 1, end: last + 1, Place: Place{Chain: name}})
@@ -182,12 +189,12 @@ func (rs Runs) Leave(pos, last, next Position, name ChainID) Runs {
 	return left
 }
 
-// maxLeftParts is the maximum number of names that WithLeft stores separately. If there are more, it combines
-// them into one.
+// maxLeftParts is the maximum number of abandoned branches whose names WithLeft stores separately. If there are more,
+// WithLeft combines the names into one.
 const maxLeftParts = 64
 
-// WithLeft returns rs with additional abandoned branches whose positions are unknown. Their runs use the
-// positions from 1 upward, which are never assigned to ads.
+// WithLeft returns rs with additional abandoned branches whose positions are unknown. The runs for these branches use
+// the lowest positions, starting at 1, which are never assigned to ads.
 func (rs Runs) WithLeft(names []ChainID) Runs {
 	known, n := rs.LeftNames(), 0
 	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool { return slices.Contains(known, c) })
@@ -225,7 +232,7 @@ func (rs Runs) LeftTo() (pos Position) {
 	return pos
 }
 
-// ForgetLeft returns rs without the abandoned branches that end at or below the position to.
+// ForgetLeft returns rs without the abandoned branches that end at or below the given position.
 func (rs Runs) ForgetLeft(to Position) Runs {
 	out, forget := slices.Clone(rs), false
 	for i, r := range rs {
@@ -245,8 +252,8 @@ func (rs Runs) isLeft(r Run) bool {
 	return last.Height > 0 && r.Chain != last.Chain
 }
 
-// LeftAmong reports whether an abandoned branch overlaps the positions from first to last. A branch whose
-// positions are unknown is assumed to overlap.
+// LeftAmong reports whether an abandoned branch overlaps the range of positions [first, last]. A branch whose positions
+// are unknown is assumed to overlap.
 func (rs Runs) LeftAmong(first, last Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
 		return rs.isLeft(r) && (r.Pos == 1 || r.Pos <= last && (r.end == 0 || first <= r.end))
@@ -280,8 +287,8 @@ func (rs *Runs) fields(c *codec) {
 	c.need(len(*rs) <= maxRuns)
 }
 
-// ChainOf returns an ID derived from a publisher and some of its ads. With one ad, the ID identifies the chain
-// that starts with that ad. With two, it identifies the range from the first (exclusive) to the second
+// ChainOf returns an ID derived from a publisher and some of its ads. With one ad, the ID identifies the chain that
+// starts with that ad. With two ads, the ID identifies the range from the first ad (exclusive) to the second ad
 // (inclusive).
 func ChainOf(pub peer.ID, ads ...cid.Cid) (c ChainID) {
 	h := sha256.New()

@@ -10,17 +10,18 @@ type Progress struct {
 	Pending  uint64 // rows under PrefixPending
 	Again    uint64 // rows under PrefixAgain
 	Scans    uint64 // rows under PrefixScan
-	// Height is the number of ads at or below the mark, including those that previous owners applied.
+	// Height is the number of ads at or below the progress mark, including ads that previous owners applied.
 	// Multihashes is the number of multihashes that committed ads have put into this store.
 	Height, Multihashes uint64
-	// Epoch is at least the highest position that was in use when the publisher's progress was last reset.
-	// Ledger entries at or below this position are ignored.
+	// Epoch separates the positions used before the last reset of the publisher's progress from those used after it.
+	// All positions that were in use before the reset are at or below Epoch, and ledger entries at those positions are
+	// ignored.
 	Epoch Position
 }
 
 func (*Progress) prefix() byte { return PrefixProgress }
 
-// fields omits the trailing groups of fields in which all values are zero.
+// fields encodes or decodes a Progress. Trailing groups of fields are omitted if all of their values are zero.
 func (w *Progress) fields(c *codec) {
 	c.cid(&w.Mark.Ad)
 	c.cid(&w.Mark.Prev)
@@ -35,7 +36,8 @@ func (w *Progress) fields(c *codec) {
 	}
 	c.uvarint(&w.Again)
 	c.uvarint(&w.Scans)
-	from := Position(min(w.Again, 1)) // lower bound of the positions under PrefixAgain; earlier releases need it
+	// A lower bound of the positions under PrefixAgain. It is written only because earlier releases need it.
+	from := Position(min(w.Again, 1))
 	c.pos(&from)
 	c.need((w.Again == 0) == (from == 0))
 	if !c.more(w.counted()) {
@@ -57,14 +59,15 @@ func (w Progress) Chain() bool {
 	return w.Mark.Ad.Defined() || w.Above > 0 || w.Pending > 0 || w.Scans > 0
 }
 
-// Passed reports whether the ad at pos no longer needs to be applied, because it is at or below the mark or the
-// publisher's progress has been reset.
+// Passed reports whether the ad at pos no longer needs to be applied. That is the case if the ad is at or below the
+// progress mark, or predates a reset of the publisher's progress.
 func (w Progress) Passed(pos Position) bool { return pos <= max(w.Mark.Pos, w.Epoch) }
 
-// Counted lists the prefixes of the rows that Progress counts.
+// Counted lists the key prefixes for which Progress has a row counter.
 var Counted = []byte{PrefixAbove, PrefixPending, PrefixAgain, PrefixScan}
 
-// Count returns a pointer to the counter for the publisher's rows under a prefix in Counted.
+// Count returns a pointer to the counter of the publisher's rows with the given prefix. The prefix must be listed in
+// Counted.
 func (w *Progress) Count(prefix byte) *uint64 {
 	switch prefix {
 	case PrefixAbove:

@@ -9,8 +9,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Provider is a provider's registry entry. It holds the latest ad and the latest addresses, each with a
-// Register that decides which ads may overwrite it.
+// Provider is a provider's registry entry. It holds the latest ad and the latest addresses, each with a Register that
+// decides which ads may overwrite the value.
 type Provider struct {
 	Last       Register
 	LastAd     cid.Cid
@@ -29,11 +29,11 @@ func (w *Provider) fields(c *codec) {
 	c.strings(&w.Addrs)
 }
 
-// ExtendedSet is the set of extended providers of one context, or of the whole chain if the context ID is
-// empty. Storing a set that has neither providers nor Override deletes the existing set.
+// ExtendedSet is the set of extended providers of one context, or of the whole chain if the context ID is empty.
+// Storing a set that has no providers and whose Override is false deletes the existing set.
 //
-// In a set read from the store, Publisher and Pos identify the ad that wrote it, if known. They are ignored
-// when a set is stored.
+// In a set read from the store, Publisher and Pos identify the ad that wrote the set, if known. These two fields are
+// ignored when a set is stored.
 type ExtendedSet struct {
 	Override  bool
 	Providers []ExtendedProvider
@@ -56,8 +56,8 @@ type Extended struct {
 	Set ExtendedSet
 }
 
-// Held reports whether the set has any effect. An override without providers has an effect, because it hides
-// the chain-level set.
+// Held reports whether the set has any effect. A set without providers still has an effect if Override is true, because
+// the set then hides the chain-level set.
 func (w Extended) Held() bool { return len(w.Set.Providers) > 0 || w.Set.Override }
 
 func (w *Extended) fields(c *codec) {
@@ -85,7 +85,7 @@ func (w *Registered) fields(c *codec) {
 	c.flags(&w.Bare)
 }
 
-// Number is the row that holds a peer's number.
+// Number is the row that holds a peer number, a compact substitute for a peer ID.
 type Number uint32
 
 func (w *Number) fields(c *codec) { c.number((*uint32)(w)) }
@@ -98,7 +98,7 @@ func DecodePeer(b []byte) (peer.ID, error) {
 	return peer.ID(b), nil
 }
 
-// Limits on the addresses in a row. They are far above what real ads, which are at most 1 MiB, contain.
+// Limits on the addresses in a row. Real ads are at most 1 MiB, and stay far below these limits.
 const (
 	maxAddrs     = 4096
 	maxAddrBytes = 16 << 10
@@ -107,7 +107,8 @@ const (
 // CheckAddrs returns ErrInvalid if the addresses exceed the limits of a row.
 func CheckAddrs(addrs []string) error { return CheckAddrsWithin(addrs, maxAddrs, maxAddrBytes) }
 
-// CheckAddrsWithin returns ErrInvalid if there are more than most addresses, or one is longer than mostBytes.
+// CheckAddrsWithin returns ErrInvalid if the addresses exceed the given limits on their number (most) or on the length
+// of each address (mostBytes).
 func CheckAddrsWithin(addrs []string, most, mostBytes int) (err error) {
 	if len(addrs) > most {
 		return fmt.Errorf("%d addresses: %w", len(addrs), ErrInvalid)

@@ -7,8 +7,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Publisher is the row that holds a publisher's addresses, its last error, and its progress when the store
-// froze.
+// Publisher is the row that holds a publisher's addresses, its last error, and its progress at the time when the store
+// was frozen.
 type Publisher struct {
 	Addrs         []string
 	LastError     string
@@ -56,8 +56,8 @@ func (p Phase) String() string {
 	return phaseNames[p]
 }
 
-// PublisherState is the state that determines how a publisher is polled. The indexer interprets it. The store
-// only persists it, and updates it atomically when it removes the publisher.
+// PublisherState is the state that determines how a publisher is polled. The indexer interprets the state, and the
+// store only persists it. The exception is the removal of a publisher, which updates the state in the same transaction.
 type PublisherState struct {
 	Phase   Phase
 	Contact time.Time     // time of the last successful fetch of the signed head
@@ -90,7 +90,7 @@ func (w *PublisherState) fields(c *codec) {
 	c.cid(&w.LastAd)
 }
 
-// Announced is the latest announced head of a publisher that has not been processed yet.
+// Announced is a publisher's most recently announced head, which the indexer has not processed yet.
 type Announced struct {
 	Publisher peer.ID // stored in the row's key
 	Head      cid.Cid

@@ -5,17 +5,18 @@ import (
 	"fmt"
 )
 
-// Record is the row for a (provider, context ID) pair. A record whose Pos is 0 has no metadata, and lookups do
-// not return it. On disk, Register.Publisher is stored as the peer number Writer; package records converts
-// between the two.
+// Record is the row for a (provider, context ID) pair. A record whose Pos is 0 has no metadata, and lookups do not
+// return it. On disk, the peer ID in Register.Publisher is replaced by the peer number in the Writer field. Package
+// records converts between the two.
 type Record struct {
 	Provider  uint32
 	ContextID []byte
 	Register
 	Writer   uint32
 	Metadata []byte
-	// Own is the generation that uses the record's own ID for its postings. Others is the number of additional
-	// generations, which are stored in separate rows.
+	// Own and Others describe the record's generations, which are groups of postings that share an ID. The generation
+	// in the Own field uses the record's own ID. The Others field counts the additional generations, which have
+	// different IDs and are stored in separate rows.
 	Own    Generation
 	Others uint64
 }
@@ -23,23 +24,24 @@ type Record struct {
 // Held reports whether the record has metadata. Lookups return only such records.
 func (w Record) Held() bool { return w.Pos != 0 }
 
-// OnlyRemembers reports whether the record is a tombstone. A tombstone has neither metadata nor postings, and
-// only keeps the positions in SeenList.
+// OnlyRemembers reports whether the record is a tombstone. A tombstone has neither metadata nor postings, and only
+// keeps the positions in SeenList, so that older ads cannot restore the removed record.
 func (w Record) OnlyRemembers() bool { return !w.Held() && w.Own.ID == 0 && w.Others == 0 }
 
 // Empty reports whether the record holds no information and can be deleted.
 func (w Record) Empty() bool { return w.OnlyRemembers() && len(w.SeenList) == 0 }
 
-// Flags in the first byte of a record row. In a forward row, the first byte is 0.
+// Flags in the first byte of a record row. In a row that only points to another record (see IsForward), the first byte
+// is 0.
 const (
 	recordFlag   = 1 << iota // always set
-	recordHeld               // Writer, Pos and Metadata are present
+	recordHeld               // the fields Writer, Pos and Metadata are present
 	recordSeen               // SeenList is present
-	recordOwn                // Own is present
-	recordOwnBy              // Own.Publisher equals Writer and is omitted
-	recordOwnOne             // Own.First equals Own.Last and is omitted
-	recordOwnNow             // Own.Last equals Pos and is omitted
-	recordOthers             // Others is present
+	recordOwn                // Record.Own is present
+	recordOwnBy              // Own.Publisher is omitted, because it equals Writer
+	recordOwnOne             // Own.First is omitted, because it equals Own.Last
+	recordOwnNow             // Own.Last is omitted, because it equals Pos
+	recordOthers             // Record.Others is present
 )
 
 func (w Record) flags() byte {
@@ -61,7 +63,7 @@ func (w Record) flags() byte {
 	return f
 }
 
-// DecodeRecord decodes the row of record id.
+// DecodeRecord decodes the row of the record with the given ID.
 func DecodeRecord(id uint64, b []byte) (w Record, err error) {
 	w.Own.ID = id
 	err = decode(&w, b)
@@ -74,11 +76,11 @@ type RecordHead struct {
 	Provider, Writer    uint32
 	Pos                 Position
 	ContextID, Metadata []byte
-	HasOwn              bool // Record.Own is present
+	HasOwn              bool // true if the row contains Record.Own, the postings that use the record's own ID
 }
 
-// Decode sets w to the head of a record row. It is a faster DecodeRecord for scans: the byte slices alias b, and the rest
-// of the row is not validated.
+// Decode decodes the leading fields of the record row b into w. It is meant for scans, and is faster than DecodeRecord:
+// the byte slices alias b, and the rest of the row is not validated.
 func (w *RecordHead) Decode(b []byte) error {
 	*w = RecordHead{}
 	c := codec{b: b, reading: true}
@@ -123,7 +125,7 @@ func (w *Record) fields(c *codec) {
 	c.need(f == w.flags())
 }
 
-// ownFields encodes or decodes w.Own, omitting the fields that the flags f mark as redundant.
+// ownFields encodes or decodes w.Own, omitting the fields that are redundant according to the flags in f.
 func (w *Record) ownFields(c *codec, f byte) {
 	own := &w.Own
 	if f&recordOwnBy == 0 {
@@ -144,10 +146,12 @@ func (w *Record) ownFields(c *codec, f byte) {
 	c.uvarint(&own.Postings)
 }
 
-// IsForward reports whether a row under PrefixRecord is a forward, which maps a generation's ID to its record.
+// IsForward reports whether a row under PrefixRecord is a forward row. Such a row contains no record, but maps the ID
+// of a generation (group of postings) to the ID of its record.
 func IsForward(b []byte) bool { return len(b) > 0 && b[0] == 0 }
 
-// EncodeForward encodes a forward to a record. Each generation other than the record's own has such a row.
+// EncodeForward encodes a forward row, which points to the given record. Each generation (group of postings) that does
+// not use the record's own ID has such a row.
 func EncodeForward(record uint64) []byte { return binary.AppendUvarint([]byte{0}, record) }
 
 func DecodeForward(b []byte) (record uint64, err error) {

@@ -6,16 +6,16 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Seen is the history that a row keeps for one publisher. Last is the highest position of an ad that touched
-// the row, and Removed is the highest position covered by a removal. The publisher's ads at or below Removed no
-// longer have any effect. Removed ≤ Last.
+// Seen is the history that a row keeps for one publisher, so that ads can be applied out of order. The Last field is
+// the highest position of an ad that touched the row, and the Removed field is the highest position covered by a
+// removal. The publisher's ads at or below Removed no longer have any effect. Removed ≤ Last.
 type Seen struct {
 	Publisher     peer.ID
 	Last, Removed Position
 }
 
-// SeenList has at most one entry per publisher. An entry becomes redundant when the publisher's progress mark
-// passes it, and is dropped the next time the row is written.
+// SeenList is a row's history of ads, with at most one entry per publisher. An entry becomes redundant when the
+// publisher's progress mark reaches the entry's positions. The entry is then dropped the next time the row is written.
 type SeenList []Seen
 
 // Of returns the entry of a publisher, with zero positions if there is none.
@@ -50,8 +50,8 @@ func (ss *SeenList) fields(c *codec) {
 }
 
 // Register decides which ads may overwrite a value. Among the ads of one publisher, the newest wins. Between
-// publishers, the ad that is applied last wins. An ad never overwrites a value that a newer ad of the same
-// publisher has touched, so a publisher's ads can be applied in any order with the same result.
+// publishers, the ad that is applied last wins. An ad never overwrites the value if a newer ad of the same publisher
+// has already been applied to the register, so a publisher's ads can be applied in any order with the same result.
 //
 // Publisher and Pos identify the ad that wrote the current value. If Publisher is set and Pos is 0, the value
 // was received in a handoff.
@@ -61,9 +61,9 @@ type Register struct {
 	SeenList  SeenList
 }
 
-// Accepts reports whether publisher p's ad at pos may overwrite the value. again indicates that the ad is at or
-// below the progress mark and is being reprocessed. Such an ad must not overwrite what other publishers have
-// written since.
+// Accepts reports whether publisher p's ad at pos may overwrite the value. The argument again is true if the ad is at
+// or below the progress mark and is being reprocessed. Such an ad must not overwrite what other publishers have written
+// since.
 func (g *Register) Accepts(p peer.ID, pos Position, again bool) bool {
 	if g.Publisher == p && pos < g.Pos {
 		return false
@@ -74,7 +74,7 @@ func (g *Register) Accepts(p peer.ID, pos Position, again bool) bool {
 	return pos >= g.SeenList.Of(p).Last
 }
 
-// Note records that an ad touched the register, whether or not it wrote the value.
+// Note records that an ad was applied to the register, whether or not the ad overwrote the value.
 func (g *Register) Note(p peer.ID, pos Position) {
 	s := g.SeenList.Of(p)
 	s.Last = max(s.Last, pos)

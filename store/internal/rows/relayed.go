@@ -6,8 +6,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Prefixes of the pseudo peer IDs for relayed records and for bulk loads. Each is a non-minimal varint. No
-// valid multihash starts with one, so these IDs cannot collide with real peer IDs.
+// Prefixes of the pseudo peer IDs for relayed records and for bulk loads. Each prefix is a non-minimal varint. A real
+// peer ID is a multihash, and no valid multihash starts with such a varint, so these IDs cannot collide with real peer
+// IDs.
 const (
 	relayedPrefix = "\x80\x00"
 	loadPrefix    = "\x81\x00"
@@ -28,5 +29,6 @@ const MaxLoadName = 64
 // Load returns the pseudo peer ID under which the cursors of a bulk load are stored.
 func Load(name string) peer.ID { return peer.ID(loadPrefix + name) }
 
-// Imported is the pseudo publisher in the ledger entries of imported advertisements, whose chain is unknown.
+// Imported is a pseudo peer ID. It takes the place of the publisher in the ledger entries of imported advertisements,
+// because their real publisher is unknown.
 const Imported = peer.ID(loadPrefix + "imported")

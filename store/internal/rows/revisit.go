@@ -9,41 +9,46 @@ import (
 // MaxRevisitAds is the maximum length of Revisit.Ads.
 const MaxRevisitAds = 1024
 
-// Revisit is a persistent request to reprocess ads of a publisher that already have an outcome. The request
-// remains stored until all of its ads are applied, so it survives crashes and publisher outages. A publisher
+// Revisit is a persistent request to reprocess some of a publisher's ads, although they already have an outcome. The
+// request remains stored until all of its ads are applied, so it survives crashes and publisher outages. A publisher
 // has at most one request; newer requests are merged into it.
 type Revisit struct {
-	// All requests reprocessing of the newest Depth ads, or of all ads if Depth is 0.
+	// All is true if all ads are to be reprocessed. A nonzero Depth limits the request to that number of the newest
+	// ads.
 	All   bool
 	Depth int
-	// Missed means that some ads queued for All were not reprocessed, because the store did not accept content.
-	// The chain walk restarts when the store accepts content again.
+	// Missed is true if the request is for all ads, but some queued ads were not reprocessed because the store did not
+	// accept content. The chain walk restarts when the store accepts content again.
 	Missed bool
-	// Lost means that some ads queued for All were not reprocessed, because the publisher no longer serves
-	// them. Once the other ads are applied, the request remains only to report this loss.
+	// Lost is true if the request is for all ads, but some queued ads were not reprocessed because the publisher no
+	// longer serves them. Once the other ads are applied, the request remains only to report this loss.
 	Lost bool
 	// Ads lists rejected ads that should be retried.
 	Ads []cid.Cid
-	// Skipped requests the ads above Floor that were skipped while the store was frozen or was only a holder of
-	// the publisher. Until they are applied, the store reports Floor as the publisher's progress.
+	// Skipped is true if the request is for the ads that were skipped while the store was frozen or had handed the
+	// publisher off. Floor is the progress just before those ads. Until the ads are applied, the store reports Floor as
+	// the publisher's progress.
 	Skipped bool
 	Floor   Stand
-	// Fill requests all missing ads from Top down to the start of the chain; see Backfill.
+	// Fill is true if the request is for a backfill: all missing ads from the start of the chain up to the ad in the
+	// Top field. See store.Store.Backfill.
 	Fill bool
 	Top  AdRef
-	// Copied means that the content for Fill is copied from another indexer (see FillByCopy), so the chain walk
-	// skips it. If that indexer had not yet applied some removals, Follow requests them again, even though this
-	// store has already applied them.
+	// Copied is true if the content of the backfill is copied from another indexer (see FillByCopy), so the chain walk
+	// skips that content. The other indexer may not have applied some removals yet. In that case, the Follow field
+	// requests those removals again, even though this store has already applied them.
 	Copied bool
-	// Follow requests that the ads in (Until, Since] be applied for their removals and updates only, and only
-	// to records that this store already has. It is used when the publisher was taken over at Since and another
-	// indexer has the content of these ads. An undefined Until means the start of the chain. Until.Pos is 0 if
-	// the position is unknown.
+	// Follow is true if the ads in the range (Until, Since] are to be applied only for their removals and updates, and
+	// only to records that this store already has. Such a request is made when the store took the publisher over at the
+	// ad Since, and another indexer has the content of the ads in the range.
+	//
+	// If Until.Ad is undefined, the range starts at the first ad of the chain. Until.Pos is 0 if the position is
+	// unknown.
 	Follow       bool
 	Since, Until AdRef
 	// Walked means that the chain walk has finished, and AddAgain has queued all requested ads.
 	Walked bool
-	// Number distinguishes successive requests for a publisher. The store assigns it.
+	// Number distinguishes successive requests for a publisher. The store assigns the number.
 	Number uint64
 }
 
@@ -104,14 +109,15 @@ func (w *Revisit) fields(c *codec) {
 	c.need(CheckRevisit(*w) == nil)
 }
 
-// BearsOnMark reports whether a request may still queue ads below the progress mark. While it may, records must
-// remember their removals, so that those older ads do not restore removed content.
+// BearsOnMark reports whether a reprocessing request may still queue ads below the publisher's progress mark. As long
+// as this is possible, records must keep their history of removals. Otherwise those older ads would restore removed
+// content.
 func BearsOnMark(w Revisit) bool {
 	return w.Skipped || w.Fill || w.Follow || (w.All || len(w.Ads) > 0) && !w.Walked
 }
 
-// Follows reports whether the queued ad at pos is applied for its removals and updates only. Another indexer
-// has the content of such an ad, so this store does not ingest it.
+// Follows reports whether the reprocessing request w applies the queued ad at pos for its removals and updates only.
+// Another indexer has the content of such an ad, so this store does not ingest it.
 func Follows(w Revisit, pos Position) bool {
 	return w.Follow && !w.Fill && w.Until.Pos < pos && pos <= w.Since.Pos
 }

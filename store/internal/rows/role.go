@@ -22,15 +22,16 @@ const (
 	RoleLeft
 )
 
-// Range is a part of a publisher's chain, from the ad From (exclusive) to the ad To (inclusive). If From is
-// undefined, the range starts at the first ad. If To is undefined, the range is open and grows with the chain.
+// Range is a part of a publisher's chain, between two ads. It excludes the ad in the From field, and includes the ad in
+// the To field. If From is undefined, the range starts at the first ad. If To is undefined, the range is open and grows
+// with the chain.
 type Range struct{ From, To cid.Cid }
 
-// before reports whether next starts exactly where r ends.
+// before reports whether the next range starts exactly where the range r ends.
 func (r Range) before(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
 
-// Stand is the progress that the store reports for a publisher: an ad such that it and all older ads are done.
-// Height is the number of ads up to and including that ad.
+// Stand is the progress that the store reports for a publisher. It identifies an ad that is done, along with all older
+// ads. Height is the number of ads up to and including that ad.
 type Stand struct {
 	Ad     cid.Cid // undefined if no ad is done
 	Pos    Position
@@ -44,8 +45,8 @@ func (s *Stand) fields(c *codec) {
 	c.need(s.Ad.Defined() == (s.Pos != 0))
 }
 
-// StandOf returns the progress to report for a publisher. This is normally its progress mark. While skipped ads
-// are waiting to be reprocessed, it is the ad just before them.
+// StandOf returns the progress to report for a publisher. This is normally its progress mark. While skipped ads are
+// waiting to be reprocessed, the reported progress is the ad just before the skipped ads.
 func StandOf(w Progress, r Revisit) Stand {
 	if r.Skipped && r.Floor.Pos < w.Mark.Pos {
 		return r.Floor
@@ -53,8 +54,8 @@ func StandOf(w Progress, r Revisit) Stand {
 	return Stand{Ad: w.Mark.Ad, Pos: w.Mark.Pos, Height: w.Height}
 }
 
-// Lack identifies ads within the store's ranges whose content only the publisher's previous owner has. The
-// store never creates such entries, but may find them in an existing data directory; see roles.FetchLacking.
+// Lack identifies ads that are within the store's ranges, but whose content only the publisher's previous owner has.
+// The store never creates such entries, but may find them in an existing data directory; see roles.FetchLacking.
 type Lack struct {
 	From peer.ID
 	Ads  []cid.Cid
@@ -71,11 +72,15 @@ type Assignment struct {
 	Continued peer.ID // the indexer from which the publisher was last taken over
 	Time      time.Time
 	Role      Role
-	Ranges    []Range  // oldest first; immutable
-	Tail      Position // position of Run()[0].From; 0 if that is the start of the chain, or unknown
-	Stop      Stand    // progress when the publisher was closed for handoff; zero if it is open
-	// Above is not empty if the store has content of ads above Stop or, for an owner, above its progress at the
-	// time of the freeze. One listed ad represents all such ads.
+	Ranges    []Range // oldest first; immutable
+	// Tail is the position of the ad just before the newest contiguous ranges, which is Run()[0].From. It is 0 if those
+	// ranges start at the first ad of the chain, or if the position is unknown.
+	Tail Position
+
+	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
+	// Above is not empty if the store has content of ads that are newer than the point at which it stopped ingesting.
+	// After a handoff, that point is Stop. For an owner, it is the progress at the time of the freeze. One listed ad
+	// represents all such ads.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 }
@@ -115,13 +120,14 @@ func (a Assignment) Run() []Range {
 	return a.Ranges[n:]
 }
 
-// Whole reports whether the newest contiguous ranges reach back to the start of the chain.
+// Whole reports whether the store has the chain without gaps, from its first ad to the end of the last range.
 func (a Assignment) Whole() bool {
 	run := a.Run()
 	return len(run) > 0 && !run[0].From.Defined()
 }
 
-// WithRange returns a copy of the assignment with r appended. from is the position of r.From.
+// WithRange returns a copy of the assignment with the range r appended. The second argument is the position of the ad
+// r.From.
 func (a Assignment) WithRange(r Range, from Position) Assignment {
 	if n := len(a.Ranges); n == 0 || !a.Ranges[n-1].before(r) {
 		a.Tail = from
@@ -141,8 +147,8 @@ func (a Assignment) WithRange(r Range, from Position) Assignment {
 	return a
 }
 
-// Ended returns a copy of the assignment in which the open range ends at the given ad. If this makes the range
-// empty, it is dropped.
+// Ended returns a copy of the assignment in which the open range ends at the given ad. If this makes the range empty,
+// the range is dropped.
 func (a Assignment) Ended(at Stand) Assignment {
 	if !a.Open() {
 		return a
@@ -160,9 +166,9 @@ func (a Assignment) Ended(at Stand) Assignment {
 	return a
 }
 
-// Filled returns a copy of the assignment after a backfill. Its newest contiguous ranges extend back to the ad
-// from (exclusive), or to the start of the chain if from is undefined. If from is defined, the caller must set
-// Tail.
+// Filled returns a copy of the assignment after a backfill has reached the given ad. The newest contiguous ranges are
+// extended back to that ad (exclusive), and the caller must then set Tail. If the ad is undefined, the ranges are
+// extended to the start of the chain, and Tail need not be set.
 func (a Assignment) Filled(from cid.Cid) Assignment {
 	n := len(a.Ranges) - len(a.Run())
 	top := a.Ranges[n].From

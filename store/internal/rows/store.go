@@ -21,7 +21,8 @@ func (w *Totals) fields(c *codec) {
 	c.uint32(&w.LastPeer)
 }
 
-// The Latch row exists while the store is frozen. The Why row holds the reason, if one was given.
+// Latch and Why are the rows that record a freeze. The Latch row exists while the store is frozen. The Why row holds
+// the reason, if one was given.
 type (
 	Latch struct{ Time time.Time }
 	Why   struct{ Text string }
