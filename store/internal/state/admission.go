@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Admit calls put if the store accepts the given number of bytes of content from a publisher. Otherwise it
-// returns ErrFrozen or ErrNoSpace. The store cannot freeze or close the publisher for handoff while put is
-// running.
+// Admit calls the function put if the store accepts content of the given size from a publisher. Otherwise it returns
+// ErrFrozen or ErrNoSpace. While the function runs, the store cannot freeze, and cannot close the publisher for
+// handoff.
 func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
 	s.admission.RLock()
 	defer s.admission.RUnlock()
@@ -26,7 +26,7 @@ func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
 }
 
 // UpdateWithoutPuts is like Update, for a transaction that changes which content the store accepts. It waits for
-// running calls to Admit, and later calls proceed only after the transaction has been logged.
+// running calls to Admit, and later calls to Admit proceed only after the transaction has been logged.
 func (s *State) UpdateWithoutPuts(fn func(*Tx) error) error {
 	s.admission.Lock()
 	defer s.admission.Unlock()

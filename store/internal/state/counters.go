@@ -3,7 +3,7 @@ package state
 import "github.com/libp2p/go-libp2p/core/peer"
 
 // Two kinds of row are counted in memory, so that transactions do not have to scan them. A transaction that adds or
-// deletes such a row must report it. The counts change when the transaction commits.
+// deletes such a row must call one of the methods in this file. The counts change when the transaction commits.
 
 // Cursors returns the number of committed rows under PrefixCursor.
 func (t *Tx) Cursors() int { return t.State.cursors }

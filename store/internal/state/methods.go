@@ -15,7 +15,8 @@ import (
 // peer's rows, and for changing roles. Each wrapper prefixes errors with the operation and the peer or ad
 // concerned.
 
-// ReadSnapshot calls fn with a snapshot of the rows. what and of are used in error messages, and of may be nil.
+// ReadSnapshot calls fn with a snapshot of the rows. The first two arguments are used in error messages: they name the
+// operation, and the peer or ad that it concerns. The peer or ad may be nil.
 func (s *State) ReadSnapshot(what string, of fmt.Stringer, fn func(engine.Reader) error) error {
 	if err := s.Enter(); err != nil {
 		return err
@@ -40,16 +41,17 @@ func (s *State) ChangeSeq(what string, p peer.ID, fn func(*Tx) error) (seq engin
 	return seq, err
 }
 
-// Administer runs change, serialized with all other role changes, and then syncs the log. change should call
-// Update, or return ErrStop if there is nothing to do. The changes are durable when Administer returns nil.
+// Administer runs a function that changes roles, and then syncs the log. All calls to Administer are serialized. The
+// function should call Update, or return ErrStop if there is nothing to do. The changes are durable when Administer
+// returns nil.
 func (s *State) Administer(what string, change func() error) error {
 	s.admin.Lock()
 	defer s.admin.Unlock()
 	return s.durably(what, change)
 }
 
-// durably runs change and then syncs the log. Both happen in one call to Write, because a recovery between them
-// could lose the change without the sync reporting an error.
+// durably runs the given function and then syncs the log. Both happen in one call to Write, because a recovery between
+// them could lose the change without the sync reporting an error.
 func (s *State) durably(what string, change func() error) error {
 	return s.Write(what, nil, func() error {
 		err := change()
@@ -63,7 +65,7 @@ func (s *State) durably(what string, change func() error) error {
 	})
 }
 
-// AdministerPeer validates the peer ID p, and runs change as one transaction under Administer.
+// AdministerPeer validates the peer ID p, and runs the given function as one transaction under Administer.
 func (s *State) AdministerPeer(what string, p peer.ID, change func(*Tx) error) error {
 	if err := rows.CheckPeer("peer", p); err != nil {
 		return err

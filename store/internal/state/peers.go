@@ -14,31 +14,31 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// To save space, the kinds of row that exist in millions refer to peers by number instead of by peer ID.
-// Numbers are allocated from 1 and never reused.
+// Some kinds of row exist in the millions. To save space, they refer to peers by number instead of by peer ID. Numbers
+// are allocated from 1 and never reused.
 //
-// A peer's number as a publisher never changes. Its number as a provider is initially the same, but is replaced
-// when the provider is removed. Removing a provider therefore takes constant time, and a background task
-// deletes the records with the old number (see records.sweepRemoved).
+// A peer's number as a publisher never changes. The peer's number as a provider is initially the same, but is replaced
+// when the provider is removed. Removing a provider therefore takes constant time, and a background task deletes the
+// records with the old number (see records.sweepRemoved).
 
 // peersCached is the maximum number of peers cached in memory. Each uses about 300 bytes. Other peers are read
 // from the row database.
 const peersCached = 1 << 16
 
-// PeerTable maps between peer IDs and peer numbers. The names cache can be used without locks. The transaction
-// lock guards numbers and providers.
+// PeerTable maps between peer IDs and peer numbers. The names cache can be used without locks. The transaction lock
+// guards the other two caches, numbers and providers.
 type PeerTable struct {
 	names     *lru.Cache[uint32, peer.ID]
 	numbers   *lru.Cache[peer.ID, uint32]
 	providers *lru.Cache[peer.ID, uint32]
-	// Removed is the set of removed providers' numbers whose records have not been deleted yet. The map is
-	// copy-on-write.
+	// Removed contains the numbers of providers that have been removed, but whose records have not been deleted yet.
+	// The map is copy-on-write.
 	Removed atomic.Pointer[map[uint32]bool]
 }
 
 func newPeerTable() *PeerTable {
 	t := &PeerTable{}
-	// New fails only for a size that is not positive.
+	// lru.New fails only if the size is not positive.
 	t.names, _ = lru.New[uint32, peer.ID](peersCached)
 	t.numbers, _ = lru.New[peer.ID, uint32](peersCached)
 	t.providers, _ = lru.New[peer.ID, uint32](peersCached)
@@ -57,8 +57,8 @@ func (t *PeerTable) load(r engine.Reader) error {
 	return err
 }
 
-// setRemoved adds a provider number to Removed, or deletes it from Removed. The caller must hold the view lock for
-// writing.
+// setRemoved adds a provider number to the set t.Removed, or deletes the number from that set. The caller must hold the
+// view lock for writing.
 func (t *PeerTable) setRemoved(n uint32, is bool) {
 	removed := maps.Clone(*t.Removed.Load())
 	if is {
@@ -86,7 +86,7 @@ func (t *PeerTable) Name(r engine.Reader, n uint32) (peer.ID, error) {
 	return p, nil
 }
 
-// Number returns the number of a peer, or 0 if it has none.
+// Number returns the peer number that represents a peer ID in rows, or 0 if the peer has no number.
 func (t *Tx) Number(p peer.ID) (uint32, error) {
 	if n, ok := t.State.Peers.numbers.Get(p); ok {
 		return n, nil
@@ -98,7 +98,7 @@ func (t *Tx) Number(p peer.ID) (uint32, error) {
 	return uint32(w), err
 }
 
-// MakeNumber returns the number of a peer, allocating one if it has none.
+// MakeNumber returns the peer number that represents a peer ID in rows. It allocates a number if the peer has none.
 func (t *Tx) MakeNumber(p peer.ID) (uint32, error) {
 	n, err := t.Number(p)
 	if err != nil || n != 0 {
@@ -122,7 +122,8 @@ func (t *Tx) NewNumber(p peer.ID) (uint32, error) {
 	return n, t.Set(rows.NumberKey(rows.PrefixPeer, n), []byte(p))
 }
 
-// ProviderNumber returns the number that a peer currently has as a provider, or 0 if it has none.
+// ProviderNumber returns the number that currently represents a provider in rows, or 0 if the provider has no number.
+// The number changes when the provider is removed.
 func (t *Tx) ProviderNumber(p peer.ID) (uint32, error) {
 	if n, ok := t.State.Peers.providers.Get(p); ok {
 		return n, nil

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// RecordCache is a direct-mapped cache of the records that lookups have read. Whenever DB.Changes is even,
-// which means that no commit is in progress, each cached record matches its row. Reads are lock-free.
+// RecordCache is a direct-mapped cache of the records that lookups have read. Each cached record matches its row
+// whenever no commit is in progress, that is, whenever the counter DB.Changes is even. Reads are lock-free.
 type RecordCache struct {
 	slots []atomic.Pointer[CachedRecord] // indexed by record ID modulo the number of slots
 	mu    sync.Mutex                     // serializes writes to slots
@@ -43,14 +43,14 @@ func (c *RecordCache) Get(id uint64) *CachedRecord {
 	return nil
 }
 
-// Keep adds a record to the cache, unless it may be stale. changes is the value of DB.Changes from before the
-// record was read; the record is cached only if no commit has started since then.
+// Keep adds a record to the cache, unless the record may be stale. The second argument is the value of DB.Changes from
+// before the record was read. The record is cached only if no commit has started since then.
 func (s *State) Keep(r *CachedRecord, changes uint64) {
 	if !s.Records.mu.TryLock() {
 		return
 	}
 	defer s.Records.mu.Unlock()
-	// A commit that starts after this check waits for mu and then evicts the record.
+	// It is safe if a commit starts after this check: that commit waits for s.Records.mu, and then evicts the record.
 	if changes%2 == 0 && s.Changes.Load() == changes {
 		s.Records.slot(r.ID).Store(r)
 	}

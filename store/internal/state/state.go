@@ -17,13 +17,13 @@ import (
 // State combines the engine with the in-memory state: the progress, role and reprocessing request of each
 // publisher, and the peer numbers.
 //
-// Its locks and the fields that they guard are unexported. Other packages read them through a View, and change them
-// through a Tx. Locks must be acquired in this order:
+// Its locks and the fields that they guard are unexported. Other packages read those fields through a View, and change
+// them through a Tx. Locks must be acquired in this order:
 //
 //  1. admin (Administer), which serializes role changes and freezes until they are durable.
 //  2. The engine's lifecycle lock (Enter).
-//  3. admission, which Admit holds for reading while postings are written, and UpdateWithoutPuts for writing; or
-//     reclaiming (SerializeReclaim).
+//  3. Either admission or reclaiming (SerializeReclaim). Admit holds admission for reading while postings are written,
+//     and UpdateWithoutPuts holds it for writing.
 //  4. The engine's transaction lock (Update, Read), and then its view lock (View).
 type State struct {
 	*engine.DB
@@ -40,14 +40,15 @@ type State struct {
 	admission  sync.RWMutex
 	reclaiming sync.Mutex
 
-	// Written with both the transaction lock and the view lock held, so either one suffices for reading.
+	// These fields are written with both the transaction lock and the view lock held, so either lock suffices for
+	// reading.
 	publishers      map[peer.ID]*Publisher // the values are copy-on-write
 	freezeCommitted bool                   // a freeze is committed, but may not be durable yet
 	freezeTime      time.Time
 	freezeReason    string
 
 	// Guarded by the transaction lock.
-	moving    map[peer.ID]bool // publishers whose progress mark the Moves task must advance
+	moving    map[peer.ID]bool // publishers whose progress mark the background task (Moves) must advance
 	announced map[peer.ID]bool // unknown publishers with a row under PrefixAnnounced
 	cursors   int              // number of rows under PrefixCursor
 	rowCache  *rowcache.Cache
@@ -57,7 +58,7 @@ type State struct {
 type Publisher struct {
 	Assignment rows.Assignment
 	Revisit    rows.Revisit
-	// Known is true if the publisher has rows other than Assignment and Revisit.
+	// Known is true if the publisher has rows other than its assignment and its reprocessing request.
 	Known    bool
 	Progress rows.Progress
 	Info     rows.Publisher
@@ -67,8 +68,9 @@ type Publisher struct {
 	LeftOut uint64
 }
 
-// The row cache gets a share of Config.MemoryBytes. At its maximum size, it still has the rows that a walk wrote for an
-// ad after about 20,000 other ads have been applied.
+// The row cache gets 1/rowCacheDivisor of Config.MemoryBytes, up to maxRowCacheBytes. A chain walk writes rows for an
+// ad, and applying the ad reads them again. At the maximum size, those rows are still cached if up to about 20,000
+// other ads are applied in between.
 const (
 	rowCacheDivisor  = 64
 	maxRowCacheBytes = 16 << 20
@@ -90,7 +92,8 @@ func New(e *engine.DB) *State {
 // Load rebuilds the in-memory state from the rows. After an error, the store must not be used, except to read
 // the previously loaded publishers and roles.
 func (s *State) Load() error {
-	return s.WriteView(s.load) // the lock is needed because some methods read the state without calling Enter
+	// The view lock is needed because some methods read the state without calling Enter.
+	return s.WriteView(s.load)
 }
 
 func (s *State) load() error {

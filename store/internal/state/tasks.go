@@ -8,9 +8,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// This file contains the state of the background tasks, Moves and Reclaims.
+// This file contains the state of the two background tasks. State.Moves advances progress marks, and State.Reclaims
+// frees the space of removed records.
 
-// ScheduleMove asks the Moves task to advance a publisher's progress mark after the transaction commits.
+// ScheduleMove asks the background task (State.Moves) to advance a publisher's progress mark after the transaction
+// commits.
 func (t *Tx) ScheduleMove(pub peer.ID) { t.After(func() { t.State.scheduleMove(pub) }) }
 
 func (s *State) scheduleMove(pub peer.ID) {
@@ -18,14 +20,15 @@ func (s *State) scheduleMove(pub peer.ID) {
 	s.Moves.Soon()
 }
 
-// ScheduledMoves returns the publishers whose progress mark the Moves task must advance.
+// ScheduledMoves returns the publishers for which ScheduleMove has requested that the progress mark be advanced.
 func (s *State) ScheduledMoves() (publishers []peer.ID) {
 	s.BetweenTransactions(func() { publishers = slices.Collect(maps.Keys(s.moving)) })
 	return publishers
 }
 
-// RunMove runs step as a transaction that completes a publisher's scheduled move. It reports whether step scheduled
-// the move again. After an error, more is false and the move remains scheduled.
+// RunMove runs the given function as a transaction that advances a publisher's progress mark, and clears the request
+// that ScheduleMove made. It reports whether the function called ScheduleMove again, because there is more to do. After
+// an error, RunMove returns false and the request remains.
 func (s *State) RunMove(pub peer.ID, step func(*Tx, peer.ID) error) (more bool, err error) {
 	_, err = s.Update(func(t *Tx) error {
 		t.After(func() { delete(s.moving, pub) })
@@ -36,8 +39,9 @@ func (s *State) RunMove(pub peer.ID, step func(*Tx, peer.ID) error) (more bool, 
 	return more, err
 }
 
-// ResetMoves replaces the scheduled moves with those of the publishers for which canMove returns true. canMove runs in
-// a read-only transaction. ResetMoves must be called after each Load.
+// ResetMoves rebuilds the set of publishers whose progress mark the background task must advance. A publisher is
+// included if the predicate canMove returns true. The predicate runs in a read-only transaction. ResetMoves must be
+// called after each Load.
 func (s *State) ResetMoves(canMove func(*Tx, peer.ID) (bool, error)) error {
 	return s.Read(func(t *Tx) (errs error) {
 		s.moving = make(map[peer.ID]bool)

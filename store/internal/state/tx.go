@@ -51,8 +51,8 @@ func (s *State) update(fn func(*Tx) error) (engine.Seq, error) {
 	return seq, err
 }
 
-// Read runs fn as a read-only transaction on the committed rows. It discards any writes, and does not run
-// functions registered with After.
+// Read runs fn as a read-only transaction on the committed rows. It discards any writes, and does not run functions
+// registered with Tx.After.
 func (s *State) Read(fn func(*Tx) error) error {
 	return s.Transact(func() error {
 		t := &Tx{State: s, Tx: engine.Tx{Batch: s.NewBatch()}}
@@ -65,8 +65,8 @@ func (s *State) Read(fn func(*Tx) error) error {
 // Has reports whether a row exists.
 func (t *Tx) Has(key []byte) (bool, error) { return engine.Has(t.Batch, key) }
 
-// finish writes the Progress and Runs rows of each changed publisher, which are buffered because a transaction
-// may update them many times. It also schedules the in-memory updates.
+// finish writes the Progress and Runs rows of each changed publisher. These rows are written only at the end, because a
+// transaction may update them many times. finish also schedules the in-memory updates.
 func (t *Tx) finish() error {
 	for id, p := range t.changed {
 		before := t.State.publisher(id)
@@ -97,8 +97,8 @@ func sameRuns(a, b rows.Runs) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
-// Publisher returns the state of a publisher, including this transaction's changes. The caller must not modify
-// it.
+// Publisher returns the state of a publisher, including this transaction's changes. The caller must not modify the
+// result.
 func (t *Tx) Publisher(id peer.ID) *Publisher {
 	if p := t.changed[id]; p != nil {
 		return p
@@ -129,11 +129,12 @@ func (t *Tx) change(id peer.ID) *Publisher {
 // Progress returns a publisher's progress, including this transaction's changes.
 func (t *Tx) Progress(id peer.ID) rows.Progress { return t.Publisher(id).Progress }
 
-// ChangeProgress returns a publisher's progress for modification. It is written when the transaction commits.
+// ChangeProgress returns a publisher's progress for modification. The progress row is written when the transaction
+// commits.
 func (t *Tx) ChangeProgress(id peer.ID) *rows.Progress { return &t.ChangePublisher(id).Progress }
 
-// SetInfo writes the row that holds a publisher's addresses, its last error, and its progress when the store
-// froze.
+// SetInfo writes the row that holds a publisher's addresses, its last error, and its progress at the time when the
+// store was frozen.
 func (t *Tx) SetInfo(pub peer.ID, info rows.Publisher) error {
 	p := t.ChangePublisher(pub)
 	if !info.Frozen.Ad.Equals(p.Info.Frozen.Ad) {
@@ -186,9 +187,11 @@ func (t *Tx) Takes(publisher peer.ID) bool {
 // Stand returns the progress to report for a publisher; see rows.StandOf.
 func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Revisit(pub)) }
 
-// Passed returns the position up to which rows may forget a publisher's removals and updates, because no older
-// ad will be applied. This is normally the progress mark, including this transaction's changes. It is 0 while
-// ads are being reprocessed, because each of those ads must see all removals above it.
+// Passed returns the position up to which a publisher's history of removals and updates can be discarded. Rows keep
+// that history only to stop older ads from overwriting newer changes, so it is not needed once all older ads are done.
+//
+// The result is normally the position of the progress mark, including this transaction's changes. It is 0 while ads are
+// being reprocessed, because a reprocessed ad must be checked against all newer removals.
 func (t *Tx) Passed(p peer.ID) rows.Position {
 	w := t.Publisher(p)
 	if w.Progress.Again > 0 || rows.BearsOnMark(w.Revisit) {

@@ -15,8 +15,8 @@ import (
 // are immutable, and may be kept.
 type View struct{ s *State }
 
-// View calls fn with a view of the committed state. Commits wait for fn, so it must be quick, and it must not call
-// other methods of s that acquire a lock.
+// View calls fn with a view of the committed state. Commits wait for fn, so fn must be quick. fn must not call other
+// methods of s that acquire a lock.
 func (s *State) View(fn func(View)) {
 	s.ReadView(func() { fn(View{s}) })
 }
@@ -40,14 +40,15 @@ func (v View) Frozen() bool { return v.s.freezeCommitted }
 func (v View) LastFreeze() (at time.Time, reason string) { return v.s.freezeTime, v.s.freezeReason }
 
 // Known returns the committed state of a publisher, which is empty if the publisher is unknown. The caller must not
-// modify it.
+// modify the result.
 func (s *State) Known(id peer.ID) (p *Publisher) {
 	s.ReadView(func() { p = s.publisher(id) })
 	return p
 }
 
-// Takes reports whether the store accepts content from a publisher. The result reflects committed changes that
-// may not be durable yet. This is safe because content accepted after such a change follows it in the log.
+// Takes reports whether the store accepts content from a publisher. The result reflects committed changes that may not
+// be durable yet. This is safe because content accepted after such a change is logged after the change. A crash that
+// loses the change therefore loses the content too.
 func (s *State) Takes(publisher peer.ID) (takes bool) {
 	s.ReadView(func() { takes = !s.freezeCommitted && s.publisher(publisher).Assignment.Role != rows.RoleHolder })
 	return takes
