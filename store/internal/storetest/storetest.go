@@ -88,7 +88,7 @@ func MH(n uint64) multihash.Multihash {
 	return append(multihash.Multihash{multihash.SHA2_256, 32}, sum[:]...)
 }
 
-// MHs returns n consecutive multihashes of that sequence, starting at MH(from).
+// MHs returns n consecutive multihashes of the sequence that MH defines, starting at MH(from).
 func MHs(from, n uint64) []multihash.Multihash {
 	mhs := make([]multihash.Multihash, n)
 	for i := range mhs {
