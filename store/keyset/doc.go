@@ -1,5 +1,5 @@
-// Package keyset implements compact approximate sets of keys. A frontend can use the set of an indexer's keys to
-// avoid querying that indexer for multihashes that it does not have.
+// Package keyset implements compact approximate sets of keys. A frontend can keep the set of an indexer's keys. It then
+// need not query that indexer for multihashes that the indexer does not have.
 //
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.

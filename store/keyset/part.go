@@ -12,7 +12,7 @@ import (
 // ErrMalformed is returned by ParsePart for an invalid encoding.
 var ErrMalformed = errors.New("malformed part of a key set")
 
-// stride is the number of high parts per directory entry.
+// stride is the spacing of the directory Part.dir, which has one entry for every stride values of the high bits.
 const stride = 256
 
 // Part is an immutable set of integers below a bound called its width. A nil *Part is the empty set. The zero Part
@@ -20,19 +20,19 @@ const stride = 256
 type Part struct {
 	n, width uint64
 	low      uint
-	high     []uint64 // a one for each value and a zero for each possible high part
+	high     []uint64 // high bits in unary: a 1 bit for each value, and a 0 bit for each possible high part
 	lows     []uint64
-	dir      []uint32 // dir[i] is the bit offset in high of the values with high part i*stride
+	dir      []uint32 // dir[i] is the bit offset in p.high at which the values with high part i*stride start
 }
 
-// steps returns the number of possible high parts.
+// steps returns the number of possible high parts. The high part of a value is the value without its p.low lowest bits.
 func (p *Part) steps() uint64 { return (p.width-1)>>p.low + 1 }
 
 func (p *Part) highWords() uint64 { return (p.n + p.steps() + 63) / 64 }
 func (p *Part) lowWords() uint64  { return (p.n*uint64(p.low)+63)/64 + 1 } // one word is padding
 
-// NewPart returns the set of the given values, which must be sorted and below width. It removes duplicates from
-// values in place.
+// NewPart returns the set of the given values, which must be sorted and less than the given width. It removes
+// duplicates from the slice in place.
 func NewPart(values []uint64, width uint64) *Part {
 	values = slices.Compact(values)
 	if len(values) == 0 {
@@ -60,7 +60,7 @@ func NewPart(values []uint64, width uint64) *Part {
 	return p
 }
 
-// index builds the directory and returns the number of one and zero bits in p.high.
+// index builds the search directory p.dir. It returns the number of 1 bits and the number of 0 bits in p.high.
 func (p *Part) index() (ones, zeros uint64) {
 	p.dir = append(make([]uint32, 0, p.steps()/stride+1), 0)
 	for i, w := range p.high {
@@ -115,15 +115,16 @@ func (p *Part) Has(v uint64) bool {
 		return false
 	}
 	step := v >> p.low
-	// Values are uniformly distributed, so the index of v can be estimated. Prefetch that memory while the
-	// directory is being read, using atomic loads because the compiler cannot eliminate them.
+	// Values are uniformly distributed, so the index of v can be estimated. Prefetch that memory while the directory is
+	// being read. The loads are atomic only so that the compiler cannot eliminate them.
 	guess := uint64(float64(v) / float64(p.width) * float64(p.n-1))
 	atomic.LoadUint64(&p.high[(guess+step)/64])
 	atomic.LoadUint64(&p.lows[guess*uint64(p.low)/64])
 	at := uint64(p.dir[step/stride])
-	// Advance from the directory entry to v's high part by skipping one zero per step.
+	// Advance from the directory entry to the values that have the same high part as v. Each 0 bit that is skipped
+	// increases the high part by one.
 	for left := step % stride; left > 0; {
-		w := p.high[at/64] | (1<<(at%64) - 1) // ignore the bits before at
+		w := p.high[at/64] | (1<<(at%64) - 1) // ignore the bits below the current offset
 		zeros := uint64(64 - bits.OnesCount64(w))
 		if zeros < left {
 			left -= zeros
@@ -175,8 +176,9 @@ func (p *Part) Append(dst []byte) []byte {
 	return dst
 }
 
-// ParsePart decodes the output of Append, which must have the given width. It validates untrusted input only as far
-// as needed to make Has and AppendValues safe: a corrupt part may give wrong answers, but cannot cause a panic.
+// ParsePart decodes the output of Part.Append. The encoded part must have the given width. ParsePart validates
+// untrusted input only as far as needed to make Has and AppendValues safe: a corrupt part may give wrong answers, but
+// cannot cause a panic.
 func ParsePart(b []byte, width uint64) (*Part, error) {
 	p := &Part{}
 	var n int
@@ -210,7 +212,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	return p, nil
 }
 
-// Merge returns the union of p and values, which must be sorted and below width.
+// Merge returns the union of the set p and the given values. The values must be sorted and less than the given width.
 func Merge(p *Part, values []uint64, width uint64) *Part {
 	if p == nil {
 		return NewPart(values, width)

@@ -9,9 +9,12 @@ import (
 
 // Set is an approximate set of keys that only grows. It is safe for concurrent use, and readers take no lock.
 //
-// It has three levels. New values go into a hash table. A full table is merged into the parts in mid, and a part in
-// mid is merged into base when it exceeds an eighth of its base part. Readers never miss a value, because it is
-// added to the next level before it is removed from the previous one, and Has checks the levels in that same order.
+// It has three levels. New values go into a hash table. The middle level (mid) and the base level each have one Part
+// per region. A full table is merged into the middle level. A region's middle Part is merged into its base Part when it
+// exceeds an eighth of the size of the base Part.
+//
+// Readers never miss a value. A value is added to the next level before it is removed from the previous level, and the
+// Has method checks the levels in that same order.
 type Set struct {
 	space Space
 	table atomic.Pointer[hashset.Set]
@@ -74,8 +77,8 @@ func (s *Set) AddPart(region int, p *Part) {
 	}
 }
 
-// spill merges the values of t into mid, and parts of mid that have grown too large into base. The caller must hold
-// s.mu.
+// spill merges the values of the hash table t into the middle level. If a region's middle Part has grown too large,
+// spill merges it into the base level. The caller must hold s.mu.
 func (s *Set) spill(t *hashset.Set) {
 	values := t.All()
 	width := s.space.Width()
@@ -99,7 +102,7 @@ func (s *Set) spill(t *hashset.Set) {
 	}
 }
 
-// Len returns the number of values. A value that is in several levels is counted once for each.
+// Len returns the number of values. A value that is in several levels is counted once per level.
 func (s *Set) Len() (n uint64) {
 	for r := range Regions {
 		n += s.mid[r].Load().Len() + s.base[r].Load().Len()

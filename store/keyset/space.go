@@ -11,8 +11,8 @@ type Space uint64
 // maxSpace is the largest space. It keeps the offsets within a region well below 64 bits.
 const maxSpace = 1 << 56
 
-// SpaceFor returns a space with ratio values for each of n keys. It assumes at least 2^20 keys, because small sets
-// grow quickly.
+// SpaceFor returns a space for a set of n keys. The space has n*ratio values, so the false-positive rate is about
+// 1/ratio. SpaceFor assumes at least 2^20 keys, because small sets grow quickly.
 func SpaceFor(n, ratio uint64) Space {
 	n = max(n, 1<<20)
 	if hi, lo := bits.Mul64(n, ratio); hi == 0 && lo < maxSpace {
@@ -33,7 +33,7 @@ func (s Space) Value(key uint64) uint64 {
 	return v
 }
 
-// First returns the smallest key that maps to value.
+// First returns the smallest key that maps to the given value.
 func (s Space) First(value uint64) uint64 {
 	key, rest := bits.Div64(value, 0, uint64(s))
 	if rest > 0 {
