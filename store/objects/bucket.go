@@ -123,8 +123,9 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// getError wraps err in ErrNotFound if it indicates a missing object, and otherwise returns it unchanged. That
-// includes AccessDenied, which S3 returns for a missing object if the client may not list the bucket.
+// getError wraps err in ErrNotFound if it indicates a missing object, and otherwise returns it unchanged. AccessDenied
+// is treated as a missing object, because S3 returns that code for a missing object if the client may not list the
+// bucket.
 func getError(err error) error {
 	r := minio.ToErrorResponse(err)
 	if r.StatusCode == http.StatusNotFound && r.Code != minio.NoSuchBucket ||

@@ -13,8 +13,9 @@ import (
 // MaxTries is the maximum number of attempts for one request.
 const MaxTries = 3
 
-// Connect returns a client for the bucket's server, and its transport, whose idle connections the caller should
-// close. It does not contact the server. A request fails if its response headers do not arrive within answerWithin.
+// Connect returns a client for the bucket's server, and the client's HTTP transport. The caller should close the
+// transport's idle connections when it is done. Connect does not contact the server. A request fails if its response
+// headers do not arrive within answerWithin.
 func (p Place) Connect(answerWithin time.Duration) (*minio.Core, *http.Transport, error) {
 	transport, err := minio.DefaultTransport(p.Secure)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// incoming is the subdirectory for temporary files, which are renamed into place when complete.
+	// incoming is the name of the subdirectory for temporary files, which are renamed into place when complete.
 	incoming = ".signpost-incoming"
 	// incomingFor is the age at which a temporary file is considered abandoned.
 	incomingFor = 24 * time.Hour
@@ -49,11 +49,11 @@ func openDirectory(root string, cfg Config) (*directory, error) {
 	return d, nil
 }
 
-// sweep removes temporary files left by a crash. It goes by age, because other processes may be writing to the same
-// directory.
+// sweep removes temporary files left by a crash. It removes only old files, because other processes may be writing to
+// the same directory.
 func (d *directory) sweep() {
 	copies := filepath.Join(d.root, incoming)
-	entries, _ := os.ReadDir(copies) // usually does not exist
+	entries, _ := os.ReadDir(copies) // the error is ignored, because the directory usually does not exist
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > incomingFor {
 			_ = os.Remove(filepath.Join(copies, e.Name()))

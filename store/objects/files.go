@@ -19,8 +19,8 @@ type Config struct {
 	Write bool
 	// Private makes the files written to a directory readable only by their owner.
 	Private bool
-	// Stall is how long a server may take to start a response. It is also the time that a transfer may take beyond
-	// what it would need at 64 KiB/s.
+	// Stall is how long a server may take to start a response. It is also the grace period for transfers: a transfer
+	// may take this much longer than it would at 64 KiB/s.
 	Stall time.Duration
 	// RateBytes limits the rate at which Put reads, in bytes per second. Zero means no limit.
 	RateBytes int64
@@ -35,19 +35,20 @@ type Info struct {
 
 // Files provides access to the files in a Place. It is safe for concurrent use.
 type Files interface {
-	// Put atomically stores the contents of r, replacing any existing file. It reads all of r, and then calls name
-	// with the hex-encoded SHA-256 to get the file name. If name returns "", nothing is stored.
+	// Put atomically stores the contents of r, replacing any existing file. It reads all of r, and then passes the
+	// hex-encoded SHA-256 to the given function, which returns the file name. If the function returns "", nothing is
+	// stored.
 	Put(ctx context.Context, r io.ReadSeeker, name func(sum string) string) error
-	// Move stores the local file at path under name. The local file may no longer exist afterwards.
+	// Move stores the local file at the given path under the given name. The local file may no longer exist afterwards.
 	Move(ctx context.Context, path, name string) error
-	// Get streams a file, or at most its first limitBytes if that is positive. Reads fail once ctx is done.
+	// Get streams a file. If limitBytes is positive, it streams at most that many bytes. Reads fail once ctx is done.
 	Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error)
-	// Open opens a file for random access. It can be read until ctx is done.
+	// Open opens a file for random access. The file can be read until ctx is done.
 	Open(ctx context.Context, name string) (io.ReadSeekCloser, Info, error)
 	// Has reports whether a file exists.
 	Has(ctx context.Context, name string) (bool, error)
-	// List yields all files below folder, recursively and in no particular order. The empty string lists the entire
-	// place. The iteration ends after an error.
+	// List yields all files in a folder and its subfolders, in no particular order. If the folder is empty (""), it
+	// lists the entire Place. The iteration ends after an error.
 	List(ctx context.Context, folder string) iter.Seq2[Info, error]
 	// Remove removes a file. Removing a file that does not exist is not an error.
 	Remove(ctx context.Context, name string) error
@@ -55,7 +56,7 @@ type Files interface {
 	Close()
 }
 
-// Open returns the files of p, after checking that the directory or bucket exists.
+// Open returns access to the files at the location p, after checking that the directory or bucket exists.
 func Open(ctx context.Context, p Place, cfg Config) (Files, error) {
 	if p.Dir != "" {
 		return openDirectory(p.Dir, cfg)

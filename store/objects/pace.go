@@ -20,10 +20,11 @@ func TimeFor(n int64) time.Duration {
 	return time.Duration(float64(n) / minBytesPerSecond * float64(time.Second))
 }
 
-// Paced calls open to get a response body, and enforces a minimum transfer rate on it. open must return within
-// answerWithin. A read fails with ErrStalled once the total time spent in Read exceeds stall plus TimeFor of the
-// bytes read so far. Time between reads is not counted. If limitBytes is positive, the body is truncated to that
-// length.
+// Paced calls the function open to get a response body, and enforces a minimum transfer rate on that body. The function
+// must return within answerWithin. If limitBytes is positive, the body is truncated to that length.
+//
+// A read fails with ErrStalled once the total time spent in Read exceeds stall + TimeFor(bytes read so far). Time
+// between reads is not counted.
 func Paced(
 	ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, open func(context.Context) (io.ReadCloser, error),
 ) (io.ReadCloser, error) {
@@ -42,7 +43,8 @@ func Paced(
 	return limited(p, p, limitBytes), nil
 }
 
-// limited combines c with a reader for the first limitBytes of r, or for all of r if limitBytes is 0.
+// limited returns a ReadCloser that reads from r and closes c. If limitBytes is positive, it reads at most that many
+// bytes.
 func limited(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
 	if limitBytes > 0 {
 		r = io.LimitReader(r, limitBytes)
@@ -55,7 +57,7 @@ func limited(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
 
 type pacedBody struct {
 	r      io.ReadCloser
-	ctx    context.Context // the request's context, which cancel cancels
+	ctx    context.Context // the request's context; the cancel field below cancels it
 	cancel context.CancelCauseFunc
 	stall  time.Duration
 	waited time.Duration
@@ -80,7 +82,7 @@ func (p *pacedBody) Close() error {
 	return p.r.Close()
 }
 
-// pacedSource is a reader that fails once ctx is done, and is rate-limited by pace unless that is nil.
+// pacedSource is a reader that fails once its context is done. If it has a rate limiter, reads wait for that limiter.
 type pacedSource struct {
 	ctx  context.Context
 	r    io.Reader

@@ -31,8 +31,8 @@ func (p Place) String() string {
 }
 
 // Parse parses the URL of a place, which is a plain path, file:///path or
-// s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME]. It rejects a URL that contains a user name or password. That
-// error does not quote the URL, because errors end up in logs.
+// s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME]. It rejects a URL that contains a user name or password. In that case
+// the error does not quote the URL, because errors end up in logs.
 func Parse(text string) (Place, error) {
 	if text == "" {
 		return Place{}, errors.New("no URL")
@@ -95,7 +95,7 @@ func ofBucket(u *url.URL) (Place, error) {
 	return p, nil
 }
 
-// at returns p with a custom endpoint instead of Amazon's.
+// at returns a copy of p that uses a custom endpoint instead of Amazon's.
 func (p Place) at(endpoint string) (Place, error) {
 	if !strings.Contains(endpoint, "://") {
 		endpoint = "https://" + endpoint

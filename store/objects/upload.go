@@ -30,12 +30,14 @@ const (
 	// maxParts is the S3 limit on the number of parts in one upload.
 	maxParts = 10_000
 
-	// partTries bounds the attempts to upload one part, each of which makes up to MaxTries requests. With partBackoff
-	// they span about 15 seconds, so that a short outage does not restart the upload of a large file.
+	// partTries is the maximum number of attempts to upload one part. Each attempt makes up to MaxTries requests. The
+	// backoff between attempts starts at partBackoff and adds up to about 15 seconds, so that a short outage does not
+	// restart the upload of a large file.
 	partTries   = 6
 	partBackoff = 500 * time.Millisecond
 
-	// abortWithin bounds the cleanup after a failed upload, which also delays the exit of an interrupted process.
+	// abortWithin is the timeout for the cleanup after a failed upload. It is short because the cleanup delays the exit
+	// of an interrupted process.
 	abortWithin = 10 * time.Second
 
 	contentType = "application/octet-stream"
@@ -47,7 +49,7 @@ type part struct {
 	md5Base64, sha256Hex string
 }
 
-// partSize returns the size of all but the last part of a file.
+// partSize returns the size of each part in the upload of a file. The last part may be smaller.
 func partSize(fileSize int64) int64 {
 	return max(minPartBytes, (fileSize+maxParts-1)/maxParts)
 }
@@ -78,7 +80,8 @@ func (b *bucket) Put(ctx context.Context, r io.ReadSeeker, name func(sum string)
 	return err
 }
 
-// split reads a file of the given size. It returns its parts, of which there is at least one, and its SHA-256 in hex.
+// split reads a file of the given size. It returns the file's parts and the file's SHA-256 in hex. There is always at
+// least one part.
 func split(r io.Reader, size int64) (parts []part, sum string, err error) {
 	whole := sha256.New()
 	for offset := int64(0); offset < size || len(parts) == 0; offset += partSize(size) {
@@ -127,7 +130,7 @@ func (b *bucket) putPartsAndComplete(ctx context.Context, key, id string, file i
 		uploaded[n] = minio.CompletePart{PartNumber: n + 1, ETag: etag}
 		size += p.size
 	}
-	// Some servers copy the parts into one file, which takes time in proportion to the size.
+	// Scale the timeout with the file size, because some servers complete an upload by copying the parts into one file.
 	ctx, cancel := context.WithTimeout(ctx, MaxTries*b.stall+TimeFor(size))
 	defer cancel()
 	if _, err := b.core.CompleteMultipartUpload(ctx, b.name, key, id, uploaded, minio.PutObjectOptions{}); err != nil {
@@ -138,8 +141,8 @@ func (b *bucket) putPartsAndComplete(ctx context.Context, key, id string, file i
 
 // putPart uploads one part, with retries, and returns its ETag.
 func (b *bucket) putPart(ctx context.Context, key, id string, number int, file io.ReaderAt, p part) (etag string, err error) {
-	// DisableContentSha256 only turns off the chunked signature, which not all servers accept for parts. Sha256Hex
-	// is signed instead.
+	// DisableContentSha256 only turns off the chunked signature, which not all servers accept for parts. The request is
+	// signed with the checksum in Sha256Hex instead.
 	opts := minio.PutObjectPartOptions{Md5Base64: p.md5Base64, Sha256Hex: p.sha256Hex, DisableContentSha256: true}
 	for try := 1; ; try++ {
 		tryCtx, cancel := context.WithTimeout(ctx, b.uploadTimeout(p.size))
@@ -174,7 +177,7 @@ func (b *bucket) uploadTimeout(size int64) time.Duration {
 	return MaxTries * limit
 }
 
-// body returns the rate-limited body of a request. It can seek, which allows the client to retry the request.
+// body returns the rate-limited body of a request. The body is seekable, which allows the client to retry the request.
 func (b *bucket) body(ctx context.Context, file io.ReaderAt, p part) io.ReadSeeker {
 	section := io.NewSectionReader(file, p.offset, p.size)
 	return struct {
