@@ -5,7 +5,8 @@ import (
 	"unsafe"
 )
 
-// slabEntries is the number of entries in a slab. It is small because each partition wastes half a slab on average.
+// slabEntries is the number of entries in a slab. It is small because the last slab of each memtable partition is half
+// empty on average, which wastes memory.
 const slabEntries = 32
 
 // arena is the memory of a memtable, and is reused by later memtables. It is allocated with mmap, so that the
@@ -17,9 +18,9 @@ type arena struct {
 	free  func()
 }
 
-// slab holds entries of one partition in insertion order. For entry i, low[i] is the low 64 bits of the hash.
-// high[i] is those of the top 16 bits that the partition does not imply, followed by the ID's number (see
-// memtable.number).
+// slab holds entries of one memtable partition, in insertion order. For entry i, low[i] is the low 64 bits of the hash.
+// high[i] packs two values. Its upper bits are the part of the hash's top 16 bits that the partition does not imply.
+// Its lower bits are the compact number that represents the record ID (see memtable.number).
 type slab struct {
 	low  [slabEntries]uint64
 	high [slabEntries]uint32

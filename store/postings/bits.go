@@ -9,7 +9,7 @@ import (
 type bitWriter struct {
 	buf []byte
 	acc uint64
-	n   uint // bits in acc, < 64
+	n   uint // number of bits in the accumulator acc; always less than 64
 }
 
 // write appends the low n bits of v. n must be at most 64, and the higher bits of v must be zero.
@@ -60,7 +60,8 @@ func (w *bitWriter) finish() []byte {
 	return w.buf
 }
 
-// bitReader reads the output of a bitWriter. Reads past the end return zeros, and over reports that this happened.
+// bitReader reads the output of a bitWriter. Reads past the end return zeros. The method bitReader.over detects such
+// reads.
 type bitReader struct {
 	buf []byte
 	off uint // read offset in bits
@@ -91,7 +92,7 @@ func (r *bitReader) read(n uint) uint64 {
 	return v
 }
 
-// unary consumes bits up to and including the next one bit, and returns the number of zeros before it.
+// unary consumes bits up to and including the next 1 bit, and returns the number of 0 bits that were skipped.
 func (r *bitReader) unary() uint64 {
 	w := r.peek()
 	if w != 0 {
@@ -146,9 +147,9 @@ func (r *bitReader) atEnd() bool {
 	return !r.over() && r.left() < 8 && r.peek() == 0
 }
 
-// riceParam returns the optimal Rice parameter for the gaps between n values that are uniformly distributed over
-// [0, 2^width). By the golden ratio rule for geometric distributions, that is the k for which the mean gap is at
-// most 2^k / 0.48.
+// riceParam returns the optimal Rice parameter for the gaps between n values that are uniformly distributed over [0,
+// 2^width). The gaps are geometrically distributed, so the golden ratio rule applies: it chooses the parameter k such
+// that the mean gap is at most 2^k / 0.48.
 func riceParam(width uint, n uint64) uint {
 	t := n*2 + (n*5+63)/64 // n / 0.4812, rounded up
 	e := uint(bits.Len64(t - 1))

@@ -23,13 +23,14 @@ func (p posting) compare(q posting) int {
 	return cmp.Compare(p.id, q.id)
 }
 
-// sorter holds reusable buffers for sort. It is not safe for concurrent use.
+// sorter holds reusable buffers for sorting postings. It is not safe for concurrent use.
 type sorter struct {
 	places []uint32
 	out    []posting
 }
 
-// crowded is the largest number of postings in one bin of sort for which insertion sort is fast enough.
+// crowded is a threshold for the sorter.sort method, which distributes postings into bins and then runs an insertion
+// sort. If any bin has more than this many postings, insertion sort would be too slow, so a general sort is used first.
 const crowded = 32
 
 // sort returns ps sorted and deduplicated. The result is valid until the next call. Suffixes must be below 2^width.
@@ -64,15 +65,15 @@ func (s *sorter) sort(ps []posting, width uint) []posting {
 	return slices.Compact(out)
 }
 
-// skipFrom is the number of IDs from which an ID list is prefixed with its length in bits, so that a reader looking
-// for another hash can skip it.
+// skipFrom is the minimum number of IDs in a skippable list. A list of at least this many IDs is prefixed with its
+// length in bits, so that a reader looking for another hash can skip the list.
 const skipFrom = 64
 
-// encoder holds reusable buffers for encode. It is not safe for concurrent use.
+// encoder holds reusable buffers for encoding buckets. It is not safe for concurrent use.
 type encoder struct{ extra []byte }
 
-// encode appends the encoded bucket for ps to dst. ps must be sorted and free of duplicates, and its suffixes must
-// be below 2^width. An empty bucket is encoded as zero bytes.
+// encode appends the encoded bucket for ps to dst. ps must be sorted and free of duplicates, and its suffixes must be
+// below 2^width. An empty bucket has an encoding of length zero.
 func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	if len(ps) == 0 {
 		return dst
@@ -95,7 +96,8 @@ func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	return append(dst, extra...)
 }
 
-// survey returns the number of hashes with one ID, the number with several, and the smallest and largest ID.
+// survey returns the number of hashes that have one ID, the number of hashes that have several IDs, and the smallest
+// and largest ID.
 func survey(ps []posting) (unique, shared int, base, top uint64) {
 	base = ps[0].id
 	for i, p := range ps {
@@ -203,7 +205,7 @@ func parse(b []byte) (h header, err error) {
 	}
 	cut := uint64(len(b)) - extra
 	h.ones, h.extra = b[:cut], b[cut:]
-	// Every entry takes at least one bit.
+	// Every entry takes at least one bit, so a count cannot exceed the number of bits in its stream.
 	if h.unique > cut*8 || h.shared > extra*8 || h.unique+h.shared == 0 {
 		return h, corrupt("count")
 	}
@@ -218,8 +220,8 @@ func uvarint(b []byte) (uint64, []byte, bool) {
 	return v, b[n:], true
 }
 
-// decode appends the postings of bucket b to dst in sorted order. It may use scratch as a temporary buffer, which
-// it returns as buf for reuse.
+// decode appends the postings of bucket b to dst in sorted order. It may use the slice scratch as a temporary buffer,
+// and returns that buffer as its second result for reuse.
 func decode(dst []posting, b []byte, width uint, scratch []posting) (out, buf []posting, err error) {
 	if len(b) == 0 {
 		return dst, scratch, nil
@@ -300,8 +302,8 @@ func (h *header) decodeShared(dst []posting, width uint) ([]posting, error) {
 	return dst, nil
 }
 
-// listHeader reads the header of a shared hash's ID list. It returns the number of IDs, their Rice parameter, and
-// the length of the list in bits, which is 0 for lists shorter than skipFrom.
+// listHeader reads the header of the ID list of a shared hash (a hash with several IDs). It returns the number of IDs,
+// their Rice parameter, and the length of the list in bits. The length is 0 for a list with fewer than skipFrom IDs.
 func (h *header) listHeader(r *bitReader) (n uint64, k uint, size uint64, ok bool) {
 	n = r.gamma() + 1
 	if n == 0 || n > r.left() {
@@ -316,14 +318,14 @@ func (h *header) listHeader(r *bitReader) (n uint64, k uint, size uint64, ok boo
 	return n, riceParam(h.idBits, n), size, true
 }
 
-// filter restricts a lookup to live IDs, and to at most limit of them.
+// filter restricts a lookup to live (not removed) record IDs, and limits the number of IDs returned.
 type filter struct {
 	alive func(id uint64) bool
 	limit int // must be positive
 }
 
-// add appends id to dst if it is alive, and reports whether there is room for more IDs. The first n elements of dst
-// do not count toward the limit.
+// add appends id to dst if the ID is alive (not removed), and reports whether there is room for more IDs. The first n
+// elements of dst do not count toward the limit.
 func (f *filter) add(dst []uint64, id uint64, n int) ([]uint64, bool) {
 	if f.alive(id) {
 		dst = append(dst, id)
@@ -331,8 +333,9 @@ func (f *filter) add(dst []uint64, id uint64, n int) ([]uint64, bool) {
 	return dst, len(dst)-n < f.limit
 }
 
-// find appends to dst the live IDs of suffix in bucket b, in ascending order and up to want's limit. It stops
-// decoding once it has passed the suffix, and skips the long ID lists of other hashes.
+// find searches the bucket b for the hash with the given suffix, and appends that hash's live IDs to dst in ascending
+// order. It appends at most want.limit IDs. It stops decoding once it has passed the suffix, and skips the long ID
+// lists of other hashes.
 func find(dst []uint64, b []byte, width uint, suffix uint64, want *filter) ([]uint64, error) {
 	if len(b) == 0 {
 		return dst, nil

@@ -15,13 +15,15 @@ import (
 )
 
 // This file handles corruption. The goal is to keep all readable data and never to report lost postings as a plain
-// miss. Salvage rewrites the readable part of each affected region into new pages. The same ingestion records in
-// the meta row which pieces of the hash space may have lost postings, and misses in those pieces return ErrLost.
+// miss. Salvage rewrites the readable part of each affected region into new pages. The same ingestion records in the
+// meta row which pieces of the hash space may have lost postings, and a lookup that finds nothing in such a piece
+// returns ErrLost.
 
 // Damage describes an unreadable part of a file.
 type Damage struct {
 	Table string // file name within the buckets directory, if known
-	// First and Last are the inclusive bounds of the hashes that may have had postings in the unreadable part.
+	// First and Last are the inclusive bounds of the affected hashes. Any hash in this range may have had postings in
+	// the unreadable part of the file.
 	First, Last Hash
 	None        bool  // true if no postings are affected
 	Err         error // wraps ErrCorrupt
@@ -29,12 +31,12 @@ type Damage struct {
 
 // losses collects the corruption found during a scan.
 type losses struct {
-	pieces pieces // the pieces with missing postings
+	pieces pieces // the pieces of the hash space in which postings are missing
 	found  []Damage
 }
 
-// add records that postings of a piece are unreadable in the named file. Adjacent pieces of a file share one
-// Damage.
+// add records that the named file has unreadable postings in one piece of the hash space. Adjacent pieces in the same
+// file are reported as one Damage.
 func (l *losses) add(piece uint64, table string, err error) {
 	l.pieces.add(piece)
 	i := slices.IndexFunc(l.found, func(d Damage) bool {
@@ -49,7 +51,8 @@ func (l *losses) add(piece uint64, table string, err error) {
 	}
 }
 
-// addPage records as lost the pieces of region that a corrupt page may cover.
+// addPage records a corrupt page. It marks as lost every piece of the hash space that the page may cover, within the
+// given region.
 func (l *losses) addPage(p *pages, number, region int, err error) {
 	first, last := p.starts[number], uint32(math.MaxUint32)
 	if number+1 < len(p.starts) {
@@ -62,7 +65,8 @@ func (l *losses) addPage(p *pages, number, region int, err error) {
 	}
 }
 
-// addFile records a page file whose page index is corrupt, unless corrupt pages were already recorded for it.
+// addFile records damage if the page index of a page file is corrupt. It does nothing if corrupt pages were already
+// recorded for that file.
 func (l *losses) addFile(p *pages) {
 	if p.broken != nil && !slices.ContainsFunc(l.found, func(d Damage) bool { return d.Table == p.name }) {
 		l.found = append(l.found, Damage{Table: p.name, None: true, Err: p.broken})
@@ -131,7 +135,7 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	defer x.leave()
 	var lost losses
 	x.forgetBlocks()
-	// Rewrite the meta row first, in case its own table is corrupt.
+	// Rewrite the meta row first, in case the table that contains the meta row is corrupt.
 	if err = x.noteLost(func(*pieces) {}); err == nil {
 		_, err = x.settleEach(ctx, &lost, func(region int, _ *regionMeta) (bool, error) {
 			var here losses
@@ -154,7 +158,8 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	return found, nil
 }
 
-// noteLost applies change to the set of lost pieces and writes a new meta row.
+// noteLost updates the set of lost pieces of the hash space by calling the given function, and writes the result in a
+// new meta row.
 func (x *Index) noteLost(change func(lost *pieces)) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
@@ -193,7 +198,7 @@ func (x *Index) MarkWhole() error {
 	return x.noteLost(func(lost *pieces) { *lost = pieces{} })
 }
 
-// salvageEvery is the minimum interval between runs of salvageLoop, each of which reads all files.
+// salvageEvery is the minimum interval between automatic calls to Salvage, because each call reads all files.
 const salvageEvery = time.Minute
 
 // scheduleSalvage schedules a salvage. It returns false if one is already pending.

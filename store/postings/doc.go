@@ -10,16 +10,16 @@
 //  1. Once Put has returned, every later Find sees its postings.
 //  2. After a crash or power loss, the index contains every Put up to Flushed, and possibly some later ones. Put is
 //     idempotent, so the caller can replay everything above Flushed from its own log.
-//  3. No Put becomes part of the index on disk before Config.BeforeIngest has allowed it.
-//  4. Lookups never return an ID that Config.Alive reports as dead. Its entries are deleted when a compaction
-//     merges their bucket, or at the latest by Reclaim. A dead ID never becomes alive again.
+//  3. No Put becomes part of the index on disk before the call to Config.BeforeIngest for that Put has returned.
+//  4. Lookups never return an ID that Config.Alive reports as dead. The entries of such an ID are deleted when a
+//     compaction merges their bucket, or at the latest by Reclaim. A dead ID never becomes alive again.
 //  5. Two multihashes have the same Hash with probability 2^-80, even if they were chosen by an attacker who does
 //     not know the secret. With N postings, the false-positive rate of a lookup is N / 2^80, which is 8e-15 for N =
 //     10^10.
-//  6. Corruption is never reported as a miss. A lookup in a corrupt bucket or page returns ErrCorrupt, and the
-//     index then calls Salvage to rewrite the readable part of the region (see damage.go). The meta row records
-//     which hashes may have lost postings. Until MarkWhole is called, a lookup of such a hash returns ErrLost if it
-//     finds nothing. If it finds something, the result may be incomplete.
+//  6. Corruption is never reported as a miss. A lookup in a corrupt bucket or page returns ErrCorrupt, and the index
+//     then calls Salvage to rewrite the readable part of the region (see damage.go). The meta row records which hashes
+//     may have lost postings. Until MarkWhole is called, a lookup of such a hash returns ErrLost if it finds nothing.
+//     If the lookup finds something, the result may be incomplete.
 //
 // # Write path
 //
@@ -74,11 +74,11 @@
 //
 // # Pages
 //
-// A lookup in buckets reads one block per level. To avoid that, a region is compacted into a page file when its
-// buckets are full and hold at least half as many entries as its pages, or when the index is idle (see settle.go).
-// A single ingestion installs the new file and deletes the buckets. A lookup then reads one 4 KiB page. The page
-// index is kept in memory, and takes 4 bytes per page, or 0.01 bytes per posting. Regions share a file until they
-// have millions of entries.
+// A lookup in buckets reads one block per level. To avoid that, a region is compacted into a page file in two cases
+// (see settle.go): when the index is idle, and when the region's buckets are full and hold at least half as many
+// entries as its pages. A single ingestion installs the new file and deletes the buckets. A lookup then reads one 4 KiB
+// page. The page index is kept in memory, and takes 4 bytes per page, or 0.01 bytes per posting. Regions share a file
+// until they have millions of entries.
 //
 //	file:  pages | first 32 bits of the first hash of each page (4B each) | checksum of these (4B)
 //	page:  checksum (4B) | runs | zeros
@@ -89,8 +89,9 @@
 //
 // # Filters
 //
-// During ingest, there are always postings in a memtable and in buckets. In-memory Bloom filters let a lookup skip
-// both unless they contain its hash, so that most lookups still read just one page (see filters.go).
+// During ingest, there are always postings in a memtable and in buckets. In-memory Bloom filters let a lookup skip the
+// memtable and the buckets unless they may contain the requested hash, so that most lookups still read just one page
+// (see filters.go).
 //
 // # Formats
 //

@@ -10,28 +10,31 @@ import (
 // This file maintains the Bloom filters that let a lookup skip the postings that are not in pages yet.
 //
 // Searching a memtable or the buckets costs several times as much as reading a page, and usually finds nothing. Each
-// memtable, and the buckets of each region, can therefore have a filter of their hashes. Filters exist only in
-// memory, and are built on demand: a lookup that would have benefited from one wakes filterLoop. While lookups are
-// arriving, a flush creates the filters of new buckets itself, which is cheaper than reading them back. An index
-// without lookups spends neither time nor memory on filters.
+// memtable, and the buckets of each region, can therefore have a filter of their hashes. Filters exist only in memory,
+// and are built on demand: a lookup that would have benefited from a filter wakes filterLoop. While lookups are
+// arriving, a flush creates the filters of new buckets itself, which is cheaper than reading the buckets back later. An
+// index without lookups spends neither time nor memory on filters.
 //
-// A filter has no false negatives. It is built while holding the lock that excludes writers of
-// the data that it covers, and later writers add their hashes to it before they make them visible.
+// A filter has no false negatives. Writers are locked out while the filter is built. Later writers add their hashes to
+// the filter before they make their postings visible.
 
 const (
-	// filterFrom is the number of entries in a partition from which a memtable needs a filter.
+	// filterFrom is the threshold for giving a memtable a Bloom filter. A lookup requests a filter if it has to search
+	// a partition with at least this many entries.
 	filterFrom = 2 * slabEntries
-	// A filter for buckets has at most wordEntries entries per 64-bit word if the memory budget allows. With more
-	// than maxWordEntries, it would let too many lookups pass to be useful.
+	// wordEntries is the target number of entries per 64-bit word in the Bloom filter of a region's buckets. If the
+	// memory budget is tight, a filter may have up to maxWordEntries entries per word. Beyond that, its false-positive
+	// rate would be too high for it to be useful.
 	wordEntries    = 6
 	maxWordEntries = 24
 	// filterPause is the minimum interval between two rounds of building filters.
 	filterPause = 100 * time.Millisecond
 )
 
-// filterWords returns the size of the filter for a region with the given number of entries in buckets, or 0 if the
-// region should have none. All regions together use at most an eighth of the memory budget. Sizes are a factor of
-// four apart, so that a filter is rarely rebuilt as its region grows.
+// filterWords returns the size, in 64-bit words, of the Bloom filter for a region whose buckets have the given number
+// of entries. It returns 0 if the region should have no filter. The filters of all regions together use at most an
+// eighth of the memory budget. The possible sizes are a factor of four apart, so that a filter is rarely rebuilt as its
+// region grows.
 func (x *Index) filterWords(entries uint64) int {
 	words := uint64(x.cfg.MemoryBytes) / 8 / regions / 8
 	if entries == 0 || entries > words*maxWordEntries {
@@ -43,10 +46,12 @@ func (x *Index) filterWords(entries uint64) int {
 	return int(words)
 }
 
-// regionKey returns the key of a hash in the filter of its region: the 64 bits that follow the region number.
+// regionKey returns the key under which a hash is stored in its region's Bloom filter. The key consists of the 64 bits
+// that follow the hash's first byte.
 func regionKey(top uint16, low uint64) uint64 { return uint64(top)<<56 | low>>8 }
 
-// mayBeInBuckets reports whether a lookup has to search the buckets of r, the region of h.
+// mayBeInBuckets reports whether a lookup of the hash h has to search the buckets. r must be the region that contains
+// h.
 func (x *Index) mayBeInBuckets(r *regionMeta, h *Hash) bool {
 	if r.filter != nil {
 		return r.filter.mayHave(regionKey(h.top(), h.low()))
@@ -57,7 +62,7 @@ func (x *Index) mayBeInBuckets(r *regionMeta, h *Hash) bool {
 	return r.unsettled() > 0
 }
 
-// mayBeInMemtable reports whether a lookup has to search m for h.
+// mayBeInMemtable reports whether a lookup has to search the memtable m for the hash h.
 func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 	if f := m.filter.Load(); f != nil {
 		return f.mayHave(h.Prefix())
@@ -71,8 +76,8 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 	return true
 }
 
-// startFilters gives each region of next that has no buckets an empty filter, with room for two flushes of the
-// given number of entries.
+// startFilters creates empty Bloom filters in a new meta row, for each region that has no buckets yet. The filters are
+// sized for two flushes, each with the given number of entries.
 func (x *Index) startFilters(next *meta, entries int) {
 	words := x.filterWords(2 * uint64(entries) / regions)
 	for i := range next.regions {
@@ -82,8 +87,8 @@ func (x *Index) startFilters(next *meta, entries int) {
 	}
 }
 
-// addToFilter updates the filter of a region for postings that are about to be flushed, and that r already counts.
-// A filter that has become too small stays in use until filterLoop has replaced it.
+// addToFilter adds postings that are about to be flushed to the Bloom filter of their region r. The postings must
+// already be included in r.entries. A filter that has become too small stays in use until filterLoop has replaced it.
 func (x *Index) addToFilter(r *regionMeta, top uint16, ps []posting) {
 	if r.filter == nil {
 		return
@@ -118,11 +123,12 @@ func (x *Index) filterLoop() {
 	}
 }
 
-// buildFilters builds the missing filters of the active memtable and of all regions. It yields to lookups, but takes
-// no Turn, because it holds locks for which the holder of a Turn may be waiting.
+// buildFilters builds the missing filters of the active memtable and of all regions. It yields the CPU to lookups, but
+// does not wait for a Turn. The reason is that it holds locks, and the worker that has the Turn may be waiting for
+// those locks.
 func (x *Index) buildFilters() (err error) {
-	// Do not wait for the lock: its holder may be waiting for Close, which waits for this goroutine. The next lookup
-	// causes another attempt.
+	// Do not wait for the lock, to avoid a deadlock: the goroutine that holds the lock may be waiting for Close, and
+	// Close waits for this goroutine. If the lock is taken, the next lookup causes another attempt.
 	if x.putting.TryLock() {
 		if m := x.view.Load().active; m.wantsFilter.Load() && m.filter.Load() == nil {
 			m.buildFilter(x.pace.yield)

@@ -46,7 +46,7 @@ func (x *Index) findInMemory(dst []uint64, h *Hash) []uint64 {
 	return dst[:begin+len(slices.DeleteFunc(dst[begin:], func(id uint64) bool { return !x.cfg.Alive(id) }))]
 }
 
-// acquire returns the current view. Its memtables are not recycled until release is called.
+// acquire returns the current set of memtables. Their memory is not reused until view.release is called.
 func (x *Index) acquire() *view {
 	for {
 		v := x.view.Load()
@@ -57,7 +57,7 @@ func (x *Index) acquire() *view {
 		if x.view.Load() == v {
 			return v
 		}
-		v.release() // the view changed, so its arenas may already have been reused
+		v.release() // the memtables were rotated, so the memory of those in v may already have been reused
 	}
 }
 
@@ -68,13 +68,14 @@ func (v *view) release() {
 	}
 }
 
-// region returns the state of a region and the newest meta row, which contains it. The region's page file stays
-// open until release is called.
+// region returns the state of a region and the newest meta row, which contains that state. The region's page file stays
+// open until regionMeta.release is called.
 func (x *Index) region(number int) (*regionMeta, *meta) {
 	for {
 		m := x.next.Load()
 		r := &m.regions[number]
-		if r.pages == nil || r.pages.use.TryRLock() { // fails if the file was replaced; then retry
+		if r.pages == nil || r.pages.use.TryRLock() {
+			// Fails if the page file has been replaced, in which case the loop retries.
 			return r, m
 		}
 	}
@@ -87,7 +88,8 @@ func (r *regionMeta) release() {
 }
 
 // findOnDisk merges the IDs of h from buckets and pages with the memtable results in dst[begin:]. If the region is
-// compacted into pages during the read, the read may miss postings in both places, so it is retried.
+// compacted during the read, postings move from the buckets to a new page file, and the read may miss them. The read is
+// retried in that case.
 func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead readAhead) (_ []uint64, err error) {
 	want := filter{x.cfg.Alive, limit}
 	if limit <= 0 {
@@ -120,7 +122,8 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead re
 	}
 }
 
-// findAt appends the IDs of h from its bucket at the given width.
+// findAt appends to dst the IDs that the buckets contain for the hash h. The width is the number of hash bits in the
+// bucket keys of the region.
 func (x *Index) findAt(dst []uint64, h *Hash, width uint, limit int) ([]uint64, error) {
 	r := x.borrow()
 	defer x.give(r)

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// FindBatch is like Find for many hashes, which it reads in key order. answers[i] holds the IDs of hs[i], at most
-// limit of them if limit is positive.
+// FindBatch is like Find, but looks up many hashes, in key order. answers[i] holds the IDs of hs[i]. If limit is
+// positive, each answer has at most that many IDs.
 //
-// If some hashes cannot be read because of corruption, FindBatch returns the answers for the others together with
+// If some hashes cannot be read because of corruption, FindBatch returns the answers for the other hashes together with
 // an error that wraps ErrCorrupt. Every non-empty answer is then valid. After any other error, answers is nil.
 func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged error) {
 	x.pace.lookup()
@@ -33,17 +33,18 @@ func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged err
 	return answers, damaged
 }
 
-// readAhead is the result of reading a hash's bucket in advance. It is valid as long as the region's page file is
-// still the one in the beside field.
+// readAhead is the result of reading a hash's bucket in advance. The field named beside records the region's page file
+// at the time of the read. The result is valid only until that file is replaced.
 type readAhead struct {
 	read   bool
 	beside *pages
 	ids    []uint64
 }
 
-// readBuckets reads the buckets of hs with a single iterator, which avoids searching every table again for each
-// hash. A bucket can hold only one query, so further hashes in the same bucket are left unread. After an error, so
-// are all remaining hashes. findOnDisk reads those individually and reports any error.
+// readBuckets reads the buckets of hs with a single iterator, which avoids searching every table again for each hash.
+// Only one query (see query.go) can run per bucket, so further hashes in the same bucket are left unread. After an
+// error, all remaining hashes are left unread. findOnDisk later reads the unread hashes individually, and reports any
+// error.
 func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
 	r, m, ahead := x.borrow(), x.next.Load(), make([]readAhead, len(hs))
 	defer x.give(r)

@@ -19,10 +19,10 @@ const (
 // flushing describes the flush of one memtable.
 type flushing struct {
 	m    *memtable
-	mark uint64        // all Puts up to this position are in m or on disk
-	top  uint64        // the largest position in m
-	load uint64        // all Loads up to this sequence number are in m or on disk
-	done chan struct{} // closed when err is set
+	mark uint64        // all Puts up to this log position are in this memtable or on disk
+	top  uint64        // the highest log position of any Put in this memtable
+	load uint64        // all Load calls up to this sequence number are in this memtable or on disk
+	done chan struct{} // closed when the flush has ended and the err field is set
 	err  error
 }
 
@@ -131,9 +131,12 @@ func (x *Index) write(f *flushing) error {
 	return nil
 }
 
-// waitForCompaction blocks while level 0 has too many sublevels. The higher limit also applies while no compaction
-// is running. Pebble v2.1.7 postpones compactions of a key range for minutes after a read error (problemSpans), and
-// re-evaluates the allowed concurrency only after a flush.
+// waitForCompaction blocks while level 0 has too many sublevels. The limit is maxSublevels while lookups are arriving,
+// and deepSublevels otherwise.
+//
+// deepSublevels also applies while no compaction is running, because the wait could be very long. Pebble v2.1.7
+// postpones compactions of a key range for minutes after a read error (problemSpans), and re-evaluates the allowed
+// concurrency only after a flush.
 func (x *Index) waitForCompaction() error {
 	start := time.Now()
 	defer func() { x.metrics.throttled.Add(time.Since(start).Seconds()) }()
@@ -146,7 +149,8 @@ func (x *Index) waitForCompaction() error {
 			return nil
 		}
 		if m.Compact.NumInProgress == 0 {
-			// Pebble does not reconsider postponed compactions on its own, but closing a snapshot makes it do so.
+			// Pebble does not reconsider postponed compactions on its own. Closing a snapshot forces it to schedule
+			// compactions.
 			if err := x.db.NewSnapshot().Close(); err != nil {
 				return err
 			}
@@ -162,9 +166,9 @@ func (x *Index) waitForCompaction() error {
 // ingest atomically and durably adds the tables and the meta row m to the database. The caller must hold
 // x.ingesting.
 //
-// Pebble v2.1.7 (ingest.go) adds the tables to the database slightly before their contents become visible to reads.
-// A compaction in that window would merge old entries with new ones, and so hide the old ones from lookups too.
-// Holding a snapshot forces compactions to preserve the old entries.
+// Pebble v2.1.7 (ingest.go) adds the tables to the database slightly before their contents become visible to reads. A
+// compaction in that window would merge old entries with new ones, and the old entries would then be invisible to
+// lookups as well. Holding a snapshot forces compactions to preserve the old entries.
 func (x *Index) ingest(t *tables, m *meta) error {
 	paths, err := t.finish(m)
 	if err != nil {
@@ -181,8 +185,8 @@ func (x *Index) ingest(t *tables, m *meta) error {
 	return errors.Join(err, before.Close())
 }
 
-// addMemtable writes the postings of m as buckets, using each region's width, and adds them to the entry counts and
-// filters in next.
+// addMemtable writes the postings of the memtable m as buckets, using each region's bucket width. It also adds the
+// postings to the entry counts and Bloom filters of the new meta row.
 func (t *tables) addMemtable(m *memtable, next *meta) error {
 	return m.eachTop(func(top uint16, ps []posting) error {
 		r := &next.regions[top>>8]

@@ -14,9 +14,9 @@ import (
 // HashBits is the length of a Hash in bits.
 const HashBits = 80
 
-// Hash identifies a multihash in the index. It is the first 80 bits of the multihash's SipHash-2-4-128, keyed with
-// the Secret. The key is necessary because digests in advertisements are never verified: if the index simply
-// truncated them, an attacker could create collisions.
+// Hash identifies a multihash in the index. It is the first 80 bits of the multihash's SipHash-2-4-128, keyed with the
+// Secret. The key is necessary because digests in advertisements are never verified: if the index simply truncated the
+// digests, an attacker could create collisions.
 type Hash [HashBits / 8]byte
 
 // Secret is the key of the hash function. Indexes with different secrets cannot read each other's data.
@@ -54,7 +54,7 @@ func (s *Secret) fingerprint() uint64 {
 	return a ^ b
 }
 
-// top returns the first 16 bits of the hash, and low the remaining 64.
+// top returns the first 16 bits of the hash. The low method returns the remaining 64 bits.
 func (h *Hash) top() uint16 { return binary.BigEndian.Uint16(h[:2]) }
 func (h *Hash) low() uint64 { return binary.BigEndian.Uint64(h[2:]) }
 
@@ -66,7 +66,7 @@ func hashAt(prefix uint64) (h Hash) {
 	return h
 }
 
-// hashOf is the inverse of top and low.
+// hashOf assembles a hash from its first 16 bits and its remaining 64 bits.
 func hashOf(top uint16, low uint64) (h Hash) {
 	binary.BigEndian.PutUint16(h[:2], top)
 	binary.BigEndian.PutUint64(h[2:], low)

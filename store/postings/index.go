@@ -23,14 +23,16 @@ type Config struct {
 	Dir    string // required; must contain nothing but the index
 	FS     vfs.FS // nil means the operating system's file system
 	Secret Secret // the hash key; Open rejects an index that was written with another secret
-	// MemoryBytes is the memory budget. The two memtables each get a quarter. The block cache and the filters of
-	// buckets each get an eighth. The rest is for the filters of memtables, flushes and compactions. The default is
-	// DefaultMemoryBytes.
+	// MemoryBytes is the memory budget. The two memtables each get a quarter. The block cache and the Bloom filters of
+	// buckets each get an eighth. The rest is for flushes, compactions and the Bloom filters of memtables. The default
+	// is DefaultMemoryBytes.
 	MemoryBytes int64
 	// Alive reports whether a record ID is still in use. Lookups and compactions drop the IDs for which it returns
-	// false. It must return true for an ID before the ID's first Put, and once it has returned false it must keep
-	// doing so. It is called concurrently, for every entry that a compaction reads, and must not call the index. If
-	// it is nil, all IDs are alive.
+	// false. If Alive is nil, all IDs are alive.
+	//
+	// Alive must return true for an ID before the ID's first Put. Once it has returned false for an ID, it must always
+	// return false for that ID. It is called concurrently, for every entry that a compaction reads, and must not call
+	// the index.
 	Alive func(id uint64) bool
 	// BeforeIngest, if not nil, is called before the postings up to position pos are added to the index on disk. It
 	// must not return until the caller's log is durable up to pos.
@@ -41,13 +43,14 @@ type Config struct {
 	Logger     *slog.Logger          // nil discards log messages
 	Registerer prometheus.Registerer // nil disables metrics
 
-	fill uint64 // bucketFill, or a lower value in tests
+	fill uint64 // entries per full bucket: bucketFill, or a lower value in tests
 	// LeaveDamage disables automatic repair, so corrupt data stays until Salvage is called. It also disables the
 	// compaction of an idle index, and the filters that speed up lookups.
 	LeaveDamage bool
 	// Salvaged is called after Salvage has removed corrupt data.
 	//
-	// Deprecated: use Salvage, which returns the same information. Nothing has to be reopened after it.
+	// Deprecated: use Salvage, which returns the same information. The index does not have to be reopened after a
+	// salvage.
 	Salvaged func(cause error)
 }
 
@@ -102,16 +105,16 @@ type Index struct {
 	closed    bool
 
 	view    atomic.Pointer[view]
-	meta    atomic.Pointer[meta] // describes the data on disk; replaced while holding ingesting
-	next    atomic.Pointer[meta] // the meta row being ingested; otherwise equal to meta
-	readers sync.Pool            // of *reader
+	meta    atomic.Pointer[meta] // describes the data on disk; replaced only with the ingesting mutex held
+	next    atomic.Pointer[meta] // the meta row that is being ingested; equal to x.meta at other times
+	readers sync.Pool            // pool of *reader values
 
 	putting  sync.Mutex // guards the fields in this block
 	lastPos  uint64     // position of the last Put
 	torn     bool       // the last Put failed and is only partly in the memtables
-	sealed   uint64     // Puts at or below this position are rejected
+	sealed   uint64     // Puts at or below this position are rejected; set by Open and Flush
 	loads    uint64     // number of Load calls that have succeeded
-	spare    *arena     // nil while a memtable is being flushed
+	spare    *arena     // memory for the next memtable; nil while a memtable is being flushed
 	partBits uint
 
 	mu    sync.Mutex
@@ -122,9 +125,9 @@ type Index struct {
 	nextFile  uint64
 	lastPages uint64
 
-	unfiltered chan struct{} // holds a value while a filter is missing or too small
+	unfiltered chan struct{} // signals filterLoop that a Bloom filter is missing or too small
 
-	damaged chan struct{} // holds a value while a salvage is pending
+	damaged chan struct{} // signals salvageLoop that a salvage is pending
 	halted  context.Context
 	halt    context.CancelFunc
 	running sync.WaitGroup // tracks the current flush, salvageLoop, settleLoop and filterLoop
@@ -159,12 +162,13 @@ func Open(cfg Config) (_ *Index, err error) {
 }
 
 // CheckSecret returns ErrSecret if the index in dir was written with another secret. It does not modify the index,
-// which must not be open. It returns nil if the index is missing or unreadable, and leaves it to Open to handle that.
+// which must not be open. It returns nil if the index is missing or unreadable, because Open handles those cases.
 func CheckSecret(fs vfs.FS, dir string, secret Secret) error {
 	x := &Index{cfg: Config{FS: fs, Dir: dir, MemoryBytes: minMemoryBytes}.withDefaults(), pace: newPacer(1)}
 	opts := x.pebbleOptions()
 	opts.ReadOnly = true
-	opts.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}} // the default is fatal
+	// Pebble's default handler would treat corruption as fatal.
+	opts.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}
 	db, err := pebble.Open(x.dbDir(), opts)
 	if err != nil {
 		return nil
@@ -287,7 +291,8 @@ func (x *Index) closeDB() error {
 // ErrClosed. Lookups keep working until Close.
 func (x *Index) Halt() { x.halt() }
 
-// enter blocks Close until leave is called. It returns ErrClosed if the index is already closed.
+// enter prevents the index from being closed until the leave method is called. It returns ErrClosed if the index is
+// already closed.
 func (x *Index) enter() error {
 	x.lifecycle.RLock()
 	if x.closed {
@@ -316,13 +321,13 @@ func (x *Index) HashAll(dst []Hash, mhs []multihash.Multihash) []Hash {
 // keep its log only above this position.
 func (x *Index) Flushed() uint64 { return x.meta.Load().flushed }
 
-// Put adds a posting for record id to each hash in hs. pos is the position of this Put in the caller's log. It must
-// be greater than Flushed and than any position sealed by Flush, and not less than the position of the previous
-// Put. Several Puts may share a position.
+// Put adds a posting with the given record ID for each hash in hs. pos is the position of this Put in the caller's log.
+// It must be greater than the result of Flushed, greater than any position sealed by Flush, and not less than the
+// position of the previous Put. Several Puts may share a position.
 //
-// Put blocks while both memtables are full. It does not take a Turn; the caller should take one for all of its
-// work. Put fails if a flush fails. The caller must then either repeat the same Put before any other, or close the
-// index.
+// Put blocks while both memtables are full. It does not wait for permission to use a CPU; the caller should hold a Turn
+// for all of its work. Put fails if a flush fails. The caller must then either repeat the same Put before any other, or
+// close the index.
 func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -352,9 +357,10 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	}
 }
 
-// Load adds postings that are not in the caller's log, and returns the sequence number of the call. The postings
-// are visible immediately, and are durable once Loaded reaches that number. Until then, a crash may lose any of
-// them. Load takes a Turn, and blocks while both memtables are full. The call can be retried after an error.
+// Load adds postings that are not in the caller's log, and returns the sequence number of the call. The postings are
+// visible immediately, and are durable once the Loaded method returns at least that number. Until then, a crash may
+// lose any of them. Load waits for permission to use a CPU (see Turn), and blocks while both memtables are full. The
+// call can be retried after an error.
 func (x *Index) Load(ps []Posting) (number uint64, err error) {
 	if err := x.enter(); err != nil {
 		return 0, err
@@ -400,8 +406,8 @@ func (x *Index) begin(pos uint64) error {
 	return nil
 }
 
-// Flush blocks until everything added so far is durable in the index. Flushed then returns the position of the last
-// Put. That position is sealed: later Puts must use a higher one.
+// Flush blocks until everything added so far is durable in the index. The Flushed method then returns the position of
+// the last Put. That position is sealed: later Puts must use a higher one.
 func (x *Index) Flush(ctx context.Context) error {
 	if err := x.enter(); err != nil {
 		return err

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// Key prefixes. Buckets and the meta row have disjoint key ranges, so Pebble never reads one to find the other.
+// Key prefixes. Buckets and the meta row have disjoint key ranges, so reading a bucket never touches the meta row, and
+// vice versa.
 const (
 	prefixMeta   = 0x00
 	prefixBucket = 0x01
@@ -13,7 +14,7 @@ const (
 
 const (
 	regions  = 256
-	minWidth = 16 // so that a suffix has at most 64 bits
+	minWidth = 16 // minimum number of hash bits in a bucket key, so that the remaining bits fit in a uint64
 	maxWidth = 40
 )
 
@@ -27,7 +28,8 @@ var metaKey = []byte{prefixMeta}
 //	| (1B) |  (1B)  | (1B)  | left-aligned in the fewest bytes      |
 //	+------+--------+-------+---------------------------------------+
 //
-// The width precedes the bits, so the buckets of a region at one width form a contiguous key range.
+// The width is the number of hash bits in the key. It precedes those bits in the key, so the buckets of a region at one
+// width form a contiguous key range.
 func bucketKey(dst []byte, h *Hash, width uint) []byte {
 	rest := binary.BigEndian.Uint64(h[1:9]) &^ (1<<(72-width) - 1)
 	dst = append(dst, prefixBucket, h[0], byte(width))
@@ -53,7 +55,8 @@ func keySuffixWidth(key []byte) (uint, error) {
 	return HashBits - width, nil
 }
 
-// meta is the row at metaKey. It is part of every ingestion, so it always describes exactly the data on disk.
+// meta is the index's metadata, which is stored in the row at metaKey. Every ingestion of tables into Pebble includes
+// this row, so it always describes exactly the data on disk.
 type meta struct {
 	fingerprint uint64
 	flushed     uint64 // every Put at or below this position is on disk
@@ -63,16 +66,18 @@ type meta struct {
 
 type regionMeta struct {
 	width uint
-	// entries is the number of entries in pages plus those flushed since. It includes duplicates and dead entries.
+	// entries is the number of the region's entries on disk: those in the page file, plus those flushed to buckets
+	// since that file was written. It includes duplicates and the entries of removed records.
 	entries uint64
-	settled uint64 // how many of the entries are in pages
+	settled uint64 // the number of the region's entries that are in the page file
 	pages   *pages // nil if the region has no pages
-	filter  *bloom // the hashes in the region's buckets, or nil if there is no filter; not stored
+	filter  *bloom // Bloom filter of the region's buckets, or nil; kept only in memory
 }
 
 func (r *regionMeta) unsettled() uint64 { return r.entries - r.settled }
 
-// formatNumber is the newest supported format of keys and values. The meta row uses the lowest number that fits.
+// formatNumber is the newest supported format of keys and values. The meta row is written with the lowest format that
+// can represent the index:
 //
 //	1  buckets of Rice-coded runs, 256 regions
 //	2  the meta row has lost spans; written only if there are some
@@ -86,9 +91,10 @@ const formatNumber = 3
 //	| uvarint| (8B, LE)    | uvarint |         (1B)    uvarint        | uvarint          uvarint  uvarint )   |
 //	+--------+-------------+---------+--------------------------------+ - - - - - - - - - - - - - - - - - - - +
 //
-// The dashed part lists the lost spans and is present from format 2 on. A gap is the distance from the end of the
-// previous span, or from zero, to the start of this one. From format 3 on, 256 pairs of uvarints follow: the number
-// of the region's page file (0 for none) and the number of its entries that are in pages.
+// The dashed part lists the spans (ranges of hashes) in which postings were lost, and is present from format 2 on. A
+// gap is the distance from the end of the previous span, or from zero, to the start of this one. From format 3 on, 256
+// pairs of uvarints follow: the number of the region's page file (0 for none) and the number of the region's entries
+// that are in pages.
 func (m *meta) encode() []byte {
 	format := uint64(1)
 	if m.lost != (pieces{}) {

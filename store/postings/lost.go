@@ -5,15 +5,15 @@ import (
 	"math/bits"
 )
 
-// Losses are tracked per piece. The hash space is divided into 2,048 pieces by the first pieceBits bits of the
-// hash.
+// The hash space is divided into 2,048 pieces by the first pieceBits bits of the hash. The index tracks lost postings
+// at the granularity of these pieces.
 const (
 	pieceBits  = 11
 	pieceCount = 1 << pieceBits
 	pieceShift = 64 - pieceBits
 )
 
-// pieces is a bitset with one bit per piece.
+// pieces is a bitset with one bit for each piece of the hash space.
 type pieces [pieceCount / 64]uint64
 
 func (p *pieces) add(n uint64)      { p[n/64] |= 1 << (n % 64) }
@@ -69,8 +69,8 @@ func (p *pieces) encode(b []byte) []byte {
 	return b
 }
 
-// decode adds every piece that overlaps a span encoded in b. The format allows spans that are not aligned to
-// pieces.
+// decode reads a list of spans (ranges of hashes) from b, and adds every piece that overlaps one of the spans to the
+// set. The format allows spans that are not aligned to pieces.
 func (p *pieces) decode(b []byte) (rest []byte, ok bool) {
 	n, b, ok := uvarint(b)
 	for end := uint64(0); ok && n > 0; n-- {

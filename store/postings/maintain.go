@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Compact moves all buckets into pages, so that a lookup reads a single page, and drops the dead entries of the
-// regions that it rewrites. It rewrites the index at most once.
+// Compact moves all buckets into pages, so that a lookup reads a single page, and drops the entries of removed records
+// from the regions that it rewrites. It rewrites the index at most once.
 func (x *Index) Compact(ctx context.Context) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -23,10 +23,10 @@ func (x *Index) Compact(ctx context.Context) error {
 	return nil
 }
 
-// Reclaim rewrites all regions, a few at a time, without dead and duplicate entries. It returns the number of
-// entries dropped. If it succeeds, no entry remains that was both flushed and dead when it started. It can be
-// canceled through ctx at any time and called again; regions already rewritten stay so. The second argument is
-// ignored.
+// Reclaim rewrites all regions, a few at a time, without dead and duplicate entries. It returns the number of entries
+// dropped. An entry is dead if Config.Alive returns false for its ID. If Reclaim succeeds, it has dropped every entry
+// that was on disk and dead when the call started. Reclaim can be canceled through ctx at any time and called again,
+// and the work done so far is kept. The second argument is ignored.
 func (x *Index) Reclaim(ctx context.Context, _ float64) (dropped uint64, err error) {
 	if err := x.enter(); err != nil {
 		return 0, err
@@ -39,9 +39,9 @@ func (x *Index) Reclaim(ctx context.Context, _ float64) (dropped uint64, err err
 	return dropped, nil
 }
 
-// Checkpoint writes a consistent copy of the durable part of the index to dir. The parent of dir must exist, and
-// dir must not. The copy can be opened with Open, and its Flushed position tells which Puts it contains. Files are
-// hard-linked if the file system supports it.
+// Checkpoint writes a consistent copy of the durable part of the index to dir. The directory must not exist yet, but
+// its parent must exist. The copy can be opened with Open, and contains all Puts up to the position that its Flushed
+// method returns. Files are hard-linked if the file system supports it.
 func (x *Index) Checkpoint(dir string) error {
 	if err := x.enter(); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (x *Index) Checkpoint(dir string) error {
 	if err := x.cfg.FS.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make %s: %w", dir, err)
 	}
-	x.ingesting.Lock() // keeps the page files that the copy refers to from being deleted
+	x.ingesting.Lock() // prevents the deletion of page files while they are being copied
 	defer x.ingesting.Unlock()
 	to := x.cfg.FS.PathJoin(dir, "buckets")
 	err := x.db.Checkpoint(to)

@@ -14,23 +14,24 @@ import (
 type memtable struct {
 	*arena
 	partBits uint
-	parts    []atomic.Uint64 // published head of each partition: newest slab << 32 | number of entries
-	heads    []uint64        // the writer's copy of parts, including unpublished entries
+	parts    []atomic.Uint64 // each partition's head, as seen by readers: newest slab << 32 | number of entries
+	heads    []uint64        // the writer's copy of the partition heads, including entries not yet visible to readers
 	used     uint32          // slabs in use
 	entries  int
-	base     uint64 // the ID that number 0 stands for (see number); 0 before the first put
+	base     uint64 // base for encoding record IDs as offsets (see memtable.number); 0 before the first put
 	nIDs     uint32 // number of IDs stored in arena.ids
-	touched  uint64 // keeps the compiler from eliminating the prefetch reads
+	touched  uint64 // accumulates prefetched values, so that the compiler cannot eliminate those reads
 	readers  atomic.Int64
 	hashes   [putBatch]Hash // buffer for the batch being written
 	numbers  [putBatch]uint32
 
-	filter      atomic.Pointer[bloom] // the prefixes of all hashes, or nil if there is no filter (see filters.go)
+	filter      atomic.Pointer[bloom] // Bloom filter of the hashes' first 64 bits, or nil (see filters.go)
 	wantsFilter atomic.Bool           // set by a lookup that had to search a long partition
 }
 
-// shapeOf returns the number of partition bits and of slabs for an arena of the given size. There are at most 2^14
-// partitions, each with a hundred or more entries when the memtable is full.
+// shapeOf returns the layout of a memtable with the given size in bytes: the number of hash bits that select a
+// partition, and the number of slabs. There are at most 2^14 partitions, each with a hundred or more entries when the
+// memtable is full.
 func shapeOf(bytes int64) (partBits uint, slabs int) {
 	entries := max(bytes/12, 2048)
 	partBits = min(14, max(4, uint(bits.Len64(uint64(entries/256)))))
@@ -57,7 +58,7 @@ func (m *memtable) put(id uint64, hs []Hash) int {
 	return taken
 }
 
-// load is like put, but each posting has its own ID.
+// load is like the put method, but each posting has its own record ID.
 func (m *memtable) load(ps []Posting) int {
 	taken := 0
 	for ok := true; ok && taken < len(ps); {
@@ -75,16 +76,18 @@ func (m *memtable) load(ps []Posting) int {
 	return taken
 }
 
-// putBatch is the number of entries that are written before they are published. An atomic store waits for all
-// earlier stores, which are mostly cache misses, so publishing after each entry would serialize those misses.
+// putBatch is the number of entries that are written before an atomic store makes them visible to readers. An atomic
+// store waits for all earlier stores, most of which miss the CPU cache. With one atomic store per entry, the CPU could
+// not overlap those misses.
 const putBatch = 1024
 
-// write adds and publishes a batch until the memtable is full, and returns the number of entries added. The ID
-// numbers of the batch must be in m.numbers.
+// write adds a batch of entries and makes them visible to readers. It stops when the memtable is full, and returns the
+// number of entries added. m.numbers must contain each entry's compact record ID (see memtable.number).
 func (m *memtable) write(hs []Hash) int {
 	n := m.fill(hs)
 	if f := m.filter.Load(); f != nil {
-		// Prefetch the words. The CPU can overlap the cache misses of loads, but not those of atomic updates.
+		// Prefetch the words of the Bloom filter. The CPU can overlap the cache misses of loads, but not those of
+		// atomic updates.
 		for i := range hs[:n] {
 			word, _ := f.locate(hs[i].Prefix())
 			m.touched += word.Load()
@@ -102,7 +105,7 @@ func (m *memtable) write(hs []Hash) int {
 	return n
 }
 
-// fill writes entries without publishing them, and returns the number written.
+// fill writes entries without making them visible to readers, and returns the number written.
 func (m *memtable) fill(hs []Hash) int {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
@@ -126,9 +129,9 @@ func (m *memtable) fill(hs []Hash) int {
 	return len(hs)
 }
 
-// number returns the compact number that represents id in this memtable. The lower half of the number range encodes
-// IDs as offsets from base, which is the common case. The upper half indexes arena.ids, which holds all other IDs.
-// The boolean is false if the memtable has run out of numbers.
+// number returns the compact number that represents a record ID in this memtable. A number in the lower half of the
+// range is the ID's offset from m.base, which is the common case. A number in the upper half is an index into
+// arena.ids, which holds all other IDs. The boolean is false if the memtable has run out of numbers.
 func (m *memtable) number(id uint64) (uint32, bool) {
 	near := m.nearIDs()
 	if m.base == 0 {
@@ -171,8 +174,8 @@ func (m *memtable) partitionEntries(h *Hash) uint32 {
 	return uint32(m.parts[h.top()>>(16-m.partBits)].Load())
 }
 
-// buildFilter installs a filter with one byte for each entry that the memtable can hold. It calls pace between
-// partitions. Only the writer may call it.
+// buildFilter installs a Bloom filter, sized at one byte for each entry that the memtable can hold. It calls the
+// function pace between partitions. Only the memtable's writer may call buildFilter.
 func (m *memtable) buildFilter(pace func()) {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
@@ -232,8 +235,8 @@ func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
 	tops, order := make([][]posting, 1<<shift), sorter{}
 	for part := range m.parts {
 		head := m.parts[part].Load()
-		// Prefetch by reading one word of each cache line. The CPU can overlap these misses, but not those of the
-		// next loop.
+		// Prefetch by reading one word of each cache line. The CPU can overlap the cache misses of this simple loop,
+		// but could not overlap them in the loop that follows.
 		for at := uint32(head >> 32); at != 0; at = m.prev[at] {
 			s := &m.slabs[at]
 			m.touched += s.low[0] + s.low[8] + s.low[16] + s.low[24] + uint64(s.high[0]+s.high[16])
@@ -259,8 +262,8 @@ func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
 	return nil
 }
 
-// drain waits until a retired memtable has no readers. Spinning is acceptable because readers hold a memtable for
-// microseconds and no new ones arrive.
+// drain waits until a retired memtable has no readers. Spinning is acceptable because a reader uses a memtable for only
+// microseconds, and no new readers arrive.
 func (m *memtable) drain() {
 	for m.readers.Load() > 0 {
 		runtime.Gosched()

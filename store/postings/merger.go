@@ -11,9 +11,10 @@ import (
 // mergerName is recorded in the Pebble database. It must change whenever the bucket encoding changes.
 const mergerName = "signpost.postings.1"
 
-// newMerger returns the merge operator for buckets. It computes the union of its operands and drops dead IDs. Union
-// is commutative and idempotent, so operands can be merged in any order and more than once. Dead IDs stay dead, so
-// their entries can be dropped at any level without tombstones. The operator also answers lookups; see queryMark.
+// newMerger returns the merge operator for buckets. It computes the union of its operands and drops dead (removed)
+// record IDs. Union is commutative and idempotent, so operands can be merged in any order and more than once. Dead IDs
+// stay dead, so their entries can be dropped at any level without tombstones. The operator also answers lookups; see
+// queryMark.
 func newMerger(alive func(id uint64) bool) *pebble.Merger {
 	pool := &sync.Pool{New: func() any { return new(union) }}
 	finders := &sync.Pool{New: func() any { return new(finder) }}
@@ -37,7 +38,7 @@ func newMerger(alive func(id uint64) bool) *pebble.Merger {
 	}
 }
 
-// union holds the state of one merge of buckets. It is also the io.Closer for its result.
+// union holds the state of one merge of buckets. It is also the io.Closer for the result of the merge.
 type union struct {
 	pool    *sync.Pool
 	alive   func(id uint64) bool
@@ -58,10 +59,10 @@ func (u *union) MergeOlder(value []byte) (err error) {
 	return err
 }
 
-// Finish implements pebble.ValueMerger. A bucket whose entries are all dead becomes an empty value. Deleting it
-// through pebble.DeletableValueMerger is unsafe: in Pebble v2.1.7 (internal/compact/iterator.go), a compaction
-// panics with "skip=true, but iterator is at iterPosNext" if the deleted key has several operands and is in the
-// middle of a table. There is no upstream issue for this.
+// Finish implements pebble.ValueMerger. A bucket whose entries are all dead becomes an empty value. Deleting the bucket
+// through pebble.DeletableValueMerger is unsafe: in Pebble v2.1.7 (internal/compact/iterator.go), a compaction panics
+// with "skip=true, but iterator is at iterPosNext" if the deleted key has several operands and is in the middle of a
+// table. There is no upstream issue for this.
 func (u *union) Finish(bool) (_ []byte, _ io.Closer, err error) {
 	united := len(u.all) > 0
 	if u.all, u.scratch, err = decode(u.all, u.raw, u.width, u.scratch); err != nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// PebbleVersion is the Pebble format version of the databases that this package and package store write. Raising it
-// is a deliberate decision, separate from upgrading the Pebble library: a binary whose Pebble does not know the
-// version cannot open the directory, so operators could no longer downgrade (see doc/manual/upgrade.md).
+// PebbleVersion is the Pebble format version of the databases that this package and package store write. Do not raise
+// the version merely because the Pebble library was upgraded. A binary with an older Pebble cannot open a directory
+// with the newer version, so operators could no longer downgrade (see doc/manual/upgrade.md).
 const PebbleVersion = pebble.FormatValueSeparation
 
 // Bounds for the target size of a table written by a flush.
@@ -26,9 +26,10 @@ const (
 // pebbleOptions tunes Pebble for buckets, which are written only by ingestion, are read by key or in key order, and
 // do not compress. Pebble's Bloom filters are disabled because every bucket key occurs in every level.
 //
-// While lookups are running, level 0 is compacted after three flushes. More would slow lookups noticeably, because
-// each flush adds a sublevel to read. The base level is sized to match: it holds two thirds of MemoryBytes, and one
-// flush takes about a sixth of MemoryBytes on disk.
+// While lookups are running, level 0 is compacted after three flushes. Waiting for more flushes would slow lookups
+// noticeably, because each flush adds a sublevel to read. The size of the base level is chosen to match. One flush
+// takes about a sixth of MemoryBytes on disk, and the base level holds two thirds of MemoryBytes, or about four
+// flushes.
 func (x *Index) pebbleOptions() *pebble.Options {
 	opts := &pebble.Options{
 		FS:                    x.cfg.FS,
@@ -37,10 +38,10 @@ func (x *Index) pebbleOptions() *pebble.Options {
 		Logger:                database.Logger{Log: x.cfg.Logger},
 		EventListener:         x.eventListener(),
 		CacheSize:             x.cfg.MemoryBytes / 8,
-		DisableWAL:            true,    // all writes are ingestions
-		MemTableSize:          1 << 20, // unused, for the same reason
-		L0CompactionThreshold: 6,       // Pebble counts each sublevel twice
-		L0StopWritesThreshold: 1000,    // ingestion ignores this; see waitForCompaction
+		DisableWAL:            true,    // no log is needed, because all data is ingested as sstables
+		MemTableSize:          1 << 20, // the memtable is unused, because all data is ingested as sstables
+		L0CompactionThreshold: 6,       // means three sublevels, because Pebble counts each sublevel twice
+		L0StopWritesThreshold: 1000,    // ingestion ignores this limit; see waitForCompaction
 		LBaseMaxBytes:         max(8<<20, x.cfg.MemoryBytes/3*2),
 		// Each open file uses about 16 KiB of memory.
 		MaxOpenFiles: int(min(4096, max(128, x.cfg.MemoryBytes>>16))),
@@ -73,8 +74,8 @@ func (x *Index) pebbleOptions() *pebble.Options {
 }
 
 // compactions returns the number of concurrent compactions allowed. Pebble may add one more when level 0 is deep.
-// Without lookups the number is zero, because compacting into pages also merges the flushes and writes them only
-// once.
+// Without lookups, the number is zero. The flushed tables are then merged only when they are compacted into pages,
+// which saves one rewrite.
 func (x *Index) compactions() int {
 	if x.pace.noRecentLookups() {
 		return 0
@@ -84,7 +85,8 @@ func (x *Index) compactions() int {
 
 func (x *Index) eventListener() *pebble.EventListener {
 	log := x.cfg.Logger
-	// Pebble retries a failed compaction immediately, and does not report its eventual success.
+	// Rate-limit the warnings, because Pebble retries a failed compaction immediately. It does not report when a retry
+	// succeeds.
 	warnings := &rate.Sometimes{Interval: time.Minute}
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
@@ -99,7 +101,7 @@ func (x *Index) eventListener() *pebble.EventListener {
 }
 
 func (x *Index) sawDamage(err error) {
-	if x.scheduleSalvage() { // do not log for every lookup in a corrupt bucket
+	if x.scheduleSalvage() { // log only once per salvage, instead of for every lookup in a corrupt bucket
 		x.cfg.Logger.Error("a postings file is damaged; scanning all files to determine what is lost", "err", err)
 	}
 }

@@ -11,39 +11,41 @@ import (
 
 // This file keeps background work from delaying lookups.
 //
-// When all CPUs are busy, a lookup waits for several kernel time slices, and the Go runtime polls the network
-// promptly only if one of its threads is idle. While lookups are arriving, CPU-heavy work (applying advertisements,
-// flushes, compactions and scans) is therefore limited to half of the CPUs. A worker must hold a Turn, which is a
-// slot in a semaphore, and gives it up every few milliseconds. Without lookups, nothing is throttled.
+// When all CPUs are busy, a lookup waits for several kernel time slices, and the Go runtime polls the network promptly
+// only if one of its threads is idle. While lookups are arriving, CPU-heavy work (applying advertisements, flushes,
+// compactions and scans) is therefore limited to half of the CPUs. A worker must hold a Turn, which is a slot in a
+// semaphore, and releases the slot every few milliseconds. Without lookups, nothing is throttled.
 
 const (
 	// paceMemory is how long throttling continues after the last lookup.
 	paceMemory = 100 * time.Millisecond
-	// turnLasts is how long a worker keeps its turn across consecutive small units of work.
+	// turnLasts is how long a worker keeps its Turn (its permission to use a CPU) across consecutive small units of
+	// work.
 	turnLasts = 2 * time.Millisecond
-	// turnLease is the time after which a turn expires. It releases the turn of a worker that is blocked on the
-	// disk or on another worker, so turns cannot cause a deadlock.
+	// turnLease is the time after which a worker's Turn (its permission to use a CPU) expires. The expiry frees the
+	// Turn of a worker that is blocked on the disk or on another worker, so Turns cannot cause a deadlock.
 	turnLease = 10 * time.Millisecond
-	// putPiece is the number of postings hashed or added between two yields, about 0.1 ms of work.
+	// putPiece is the number of postings that a writer hashes or adds before it yields the CPU to lookups. That is
+	// about 0.1 ms of work.
 	putPiece = 1 << 11
 )
 
 // pacer throttles background work while lookups are arriving. It is safe for concurrent use.
 type pacer struct {
-	taken chan struct{} // semaphore with one element per turn in use
-	rests bool          // set on a single CPU: each turn is followed by a pause of equal length
+	taken chan struct{} // semaphore with one element for each Turn that is held
+	rests bool          // true if there is only one CPU; each Turn is then followed by a pause of equal length
 
 	seen atomic.Bool // whether a lookup has arrived since the last call of lastLookup
 
-	// last and nextYield are time.Durations since began.
+	// The fields last and nextYield are stored as durations since this start time.
 	began     time.Time
-	last      atomic.Int64 // when lastLookup last noticed a lookup
+	last      atomic.Int64 // the time at which the lastLookup method last noticed a lookup
 	nextYield atomic.Int64
 	paused    atomic.Int64 // total time that workers have waited for turns
 }
 
-// newPacer returns a pacer for procs CPUs. If procs is 0, it uses the smaller of the CPU count and GOMAXPROCS. A
-// GOMAXPROCS above the CPU count gives lookups a spare thread, but no extra CPU time.
+// newPacer returns a pacer for procs CPUs. If procs is 0, it uses the smaller of the CPU count and GOMAXPROCS. A higher
+// GOMAXPROCS is ignored, because it gives lookups a spare thread but no extra CPU time.
 func newPacer(procs int) *pacer {
 	if procs <= 0 {
 		procs = min(runtime.NumCPU(), runtime.GOMAXPROCS(0))
@@ -69,9 +71,9 @@ func (p *pacer) lastLookup() time.Duration {
 	return now - time.Duration(p.last.Load())
 }
 
-// yield gives the CPU to any lookup that the kernel has queued behind this worker. On a busy machine, other
-// processes could take the CPU at every yield and starve the workers. After a yield, workers therefore run for at
-// least as long as it took before they yield again.
+// yield gives the CPU to any lookup that the kernel has queued behind this worker. On a busy machine, other processes
+// could take the CPU at every yield and starve the workers. To prevent that, yield measures how long the CPU was given
+// away, and workers do not yield again for the same length of time.
 func (p *pacer) yield() {
 	began := time.Since(p.began)
 	if int64(began) >= p.nextYield.Load() && p.lastLookup() < paceMemory {
@@ -97,9 +99,9 @@ type Turn struct {
 // Turn returns a Turn for a new worker. The turn is not held until Take is called.
 func (x *Index) Turn() Turn { return Turn{p: x.pace} }
 
-// Take acquires or renews the turn. Call it before each unit of work, which should last at most a few milliseconds.
-// While lookups are arriving, it queues behind the workers that asked earlier. The caller must not hold any lock
-// that lookups need.
+// Take acquires or renews the turn. Call it before each unit of work. A unit should last at most a few milliseconds.
+// While lookups are arriving, Take waits behind the workers that asked earlier. The caller must not hold any lock that
+// lookups need.
 func (t *Turn) Take() {
 	if t.lease != nil && time.Since(t.since) < turnLasts {
 		t.p.yield()
@@ -128,8 +130,8 @@ func (t *Turn) End() {
 	t.lease = nil
 }
 
-// pacedFS makes writers of tables and page files take a Turn. This throttles flushes and all compactions, but never
-// lookups, which do not write.
+// pacedFS is a file system in which writes to sstables and page files wait for permission to use a CPU (see Turn). This
+// throttles flushes and all compactions. Lookups do not write, so they are never throttled.
 type pacedFS struct {
 	vfs.FS
 	pace *pacer
@@ -147,8 +149,8 @@ func (fs pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 // Unwrap implements vfs.FS.
 func (fs pacedFS) Unwrap() vfs.FS { return fs.FS }
 
-// pacedFile is a file whose writes take a Turn. It keeps the turn between writes, because that is when the writer
-// computes its next output.
+// pacedFile is a file whose writes wait for permission to use a CPU (see Turn). It keeps the Turn between writes,
+// because the writer uses the CPU between writes to compute its next output.
 type pacedFile struct {
 	vfs.File
 	turn Turn
@@ -160,7 +162,7 @@ func (f *pacedFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-// SyncData implements vfs.File. It releases the turn, because it is called when the file is complete.
+// SyncData implements vfs.File. It releases the file's Turn, because SyncData is called when the file is complete.
 func (f *pacedFile) SyncData() error {
 	f.turn.End()
 	return f.File.SyncData()

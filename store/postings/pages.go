@@ -23,8 +23,8 @@ const (
 	pageBytes = 4 << 10
 	sumBytes  = 4
 	runHeader = 4 + 1 + 2
-	// runEntries is the usual maximum length of a run; a lookup decodes half a run on average. leastRoom is the
-	// number of free bytes that a page needs for another run to be added.
+	// runEntries is the usual maximum number of entries in a run (a bucket within a page). A lookup decodes half a run
+	// on average. leastRoom is the number of free bytes that a page needs for another run to be added.
 	runEntries = 128
 	leastRoom  = 128
 	// aheadPages is the number of pages that a scan prefetches at a time. The kernel does no readahead, because the
@@ -36,7 +36,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // pages is a page file. The package comment describes its format.
 type pages struct {
-	use    sync.RWMutex // read-locked by readers; write-locked permanently by close
+	use    sync.RWMutex // read-locked by readers; write-locked permanently when the file is closed
 	name   string
 	number uint64
 	file   vfs.File // nil if the file could not be opened
@@ -48,8 +48,8 @@ type pages struct {
 
 func pagesName(number uint64) string { return fmt.Sprintf("pages-%06d.sst", number) }
 
-// open opens the file for lookups. If the page index is corrupt, open rebuilds it in memory, so that corruption
-// affects only the pages that contain it.
+// open opens the file for lookups. If the page index is corrupt, it is rebuilt in memory, so that all intact pages
+// remain readable.
 func (p *pages) open(fs vfs.FS, dir string) error {
 	err := p.readStarts(fs, dir)
 	if !isDamage(err) {
@@ -99,8 +99,8 @@ func (p *pages) readStarts(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// findStarts rebuilds starts by reading every page, for a file whose page index is unusable. A page that is corrupt
-// or truncated gets the same start as the previous page.
+// findStarts rebuilds the page index, p.starts, by reading every page. It is used if the index stored in the file is
+// unusable. A page that is corrupt or truncated gets the same start as the previous page.
 func (p *pages) findStarts() error {
 	count, whole := p.count()
 	if !whole {
@@ -132,7 +132,7 @@ type page [pageBytes]byte
 
 var pagePool = sync.Pool{New: func() any { return new(page) }}
 
-// read reads a page into to, verifies its checksum and returns its encoded runs.
+// read reads a page into the given buffer, verifies the page's checksum, and returns the page's encoded runs (buckets).
 func (p *pages) read(to *page, number int) ([]byte, error) {
 	if p.file == nil {
 		return nil, p.broken
@@ -156,16 +156,17 @@ func (p *pages) read(to *page, number int) ([]byte, error) {
 	return to[sumBytes:], nil
 }
 
-// run is a bucket within a page. Its suffixes have width bits, and are offsets from the smallest hash whose first
-// 32 bits are start.
+// run is a bucket within a page. The start field is the first 32 bits of the run's first hash. Each hash is stored as a
+// suffix: its offset from the smallest hash that starts with those 32 bits. The width field is the number of bits in a
+// suffix.
 type run struct {
 	start  uint32
 	width  uint
 	bucket []byte
 }
 
-// nextRun decodes the first run in b and returns the remaining bytes. At the end of the page, the run's bucket is
-// nil.
+// nextRun decodes the first run (a bucket within a page) in b and returns the remaining bytes. At the end of the page,
+// the run's bucket is nil.
 func nextRun(b []byte) (r run, rest []byte, err error) {
 	if len(b) < runHeader {
 		return r, nil, nil
@@ -180,12 +181,14 @@ func nextRun(b []byte) (r run, rest []byte, err error) {
 	return run{binary.BigEndian.Uint32(b), uint(b[4]), b[runHeader : runHeader+n]}, b[runHeader+n:], nil
 }
 
-// before returns the last page whose first hash has a 32-bit prefix less than start, or -1 if there is none.
+// before returns the number of the last page that starts below the given 32-bit hash prefix, or -1 if there is no such
+// page.
 func (p *pages) before(start uint32) int {
 	return sort.Search(len(p.starts), func(i int) bool { return p.starts[i] >= start }) - 1
 }
 
-// find appends to dst the IDs of h that pass want. It reads a single page unless the hash has very many IDs.
+// find appends to dst the IDs of the hash h that the given filter accepts. It reads a single page unless the hash has
+// very many IDs.
 func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error) {
 	begin, start := len(dst), uint32(h.Prefix()>>32)
 	begins := func(n int) bool { return n < len(p.starts) && p.starts[n] == start }
@@ -241,8 +244,8 @@ func (x *Index) newPages() (*pagesWriter, error) {
 	return w, nil
 }
 
-// add writes ps, which must be all postings whose first 16 hash bits are top. Their suffixes hold the other 64
-// bits.
+// add writes one group of postings. The group must consist of all postings whose hash starts with the given 16 bits.
+// The suffix of each posting holds the other 64 bits.
 func (w *pagesWriter) add(top uint16, ps []posting) error {
 	for len(ps) > 0 {
 		n := w.fit(top, ps)
@@ -256,9 +259,9 @@ func (w *pagesWriter) add(top uint16, ps []posting) error {
 	return nil
 }
 
-// inBackground returns a function add that runs w.add on another goroutine, so that the caller can read the next
-// postings in parallel. The function added waits for that goroutine and returns the first error. If lookups leave
-// only one CPU for background work, add runs synchronously instead.
+// inBackground returns two functions. The first runs w.add on another goroutine, so that the caller can read the next
+// postings in parallel. The second waits for that goroutine and returns the first error. If lookups leave only one CPU
+// for background work, w.add runs synchronously instead.
 func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added func() error) {
 	if cap(w.x.pace.taken) == 1 && !w.x.pace.noRecentLookups() {
 		var err error
@@ -290,9 +293,9 @@ func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added 
 	return add, func() error { close(calls); return <-ended }
 }
 
-// fit encodes as many leading postings of ps as fit into one run of the current page, and returns their number.
-// Postings with the same 32-bit hash prefix stay in one page. If they exceed a page, they are spread over
-// consecutive pages that all start with that prefix.
+// fit adds one run (a bucket within a page) to the current page. It encodes as many postings from the start of ps as
+// there is room for, and returns their number. Postings with the same 32-bit hash prefix stay in one page. If they
+// exceed a page, they are spread over consecutive pages that all start with that prefix.
 func (w *pagesWriter) fit(top uint16, ps []posting) int {
 	room, fresh := pageBytes-len(w.page)-runHeader, len(w.page) == sumBytes
 	if room < leastRoom {
@@ -328,8 +331,8 @@ func (w *pagesWriter) fit(top uint16, ps []posting) int {
 	}
 }
 
-// whole32 returns the largest length up to n at which ps can be cut without separating postings that have the same
-// 32-bit hash prefix.
+// whole32 returns the largest index, at most n, at which ps can be split. The split must not separate postings that
+// have the same 32-bit hash prefix.
 func whole32(ps []posting, n int) int {
 	for n = min(n, len(ps)); n > 0 && n < len(ps) && ps[n-1].suffix>>48 == ps[n].suffix>>48; {
 		n--

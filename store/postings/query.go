@@ -11,10 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// A query is a special merge operand that lets a lookup search a bucket without merging it. The lookup writes the
-// query to the bucket's key in a batch that is never committed, and reads the key through that batch. The merger
-// receives the query first and then the bucket's operands, newest first. It searches each operand in place, which
-// is cheaper than decoding them all and encoding their union.
+// A query is a special merge operand that lets a lookup search a bucket without merging it. The lookup writes the query
+// to the bucket's key in a batch that is never committed, and reads the key through that batch. The merger receives the
+// query first and then the bucket's operands, newest first. It searches each operand in place, which is cheaper than
+// decoding all operands and encoding their union.
 //
 //	+------+--------+--------+--------+
 //	| 0x00 | token  | limit  | suffix |
@@ -24,8 +24,8 @@ import (
 // No bucket starts with 0x00. The token is random per process, so a query that somehow reached the disk is reported
 // as corruption instead of being executed.
 //
-// The result is an unsorted list of live IDs, 8 bytes each. It contains the lowest IDs of each operand, at most
-// limit per operand. All numbers are little-endian.
+// The result is an unsorted list of live IDs, 8 bytes each. Each operand contributes its lowest IDs, up to the query's
+// limit. All numbers are little-endian.
 const (
 	queryMark  = 0x00
 	queryBytes = 1 + 8 + 8 + 8
@@ -56,7 +56,7 @@ type finder struct {
 	out    []byte
 }
 
-// begin initializes f from an encoded query, which it does not retain.
+// begin initializes the finder from an encoded query. It does not retain the query's bytes.
 func (f *finder) begin(query []byte, width uint, alive func(uint64) bool) error {
 	if len(query) != queryBytes || binary.LittleEndian.Uint64(query[1:]) != queryToken {
 		return fmt.Errorf("%w: a lookup query is stored among the buckets", ErrCorrupt)
@@ -100,7 +100,7 @@ type reader struct {
 	value []byte
 }
 
-// ask adds a query for h to the batch, and sets r.key to the key of h's bucket.
+// ask adds a query for the hash h to the batch, and sets r.key to the key of the bucket that contains h.
 func (r *reader) ask(h *Hash, width uint, limit int) error {
 	r.key = bucketKey(r.key[:0], h, width)
 	r.value = appendQuery(r.value[:0], limit, suffixOf(h, width))
@@ -114,8 +114,8 @@ func appendAnswer(dst []uint64, answer []byte) []uint64 {
 	return dst
 }
 
-// borrow returns a reader with an empty batch. The caller returns it with give. The pool grows to the number of
-// concurrent lookups, and idle readers are garbage collected.
+// borrow returns a reader with an empty batch. The caller must return the reader to the pool with Index.give. The pool
+// grows to the number of concurrent lookups, and idle readers are garbage collected.
 func (x *Index) borrow() *reader {
 	if r, ok := x.readers.Get().(*reader); ok {
 		return r

@@ -10,7 +10,7 @@ import (
 // Regions is the number of regions in the hash space. The first byte of a hash is its region.
 const Regions = regions
 
-// Entries returns the approximate number of postings on disk, including duplicates and dead entries.
+// Entries returns the approximate number of postings on disk, including duplicates and the postings of removed records.
 func (x *Index) Entries() (n uint64) {
 	for _, r := range x.meta.Load().regions {
 		n += r.entries
@@ -30,12 +30,13 @@ const scanEntries = 1 << 20
 // errEnough ends a scan early.
 var errEnough = errors.New("enough")
 
-// AppendFrom scans the index from hash from, and appends to dst the live postings whose IDs satisfy want, ordered
-// by hash and ID. It stops once dst has at least limit postings, and may stop earlier, even without appending any.
-// To continue, call it again with next. A zero next means that the scan is complete.
+// AppendFrom scans the index, starting at the given hash. It appends to dst the live postings whose IDs satisfy the
+// predicate want, ordered by hash and ID. It stops once dst has at least limit postings, but may stop earlier, even
+// without appending any. To continue the scan, call AppendFrom again with the returned hash. The scan is complete when
+// the returned hash is zero.
 //
-// The scan reads only postings on disk. These include everything added before the last completed Flush was called,
-// and possibly more. AppendFrom returns ErrLost if postings may be missing from the region.
+// The scan reads only postings on disk. It sees at least the postings that were added before the start of the last
+// completed Flush. AppendFrom returns ErrLost if postings may be missing from the region.
 func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uint64) bool) (_ []Posting, next Hash, err error) {
 	if err := x.enter(); err != nil {
 		return dst, from, err
@@ -84,8 +85,8 @@ func (x *Index) Scan(region int, fn func(prefix uint64)) error {
 	})
 }
 
-// ScanFrom is like Scan for the region that contains from, but starts at that prefix and stops when fn returns
-// false.
+// ScanFrom is like Scan, but starts at the given 64-bit hash prefix and covers the rest of that prefix's region. It
+// stops early if fn returns false.
 func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	var ps []Posting
 	for at, region := hashAt(from), int(from>>56); at.region() == region; {
@@ -102,11 +103,12 @@ func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	return nil
 }
 
-// eachTop iterates over the live postings of one region, from both buckets and pages. It calls fn once for each
-// 16-bit hash prefix, starting at from, with the postings that have this prefix. Their suffixes hold the other 64
-// bits, and ps is valid only during the call.
+// eachTop iterates over the live postings of one region, in both buckets and pages. It calls fn once for each 16-bit
+// hash prefix, from the given prefix to the end of its region. fn receives the postings that have this prefix, and
+// their suffixes hold the other 64 bits. The slice is valid only during the call.
 //
-// If lost is nil, corrupt data causes an error. Otherwise it is recorded in lost and skipped.
+// If the argument lost is nil, corrupt data causes an error. Otherwise the damage is recorded there, and the corrupt
+// data is skipped.
 func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []posting) error) (err error) {
 	region := int(from >> 8)
 	it, err := x.newBucketIter(region)
@@ -114,13 +116,14 @@ func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []post
 		return damage(err)
 	}
 	defer func() {
-		_ = it.Close() // only repeats an error that was already handled
+		_ = it.Close() // Close can only repeat an error that was already handled
 		if err = damage(err); isDamage(err) {
 			x.scheduleSalvage()
 		}
 	}()
-	// The iterator was created first, so it still sees buckets that are compacted into pages from now on. If its
-	// buckets have a different width than r, they are all in r's pages already.
+	// The iterator is created before the region's state is read, so no posting is missed. If buckets are compacted into
+	// pages after this point, the iterator still sees them. If the iterator's buckets do not have the width r.width,
+	// they were compacted in between, and the page file r.pages contains all of their postings.
 	r, _ := x.region(region)
 	defer r.release()
 	buckets, pages := bucketReader{it: it, region: region, width: r.width, lost: lost}, pageReader{region: region, lost: lost}
@@ -165,9 +168,9 @@ type bucketReader struct {
 	scratch []posting
 }
 
-// seek positions the iterator at the first bucket at or after h. If b.lost is set, it skips corrupt data. Each
-// attempt to read a corrupt block is slow, because Pebble searches it for a flipped bit, so the number of pieces
-// skipped doubles after each failure.
+// seek positions the iterator at the first bucket at or after h. If b.lost is set, it skips corrupt data. Each attempt
+// to read a corrupt block is slow, because Pebble searches it for a flipped bit, so the range of hashes that is skipped
+// doubles after each failure.
 func (b *bucketReader) seek(h Hash) error {
 	for over := 1; h.region() == b.region; over *= 2 {
 		b.more = b.it.SeekGE(bucketKey(nil, &h, b.width))
@@ -184,7 +187,7 @@ func (b *bucketReader) seek(h Hash) error {
 	return nil
 }
 
-// read appends the postings whose first 16 hash bits are top.
+// read appends to dst the postings whose hash starts with the given 16 bits.
 func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 	for b.more && uint(b.it.Key()[2]) == b.width {
 		h, from := Hash{byte(b.region)}, len(dst)
@@ -223,12 +226,12 @@ type pageReader struct {
 	region  int
 	lost    *losses
 	page    page
-	rest    []byte // the unread runs of the current page
+	rest    []byte // the runs (buckets) of the current page that have not been read yet
 	run     run    // the next run to consume; its bucket is nil if there is none
 	scratch []posting
 }
 
-// read appends the postings whose first 16 hash bits are top.
+// read appends to dst the postings whose hash starts with the given 16 bits.
 func (r *pageReader) read(dst []posting, top uint16) (_ []posting, err error) {
 	for {
 		for r.run.bucket == nil {
@@ -237,7 +240,8 @@ func (r *pageReader) read(dst []posting, top uint16) (_ []posting, err error) {
 					return dst, nil
 				}
 				if r.next%aheadPages == 0 && r.p.file != nil {
-					_ = r.p.file.Prefetch(int64(r.next+aheadPages)*pageBytes, aheadPages*pageBytes) // only a hint
+					// Only a hint, so errors are ignored.
+					_ = r.p.file.Prefetch(int64(r.next+aheadPages)*pageBytes, aheadPages*pageBytes)
 				}
 				if r.rest, err = r.p.read(&r.page, r.next); isDamage(err) && r.lost != nil {
 					r.lost.addPage(r.p, r.next, r.region, err)

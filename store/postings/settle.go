@@ -12,12 +12,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// This file compacts regions into pages, which identifiers call "settling". A lookup reads one block per Pebble
-// level but only one page, so the goal is to keep most postings in pages without rewriting them too often.
+// This file compacts the buckets of regions into page files. Identifiers call this "settling". A lookup in buckets
+// reads one block per Pebble level, whereas a lookup in a page file reads only one page. The goal is therefore to keep
+// most postings in pages without rewriting them too often.
 //
 // A region is rewritten when its buckets are full (settleFull), when the index is idle (settleLoop), and on request
-// (Compact, Reclaim, Salvage). Its buckets and old pages are merged into a new page file, without dead entries and
-// duplicates. One ingestion then deletes the buckets and installs a meta row that refers to the new file. A crash
+// (Compact, Reclaim, Salvage). The region's buckets and old pages are merged into a new page file, without dead entries
+// and duplicates. One ingestion then deletes the buckets and installs a meta row that refers to the new file. A crash
 // leaves either the old or the new state, and Open deletes page files that the meta row does not refer to.
 
 const (
@@ -26,16 +27,18 @@ const (
 	widthStep  = 2
 	// firstFlushEntries is the number of entries that one flush should add to each bucket.
 	firstFlushEntries = 24
-	// minFlushEntries replaces firstFlushEntries for regions that have many entries in pages. With fewer entries
-	// per bucket, the overhead of writing separate buckets outweighs their benefit.
+	// minFlushEntries is the minimum number of entries that one flush should add to each bucket. It applies instead of
+	// firstFlushEntries if a region has many entries in pages. With fewer entries per bucket, the overhead of writing
+	// separate buckets outweighs their benefit.
 	minFlushEntries = 2
 	// fileEntries is the target number of entries in a page file. Writing that many takes about 0.1 s. postingBytes
 	// is an upper bound for the size of one entry.
 	fileEntries  = 4 << 20
 	postingBytes = 16
 
-	// After quietTime without changes, an index with more than quietEntries entries compacts each region whose
-	// buckets hold more than 1/quietShare as many entries as its pages.
+	// These constants control the compaction of an idle index into pages. The index must have been unchanged for
+	// quietTime, and must have more than quietEntries entries. A region is then compacted if the entries in its buckets
+	// exceed 1/quietShare of the entries in its pages.
 	quietTime    = 10 * time.Second
 	quietShare   = 16
 	quietEntries = 1 << 17
@@ -46,9 +49,11 @@ func (x *Index) flushEntries() uint64 {
 	return uint64(min(x.cfg.MemoryBytes/4, maxArenaBytes)) / 12
 }
 
-// widthFor chooses the bucket width for a region that has no buckets and the given number of entries in pages. The
-// aim is for the buckets, when full, to hold half as many entries as the pages, within the limits set by
-// firstFlushEntries and minFlushEntries.
+// widthFor chooses the bucket width (the number of hash bits in a bucket key) for a region that has no buckets. The
+// argument is the number of entries in the region's pages.
+//
+// The aim is that full buckets hold half as many entries as the pages. The constants firstFlushEntries and
+// minFlushEntries limit the width, so that a flush does not write many tiny buckets.
 func (x *Index) widthFor(settled uint64) uint {
 	width := uint(minWidth)
 	for ; width+widthStep <= maxWidth; width += widthStep {
@@ -60,12 +65,13 @@ func (x *Index) widthFor(settled uint64) uint {
 	return width
 }
 
-// settleFull runs after a flush and compacts the regions whose buckets are full into pages. It stops after writing
-// the equivalent of about four flushes, which bounds how long writers are blocked.
+// settleFull runs after a flush and compacts full buckets into pages, region by region. It stops after writing the
+// equivalent of about four flushes, which bounds how long writers are blocked.
 func (x *Index) settleFull() {
 	written := uint64(0)
 	x.settleWhere(func(region int, r *regionMeta) bool {
-		// All regions fill at the same rate, so stagger their thresholds by up to 50%.
+		// All regions fill at the same rate, so stagger their thresholds by up to 50%. Otherwise all regions would need
+		// compaction at the same time.
 		full := max(x.cfg.fill<<(r.width-8), r.settled/2) / regions * uint64(regions+region/2)
 		if r.unsettled() <= full || written > 4*x.flushEntries() {
 			return false
@@ -101,21 +107,22 @@ func (x *Index) settleWhere(worth func(region int, r *regionMeta) bool) {
 	}
 }
 
-// errNoRoom postpones compaction into pages until there is enough disk space, because a failed write would stop the
-// store.
+// errNoRoom means that a compaction into pages is postponed until there is enough disk space. The compaction is not
+// attempted, because a failed write would stop the store.
 var errNoRoom = fmt.Errorf("not enough free space to rewrite a part of the index: %w", syscall.ENOSPC)
 
-// checkRoom returns errNoRoom if the output of settleFrom(region) might not fit on the disk.
+// checkRoom returns errNoRoom if the disk might not have room for a new page file that starts at the given region.
 func (x *Index) checkRoom(region int) error {
 	usage, err := x.cfg.FS.GetDiskUsage(x.cfg.Dir)
 	if need := min(x.Entries(), x.meta.Load().regions[region].entries+fileEntries) * postingBytes; err == nil && usage.AvailBytes < need {
 		return errNoRoom
 	}
-	return nil // also if the file system does not report its free space
+	return nil // a file system that does not report its free space is assumed to have room
 }
 
-// settleEach compacts into pages each region for which worth returns true, and returns the number of dead and
-// duplicate entries dropped. If lost is not nil, corrupt data is recorded there and skipped.
+// settleEach compacts regions into pages. The predicate worth selects the regions. settleEach returns the number of
+// removed and duplicate entries that it dropped. If the argument lost is not nil, corrupt data is recorded there and
+// skipped.
 func (x *Index) settleEach(
 	ctx context.Context, lost *losses, worth func(region int, r *regionMeta) (bool, error),
 ) (dropped uint64, err error) {
@@ -139,9 +146,9 @@ func (x *Index) settleEach(
 	return dropped, err
 }
 
-// settleFrom rewrites a region into a new page file and atomically deletes its buckets. It includes the following
-// regions until the file has fileEntries entries, and returns the first region that it did not include. The caller
-// must hold x.ingesting.
+// settleFrom rewrites a region into a new page file and atomically deletes its buckets. It adds subsequent regions to
+// the same file until the file has fileEntries entries, and returns the first region that it did not include. The
+// caller must hold x.ingesting.
 func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	old := x.meta.Load()
 	next, t := *old, x.newTables()
@@ -151,7 +158,8 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	}
 	entries := uint64(0)
 	add, added := w.inBackground()
-	// When salvaging, also continue while a corrupt block extends into the next region.
+	// When salvaging, also add the next region if its first block is corrupt, because the buckets of a range can be
+	// deleted only if the adjacent blocks are readable (see readBeside).
 	for end = region; err == nil && end < regions &&
 		(entries < fileEntries || lost != nil && x.readBeside(bucketsOf(region, end)) != nil); end++ {
 		r := &next.regions[end]
@@ -187,8 +195,8 @@ func bucketsOf(region, end int) pebble.KeyRange {
 }
 
 // readBeside returns an error if the buckets immediately before or after a key range are unreadable. Pebble v2.1.7
-// (excise.go) reads them when it excises the range from a table. It ignores read errors there, and would drop all
-// of the table's keys on that side of the range.
+// (excise.go) reads those buckets when it excises the range from a table. Pebble ignores read errors there, and would
+// drop all of the table's keys on that side of the range.
 func (x *Index) readBeside(moved pebble.KeyRange) error {
 	it, err := x.db.NewIter(nil)
 	if err != nil {
@@ -200,8 +208,9 @@ func (x *Index) readBeside(moved pebble.KeyRange) error {
 	return errors.Join(err, it.Error(), it.Close())
 }
 
-// retire closes and deletes the page files of metas that the current meta row does not refer to. These are either
-// replaced files or the output of a failed compaction. The next Open deletes any that retire could not.
+// retire closes and deletes unused page files. It checks the files of the given meta rows, and keeps those that the
+// current meta row refers to. An unused file has either been replaced, or is the output of a failed compaction. If a
+// file cannot be deleted, the next Open deletes it.
 func (x *Index) retire(metas ...*meta) {
 	used := x.meta.Load().files()
 	for _, m := range metas {
@@ -224,7 +233,8 @@ func (m *meta) files() (ps []*pages) {
 	return ps
 }
 
-// openPages opens the page files that m refers to, and deletes any others, which a crash may have left behind.
+// openPages opens the page files that the meta row m refers to. It deletes all other page files, which a crash may have
+// left behind.
 func (x *Index) openPages(m *meta) error {
 	named := make(map[string]bool)
 	for _, p := range m.files() {

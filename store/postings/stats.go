@@ -10,18 +10,18 @@ import (
 // Stats holds index statistics that are cheap to compute.
 type Stats struct {
 	Flushed uint64 // see Index.Flushed
-	// Entries is the number of entries on disk, including dead and duplicate ones. Entries that Pebble's
-	// compactions drop are still counted until their region is compacted into pages.
+	// Entries is the number of entries on disk, including duplicates and the entries of removed records. If one of
+	// Pebble's compactions drops an entry, the entry is still counted until its region is compacted into pages.
 	Entries uint64
 	// InMemory is the number of entries in the memtables.
 	InMemory uint64
-	// Living is the number of live entries, and Hashes the number of distinct hashes among them. Both are estimated
-	// from a sample. Error is the relative standard error of Hashes. The error of Living is larger if some hashes
-	// have very many entries.
+	// Living is the number of entries whose record has not been removed. Hashes is the number of distinct hashes among
+	// those entries. Both are estimated from a sample. The Error field is the relative standard error of Hashes. The
+	// estimate of Living is less accurate if some hashes have very many entries.
 	Living, Hashes uint64
 	Error          float64
 	Bytes          uint64 // total size of the files
-	ObsoleteBytes  uint64 // the part of Bytes in files that await deletion
+	ObsoleteBytes  uint64 // size of the files that await deletion; included in Bytes
 	Sublevels      int    // sublevels in level 0, a measure of the compaction backlog
 	MinWidth       uint   // smallest and largest number of hash bits in bucket keys
 	MaxWidth       uint
@@ -34,9 +34,9 @@ type Stats struct {
 // Garbage returns the estimated number of entries that Reclaim would drop.
 func (s Stats) Garbage() uint64 { return s.Entries - min(s.Entries, s.Living) }
 
-// Stats returns statistics about the index. For its estimates it reads up to sample random parts of the hash space,
-// stopping early once the standard error is below 0.5%. Corrupt parts are left out of the sample. If sample is 0,
-// nothing is read, and Living, Hashes and Error are 0.
+// Stats returns statistics about the index. For its estimates, it reads random parts of the hash space, and the
+// argument is the maximum number of parts. It stops early once the standard error is below 0.5%. Corrupt parts are left
+// out of the sample. If the argument is 0, nothing is read, and the fields Living, Hashes and Error are 0.
 func (x *Index) Stats(sample int) (Stats, error) {
 	if err := x.enter(); err != nil {
 		return Stats{}, err
@@ -65,7 +65,8 @@ func (x *Index) Stats(sample int) (Stats, error) {
 	return s, x.estimate(&s, sample)
 }
 
-// estimate sets Living, Hashes and Error by sampling random parts, each 1/65,536 of the hash space.
+// estimate sets s.Living, s.Hashes and s.Error by sampling random parts of the hash space. Each part is 1/65,536 of
+// that space.
 func (x *Index) estimate(s *Stats, sample int) error {
 	var parts, living, hashes float64
 	for ; sample > 0 && hashes < 1<<16; sample-- {

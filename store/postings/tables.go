@@ -17,9 +17,9 @@ type tables struct {
 	w     *sstable.Writer
 	size  int
 	paths []string
-	moved pebble.KeyRange // the range that the ingestion excises: the old meta row, or buckets
-	// closing receives the result of closing the previous table, which is finished and synced while w is being
-	// written. It is nil if no table is being closed.
+	moved pebble.KeyRange // the key range that the ingestion deletes: the old meta row, or buckets
+	// closing receives the result of closing the previous table. That table is finished and synced in the background
+	// while the current table is written. The channel is nil if no table is being closed.
 	closing chan error
 	// Reusable buffers.
 	key   []byte
@@ -94,8 +94,8 @@ func (t *tables) addBucket(h *Hash, width uint, ps []posting) error {
 	return nil
 }
 
-// finish writes the meta row and returns the paths of all tables, which are then complete and synced. The meta row
-// gets its own table, so that the key ranges of the others cover only buckets.
+// finish writes the meta row and returns the paths of all tables, which are then complete and synced. The meta row gets
+// its own table, so that the key ranges of the other tables cover only buckets.
 func (t *tables) finish(m *meta) ([]string, error) {
 	if err := t.closeTable(); err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (t *tables) finish(m *meta) ([]string, error) {
 	return t.paths, errors.Join(t.closeTable(), t.awaitClosing())
 }
 
-// drop deletes the tables that were written, if they will not be ingested.
+// drop deletes the tables that were written. Call it if they will not be ingested.
 func (t *tables) drop() error {
 	var errs []error
 	// Close errors are irrelevant because the files are deleted.
