@@ -17,7 +17,7 @@
 //  1. A snapshot exists exactly when its manifest does. The manifest is written last, and atomically. An
 //     interrupted Take leaves only unreferenced files, which the next Take removes if TakeConfig.Keep is set.
 //  2. Snapshots are incremental. A file that the place already has is not copied again. A file whose path, size and
-//     modification time match the previous snapshot is not even read. Tables are immutable, so the cost of a
+//     modification time all match the previous snapshot is not even read. Tables are immutable, so the cost of a
 //     snapshot is proportional to what was written since the previous one.
 //  3. Restore verifies the size and checksum of every file against the manifest. The store directory gets its final
 //     name only when it is complete and durable. An interrupted Restore leaves a temporary directory that nodes
@@ -27,7 +27,7 @@
 // The caller must ensure that the files do not change while they are copied, and that only one Take uses a place at
 // a time. The node does this by leasing its checkpoint to one caller; see TakeConfig.Held.
 //
-// Restore trusts the place, so an attacker with write access to it controls what a node restores. However, a
+// Restore trusts the place, so an attacker with write access to the place controls what a node restores. However, a
 // manifest can name only a bounded number of files, all within the data directory.
 //
 // Callers can test for ErrNotFound, ErrDamaged, ErrOtherNode, ErrNotEmpty and ErrNoSecret, and for

@@ -18,16 +18,16 @@ import (
 
 // Errors that callers can test for with errors.Is.
 var (
-	// ErrNotFound means that the requested snapshot does not exist, or that the place has no snapshots.
+	// ErrNotFound means that the requested snapshot does not exist, or that the backup location has no snapshots.
 	ErrNotFound = errors.New("no such snapshot")
 	// ErrDamaged means that a manifest is invalid, or that one of its files is missing or corrupt.
 	ErrDamaged = errors.New("snapshot is damaged")
-	// ErrOtherNode means that the place holds snapshots of a different node. Nothing was written.
+	// ErrOtherNode means that the backup location holds snapshots of a different node. Nothing was written.
 	ErrOtherNode = errors.New("the destination has snapshots of another indexer")
 	// ErrNotEmpty means that the target directory of a restore is not empty. The directory was not modified.
 	ErrNotEmpty = errors.New("directory is not empty")
-	// ErrNoSecret means that a restore needs the index secret, which is in neither the snapshot nor the
-	// configuration.
+	// ErrNoSecret means that a restore needs the index secret, but neither the snapshot nor the configuration contains
+	// it.
 	ErrNoSecret = errors.New("index secret is not in the snapshot")
 )
 
@@ -47,8 +47,8 @@ const (
 	formatFile   = "store/FORMAT"
 	IdentityFile = "identity.key"
 	SecretFile   = "index-secret"
-	// restoredFile is an empty marker file. It tells the indexer that chains may have advanced since the snapshot.
-	// Package indexer defines the same name.
+	// restoredFile is the name of an empty marker file that a restore creates. The file tells the indexer that
+	// publishers' chains may have advanced since the snapshot. Package indexer defines the same name.
 	restoredFile = "restored"
 )
 
@@ -56,10 +56,11 @@ const (
 type Manifest struct {
 	Version int
 	ID      string
-	Time    time.Time // when the snapshot started; it includes all earlier commits
+	Time    time.Time // when the snapshot started; the snapshot includes all earlier commits
 	Node    peer.ID
-	Format  int    // store.FormatNumber of the binary that wrote the store
-	Secret  string // store.SecretID of the index secret; the secret itself is included only if Files lists it
+	Format  int // store.FormatNumber of the binary that wrote the store
+	// Fingerprint (store.SecretID) of the index secret; the secret itself is included only if Files lists it.
+	Secret string
 	// Postings and Records are approximate counts.
 	Postings, Records uint64
 	// Marks holds each publisher's progress. The snapshot contains at least this much of each chain.
@@ -81,8 +82,8 @@ type File struct {
 	Changed time.Time // modification time of the original
 }
 
-// emptySum is the SHA-256 of an empty file, such as Pebble's marker files. Empty files are listed in the manifest
-// but not uploaded, because some servers reject empty objects.
+// emptySum is the SHA-256 of an empty file. Empty files, such as Pebble's marker files, are listed in the manifest but
+// not uploaded, because some servers reject empty objects.
 const emptySum = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 // Bytes returns the total size of the snapshot's files.
@@ -151,18 +152,18 @@ func (f File) valid() bool {
 	return err == nil && len(sum) == 32 && f.SHA256 == strings.ToLower(f.SHA256) && (f.Bytes == 0) == (f.SHA256 == emptySum)
 }
 
-// nextID returns the ID for a snapshot taken at now. It is greater than all of the sorted ids, even if the clock
-// went backwards.
+// nextID returns the ID for a snapshot taken at the given time. The existing IDs must be sorted. The result is greater
+// than all of them, even if the clock went backwards.
 func nextID(now time.Time, ids []string) string {
 	id := now.UTC().Format(idLayout)
 	if len(ids) == 0 || id > ids[len(ids)-1] {
 		return id
 	}
-	last, _ := time.Parse(idLayout, ids[len(ids)-1]) // already validated by idOf
+	last, _ := time.Parse(idLayout, ids[len(ids)-1]) // cannot fail, because idOf has validated the ID
 	return last.Add(time.Millisecond).Format(idLayout)
 }
 
-// idOf returns the snapshot ID for a manifest's file name, or "" if name is not that of a manifest.
+// idOf returns the snapshot ID for a manifest's file name, or "" if the file is not a manifest.
 func idOf(name string) string {
 	id, ok := strings.CutSuffix(name, ".json")
 	if _, err := time.Parse(idLayout, id); !ok || err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// Subdirectories of a place.
+	// Subdirectories of a backup location.
 	filesDir     = "files"
 	manifestsDir = "snapshots"
 
@@ -32,7 +32,7 @@ type place struct {
 	dir string // empty for a bucket
 }
 
-// openPlace opens the place at url. If write is set, it creates a missing directory.
+// openPlace opens the backup location at the given URL. If the argument write is true, it creates a missing directory.
 func openPlace(ctx context.Context, url string, write bool, rateBytes int64) (*place, error) {
 	at, err := objects.Parse(url)
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// restoring is the temporary directory of a restore, which nodes ignore. It is inside the data directory because
-// that may be a mount point, and renames cannot cross file systems.
+// restoring is the name of the temporary directory that a restore writes to. Nodes ignore it. It is inside the data
+// directory, because the data directory may be a mount point, and renames cannot cross file systems.
 const restoring = "restore.tmp"
 
 const (
@@ -39,8 +39,8 @@ type RestoreConfig struct {
 	Dir string // the data directory, which must be empty or not exist
 	// Secret is the pool's index secret. It may be nil if the snapshot includes the secret.
 	Secret []byte
-	// Identity is the contents of the node's private key file. If it is nil, the key from the snapshot is used, if
-	// any.
+	// Identity is the contents of the node's private key file. If Identity is nil and the snapshot contains a key, that
+	// key is used.
 	Identity []byte
 }
 
@@ -50,8 +50,8 @@ type Restored struct {
 	Elapsed  time.Duration
 }
 
-// List returns the manifests of the snapshots at url, oldest first. If some are unreadable, it returns the others
-// together with an error.
+// List returns the manifests of the snapshots at url, oldest first. If some manifests are unreadable, it returns the
+// readable ones together with an error.
 func List(ctx context.Context, url string) (list []Manifest, err error) {
 	p, err := openPlace(ctx, url, false, 0)
 	if err != nil {
@@ -70,9 +70,9 @@ func List(ctx context.Context, url string) (list []Manifest, err error) {
 	return list, err
 }
 
-// Restore creates a data directory from a snapshot. Before writing anything, it checks that this binary supports
-// the store format and that the index secret matches. Its errors include ErrNotFound, ErrNotEmpty, ErrDamaged and
-// those of package store. After any of these, no store has been added to the data directory.
+// Restore creates a data directory from a snapshot. Before writing anything, it checks that this binary supports the
+// store format and that the index secret matches. Its errors include ErrNotFound, ErrNotEmpty, ErrDamaged and those of
+// package store. After any of these errors, no store has been added to the data directory.
 func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 	start := time.Now()
 	p, err := openPlace(ctx, cfg.URL, false, 0)
@@ -202,10 +202,10 @@ func fetch(ctx context.Context, p *place, f File, to string) error {
 	return nil
 }
 
-// besideStore lists the files that are moved into the data directory before the store.
+// besideStore lists the files that a restore moves into the data directory before it moves the store.
 var besideStore = []string{IdentityFile, SecretFile, restoredFile}
 
-// moveIn moves the restored files into the data directory, the store last.
+// moveIn moves the restored files into the data directory. It moves the store last.
 func moveIn(dir, tmp string) error {
 	for _, name := range append(slices.Clone(besideStore), storeDir) {
 		err := os.Rename(filepath.Join(tmp, name), filepath.Join(dir, name))

@@ -30,8 +30,8 @@ func (p *place) retry(ctx context.Context, do func() error) error {
 	}
 }
 
-// mayBeTransient reports whether err may be transient. Missing objects, unsupported formats and local disk errors are not.
-// A checksum mismatch may be, because the data may have been corrupted in transit.
+// mayBeTransient reports whether err may be transient. Missing objects, unsupported formats and local disk errors are
+// permanent. A checksum mismatch is treated as transient, because the data may have been corrupted in transit.
 func mayBeTransient(err error) bool {
 	var local *fs.PathError
 	return !errors.Is(err, objects.ErrNotFound) && !errors.Is(err, store.ErrNewerFormat) && !errors.As(err, &local)

@@ -23,10 +23,10 @@ import (
 // workers is the number of files that are processed concurrently.
 const workers = 4
 
-// TakeConfig specifies the source and target of a snapshot. URL, Checkpoint and Head are required. Head is the new
-// manifest, in which Take sets Version, ID and Files.
+// TakeConfig specifies the source and target of a snapshot. The fields URL, Checkpoint and Head are required. Head is
+// the template for the new manifest: Take fills in its Version, ID and Files.
 type TakeConfig struct {
-	URL        string // the place, in the syntax of objects.Parse
+	URL        string // the backup location, in the syntax of objects.Parse
 	Checkpoint string // the directory of a store's checkpoint
 	Head       Manifest
 	// Private lists secret files to include. It maps IdentityFile or SecretFile to the local path of that file.
@@ -35,8 +35,8 @@ type TakeConfig struct {
 	Keep int
 	// RateBytes limits reading and uploading, in bytes per second. Zero means no limit.
 	RateBytes int64
-	// Held, if not nil, returns an error once the caller has lost its lease on the checkpoint. Take then discards
-	// the snapshot.
+	// Held is an optional function that checks the caller's lease on the checkpoint. It must return an error once the
+	// lease is lost. Take then discards the snapshot.
 	Held   func(context.Context) error
 	Logger *slog.Logger // nil discards log messages
 }
@@ -58,13 +58,13 @@ type taker struct {
 	ids   []string        // IDs of the existing snapshots, oldest first
 	known map[string]File // files of the newest readable snapshot, by path
 	mu    sync.Mutex
-	there map[string]int64 // sizes of the files in the place, by name
+	there map[string]int64 // sizes of the files in the backup location, by name
 	taken Taken
 }
 
-// Take stores a checkpoint as a new snapshot, copying only the files that the place does not have, and then prunes
-// old snapshots. After an error there is no new snapshot, unless only the pruning failed. A retry reuses the files
-// that were already copied.
+// Take stores a checkpoint as a new snapshot, copying only the files that the backup location does not have, and then
+// prunes old snapshots. After an error there is no new snapshot, unless only the pruning failed. A retry reuses the
+// files that were already copied.
 func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
 	start := time.Now()
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -124,7 +124,8 @@ func (t *taker) take(ctx context.Context) (err error) {
 	return nil
 }
 
-// last loads t.known from the newest readable manifest, and checks that it belongs to this node.
+// last loads the file list of the newest readable manifest into t.known, and checks that the manifest belongs to this
+// node.
 func (t *taker) last(ctx context.Context) error {
 	for n := len(t.ids) - 1; n >= 0; n-- {
 		m, err := readManifest(ctx, t.place, t.ids[n])
@@ -147,7 +148,7 @@ func (t *taker) last(ctx context.Context) error {
 	return nil
 }
 
-// copyAll copies the checkpoint and the private files to the place, and returns their manifest entries.
+// copyAll copies the checkpoint and the secret files to the backup location, and returns their manifest entries.
 func (t *taker) copyAll(ctx context.Context) ([]File, error) {
 	sources := make(map[string]string) // maps a path in the data directory to the local file
 	err := filepath.WalkDir(t.cfg.Checkpoint, func(file string, d fs.DirEntry, err error) error {
@@ -219,7 +220,7 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	return f, nil
 }
 
-// have reports whether the place has a file with the given checksum and size.
+// have reports whether the backup location has a file with the given checksum and size.
 func (t *taker) have(sum string, sizeBytes int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
