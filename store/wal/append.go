@@ -8,8 +8,9 @@ import (
 	"math/rand/v2"
 )
 
-// Append adds a frame whose payload is the concatenation of parts, and returns its position. The frame precedes all
-// frames appended later, but is not necessarily written or durable yet. Append does not retain parts.
+// Append adds a frame whose payload is the concatenation of the given parts, and returns the frame's position. The
+// frame precedes all frames appended later, but is not necessarily written or durable yet. Append does not retain the
+// slices.
 //
 // It returns ErrInvalid if kind exceeds MaxKind or the payload exceeds MaxFrameBytes, and ErrFailed or ErrClosed if
 // the log is unusable. If Append itself triggers a write that fails, the next call reports the error.
@@ -54,8 +55,8 @@ func (l *Log) Flush() error {
 	}
 	full := l.full()
 	l.mu.Unlock()
-	// Complete a full segment now, unless the syncing lock is taken. In that case, the current or next sync does
-	// it.
+	// If the segment is full, sync and close it now. If another goroutine holds l.syncing, leave that to the current or
+	// next sync.
 	if err != nil || !full || !l.syncing.TryLock() {
 		return err
 	}
@@ -63,8 +64,8 @@ func (l *Log) Flush() error {
 	return l.sync(maxPos)
 }
 
-// Sync makes all previously appended frames durable, and returns a position below which all frames are durable.
-// Appends can continue during the fsync, and calls that wait for one fsync share the next. Sync can return
+// Sync makes all previously appended frames durable, and returns a position below which all frames are durable. Appends
+// can continue during the fsync, and all Sync calls that arrive during one fsync share the next fsync. Sync can return
 // ErrFailed or ErrClosed.
 func (l *Log) Sync() (Pos, error) {
 	l.mu.Lock()
@@ -79,8 +80,8 @@ func (l *Log) Sync() (Pos, error) {
 	return l.Durable(), err
 }
 
-// sync makes at least the frames below want durable, and completes the segment if it is full. The caller must hold
-// l.syncing.
+// sync makes at least the frames below the given position durable, and closes the current segment if it is full. The
+// caller must hold l.syncing.
 func (l *Log) sync(want Pos) error {
 	if l.Durable() >= want {
 		return nil
@@ -106,7 +107,8 @@ func (l *Log) sync(want Pos) error {
 	return nil
 }
 
-// appendMark appends a mark with the current durable position. The caller must hold l.syncing and l.mu.
+// appendMark appends a mark, which is a frame that records the position below which the log is currently durable. The
+// caller must hold l.syncing and l.mu.
 func (l *Log) appendMark() {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], l.durable.Load())

@@ -8,9 +8,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Checkpoint creates dir and writes a durable copy of the log to it. The copy contains every frame appended before
-// the call, and none appended after it returns. Checkpoint completes the current segment, and hard-links the
-// segments if the file system supports it.
+// Checkpoint creates dir and writes a durable copy of the log to it. The copy contains every frame appended before the
+// call, and no frame appended after the call returns. Checkpoint closes the current segment, and hard-links the
+// segments if the file system supports hard links.
 //
 // It can return ErrFailed, ErrClosed or a file system error. After an error, dir does not contain a valid log.
 func (l *Log) Checkpoint(dir string) error {

@@ -10,8 +10,8 @@ import (
 )
 
 // Cut truncates a corrupt log to the segments before the corruption. The log must not be open. Cut moves the other
-// segments to the existing directory aside and returns their names, or nil if neither Open nor Replay finds
-// corruption. If no segment remains, the log restarts at position 1.
+// segments to the given directory, which must exist, and returns their names. It returns nil if neither Open nor Replay
+// finds corruption. If no segment remains, the log restarts at position 1.
 //
 // It can return ErrNewerFormat or a file system error.
 //

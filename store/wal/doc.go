@@ -32,9 +32,9 @@
 // # Positions
 //
 // A position is a byte offset in the concatenation of all frames ever written, without segment headers. The first
-// position is 1. Marks (see Format) occupy positions like any other frame. Each segment's header stores the
-// position of its first frame. The last segment is never dropped, so the position is preserved even if no frames
-// remain.
+// position is 1. Marks, the frames that record syncs (see Format), occupy positions like any other frame. Each
+// segment's header stores the position of its first frame. The last segment is never dropped, so the position is
+// preserved even if no frames remain.
 //
 //	00000007.wal first=1000       00000008.wal first=9400
 //	┌────────┬───────┬─────┬────┐ ┌────────┬───────┬──▒▒▒▒
@@ -42,10 +42,10 @@
 //	└────────┴───────┴─────┴────┘ └────────┴───────┴──▒▒▒▒
 //	         1000      9400 ▲ a segment ends at the next one's first position
 //
-// The positions of frames lost in a crash are reused. They were never below a position that Sync returned: Sync
-// returns a position only after the fsync that covers it, an fsync covers all earlier writes, and Open never
-// discards synced frames. Before a caller durably stores a reference to a position, it must therefore sync the log
-// beyond that position.
+// The positions of frames lost in a crash are reused. Those positions were never below a position that Sync returned,
+// for three reasons: Sync returns a position only after the fsync that covers it, an fsync covers all earlier writes,
+// and Open never discards synced frames. Before a caller durably stores a reference to a position, it must therefore
+// sync the log beyond that position.
 //
 // # Format
 //
@@ -71,18 +71,18 @@
 //
 // # Recovery
 //
-// A segment is created only after the previous one is complete and synced, and receives frames only after its
-// header and directory entry are synced. So only the last segment can be incomplete: it may have a partial header
-// and nothing else, or frames that did not all reach the disk. Open reads it up to the first invalid frame. The
-// rest is the torn tail, which is ignored.
+// A segment is created only after the previous one is complete and synced, and receives frames only after its header
+// and directory entry are synced. So only the last segment can be incomplete: it may have a partial header and nothing
+// else, or frames that did not all reach the disk. Open reads that segment up to the first invalid frame. The rest is
+// the torn tail, which is ignored.
 //
 // Corruption of synced frames must not be mistaken for a torn tail. If a mark after the invalid frame shows that
 // the frame was durable, Open returns ErrCorrupt. Corruption that no mark covers is indistinguishable from a torn
 // tail. After a crash, this applies to the frames of the last sync; after Close, only to the final mark.
 //
 // The torn tail is not truncated. Instead, the next segment starts at the position where the tail starts, and so
-// defines the end of the previous segment. Bytes beyond that end are never read again, and a file that does not
-// reach it is corrupt. Config.Before treats frames that were written but never synced as a torn tail.
+// defines the end of the previous segment. Bytes beyond that end are never read again, and a file that does not reach
+// it is corrupt. With Config.Before, Open also treats frames that were written but never synced as a torn tail.
 //
 // # Errors
 //
@@ -98,8 +98,8 @@ var (
 	// ErrNewerFormat means that a segment has a format that this binary does not support. The files are not
 	// modified.
 	ErrNewerFormat = errors.New("log has a newer format")
-	// ErrFailed is returned, together with the cause, by every writing call after a write or sync has failed.
-	// Frames that were already durable remain so.
+	// ErrFailed means that a write or sync has failed. Every later call that writes returns ErrFailed, together with
+	// the cause. Frames that were already durable remain durable.
 	ErrFailed = errors.New("log has failed")
 	// ErrClosed is returned by calls after Close.
 	ErrClosed = errors.New("log is closed")

@@ -17,16 +17,17 @@ const (
 	markKind    = 255
 	frameHeader = 9                 // size of the length, crc and kind fields
 	lengthed    = 8                 // the header bytes that the length field does not count
-	markBytes   = frameHeader + 8   // total size of a mark
+	markBytes   = frameHeader + 8   // total size of a mark, the frame that records a sync
 	maxPos      = Pos(1<<63 - 1)    // upper bound for positions, so that sums cannot overflow
-	sealedBytes = 1 + 8 + 4 + 4     // kind, position, length, salt
-	maxLength   = MaxFrameBytes + 1 // kind and payload
+	sealedBytes = 1 + 8 + 4 + 4     // size of the kind, position, length and salt that the checksum covers
+	maxLength   = MaxFrameBytes + 1 // maximum value of the length field: the kind byte plus the payload
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sealer extends the checksum of a payload with the fields that bind a frame to its position and segment. It holds
-// a buffer for them to avoid allocations, and is not safe for concurrent use.
+// sealer computes frame checksums. It extends the checksum of a payload with the frame's kind, position and length, and
+// the segment's salt. A frame is therefore valid only at its original position and in its original segment. A sealer
+// has a buffer for these fields to avoid allocations, and is not safe for concurrent use.
 type sealer struct{ b [sealedBytes]byte }
 
 func (s *sealer) seal(sum uint32, kind byte, pos Pos, length, salt uint32) uint32 {
@@ -37,7 +38,7 @@ func (s *sealer) seal(sum uint32, kind byte, pos Pos, length, salt uint32) uint3
 	return crc32.Update(sum, castagnoli, s.b[:])
 }
 
-// appendHeader appends the header of a frame whose payload has the checksum sum.
+// appendHeader appends a frame header to buf. The argument sum is the checksum of the frame's payload.
 func (s *sealer) appendHeader(buf []byte, sum uint32, kind byte, pos Pos, payloadBytes int, salt uint32) []byte {
 	length := uint32(payloadBytes) + 1
 	buf = binary.BigEndian.AppendUint32(buf, length)

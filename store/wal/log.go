@@ -16,19 +16,23 @@ import (
 
 // Config configures a Log.
 type Config struct {
-	// FS is the file system; nil means that of the operating system. It must report failed writes and syncs,
-	// because the guarantees of Sync depend on that.
+	// FS is the file system; nil means that of the operating system. The file system must report failed writes and
+	// syncs, because the guarantees of Sync depend on those errors.
 	FS vfs.FS
-	// Dir is the directory of the segments. The first write creates it if necessary. Other files in it are ignored.
+	// Dir is the directory of the segments. The first write creates the directory if necessary. Other files in the
+	// directory are ignored.
 	Dir string
-	// SegmentBytes is the size at which the next sync completes a segment. The default is 64 MiB.
+	// SegmentBytes is the target size of a segment. Once a segment has reached this size, the next sync closes it. The
+	// default is 64 MiB.
 	SegmentBytes int64
-	// Before, if not 0, makes Open discard the frames at and above this position, like a torn tail. A process that
-	// reopens the log after a failed sync sets it to the last position returned by a successful Sync. Later frames
-	// cannot be trusted even if they are readable: they may exist only in the page cache, and a later fsync is not
-	// guaranteed to write them.
+	// Before is an optional position. If it is not 0, Open discards the frames at and above this position, as if they
+	// were an incomplete write.
+	//
+	// A process that reopens the log after a failed sync sets this field to the last position returned by a successful
+	// Sync. Later frames cannot be trusted even if they are readable: they may exist only in the page cache, and a
+	// later fsync is not guaranteed to write them.
 	Before Pos
-	// Logger receives messages about torn tails and failures. It may be nil.
+	// Logger receives messages about failures, and about incomplete writes that are discarded. It may be nil.
 	Logger *slog.Logger
 
 	writeBytes int // buffer size that triggers a write; the default is 64 KiB
@@ -51,8 +55,8 @@ func newLog(c Config) *Log {
 // Log is an open log. It is safe for concurrent use. It starts no goroutines: the Append that fills the buffer also
 // writes it.
 //
-// There are two locks. syncing is held while files are synced, removed or copied, and mu while the buffer is filled
-// or written. syncing must be acquired before mu.
+// There are two locks. l.syncing is held while files are synced, removed or copied. l.mu is held while the buffer is
+// filled or written. l.syncing must be acquired before l.mu.
 type Log struct {
 	cfg Config
 	fs  vfs.FS
@@ -60,18 +64,18 @@ type Log struct {
 	syncing sync.Mutex
 
 	mu       sync.Mutex // guards the fields in this block
-	segments []segment  // oldest first; if file is set, the last one is being written
+	segments []segment  // oldest first; if l.file is not nil, the last segment is being written
 	file     vfs.File   // nil if the next write creates a segment
 	number   uint32     // number of the next segment
-	buf      []byte     // frames at written ≤ position < next
+	buf      []byte     // buffered frames, which have the positions [l.written, l.next)
 	written  Pos        // all frames below this position have been written to a file
 	next     Pos
-	salt     uint32 // salt of the segment that buf will be written to
+	salt     uint32 // checksum salt of the segment that the buffered frames will be written to
 	failed   error  // wraps ErrFailed
 	closed   bool
 	seal     sealer
 
-	durable atomic.Uint64 // durable ≤ written
+	durable atomic.Uint64 // all frames below this position are durable; never exceeds l.written
 	bytes   atomic.Int64  // total size of the segment files
 }
 
@@ -89,8 +93,8 @@ func (l *Log) Durable() Pos { return Pos(l.durable.Load()) }
 // Size returns the total size of the segment files in bytes, excluding buffered frames.
 func (l *Log) Size() int64 { return l.bytes.Load() }
 
-// Rotate makes all appended frames durable and completes the current segment. The next write starts a new segment,
-// after which Drop can remove all earlier frames. Rotate can return ErrFailed or ErrClosed.
+// Rotate makes all appended frames durable and closes the current segment. The next write starts a new segment, after
+// which Drop can remove all earlier frames. Rotate can return ErrFailed or ErrClosed.
 func (l *Log) Rotate() error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
@@ -110,13 +114,14 @@ func (l *Log) rotate() ([]segment, error) {
 	return l.segments, err
 }
 
-// Drop removes the segments that contain only frames below before, oldest first. It never removes the last segment.
-// A segment that cannot be removed stays in the log, and the next Drop retries it. Drop can return ErrFailed,
-// ErrClosed or a file system error.
+// Drop removes, oldest first, the segments whose frames are all below the given position. It never removes the last
+// segment. A segment that cannot be removed stays in the log, and the next Drop retries the removal. Drop can return
+// ErrFailed, ErrClosed or a file system error.
 func (l *Log) Drop(before Pos) error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
-	// Sync the directory after each removal, so that a crash cannot restore a segment without its successors.
+	// Sync the directory after each removal. Otherwise a crash could undo the removal of an older segment but not of a
+	// newer one, which would leave a gap in the log.
 	for {
 		l.mu.Lock()
 		segments, err := l.segments, l.state()
@@ -152,7 +157,7 @@ func (l *Log) Close() error {
 	}
 	err := l.sync(want)
 	if err == nil && l.file != nil {
-		err = l.sync(maxPos) // writes a mark that covers the previous sync
+		err = l.sync(maxPos) // writes a final mark frame, which records that the previous sync has completed
 	}
 	if l.file != nil {
 		err = errors.Join(err, l.file.Close())

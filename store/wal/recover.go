@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
-// Open opens the log in cfg.Dir, or returns an empty log if there is none. It reads every segment header and all of
-// the last segment, which it syncs. The frames of the other segments are verified by Replay. Open does not modify
-// any file.
+// Open opens the log in cfg.Dir, or returns an empty log if there is none. It reads every segment header. It also reads
+// the whole last segment, and syncs that segment. The frames of the other segments are verified by Replay. Open does
+// not modify any file.
 //
 // It can return ErrCorrupt, ErrNewerFormat or a file system error.
 func Open(cfg Config) (*Log, error) {
@@ -35,8 +35,9 @@ func (l *Log) load() error {
 	err := l.headers(func(s segment, last bool, err error) error {
 		l.number = s.number
 		if errors.Is(err, errTorn) {
-			// A crash interrupted the creation of this segment, so reuse its number. It can be the only segment
-			// only if it is number 1, because a segment is never dropped before its successor is complete on disk.
+			// A crash interrupted the creation of this segment, so ignore the file and reuse its number. If this is the
+			// only segment, it must be number 1: a segment is never dropped before its successor has been fully
+			// created, so any later segment would still have a predecessor.
 			if last && (len(l.segments) > 0 || s.number == 1) {
 				return nil
 			}
@@ -44,7 +45,7 @@ func (l *Log) load() error {
 		}
 		if err == nil {
 			l.segments = append(l.segments, s)
-			l.number++ // create fails when the numbers run out
+			l.number++ // this cannot overflow, because Log.create fails when the numbers run out
 		}
 		return err
 	})
@@ -97,11 +98,13 @@ func (l *Log) findEnds() error {
 		return err
 	}
 	l.written = s.end
-	// Make earlier removals durable too, so that a crash cannot undo them while keeping later ones.
+	// Sync the directory, in case a previous process removed segments without syncing it. Otherwise a crash could undo
+	// those removals while keeping later ones, which would leave a gap in the log.
 	return database.SyncDir(l.fs, l.cfg.Dir)
 }
 
-// findEnd sets s.end by reading the last segment up to its torn tail, if any, and then syncs the file.
+// findEnd sets s.end by reading the last segment up to the first invalid or incomplete frame, if any, and then syncs
+// the file.
 func (l *Log) findEnd(file vfs.File, s *segment) error {
 	scan := newScanner(file, s, s.size)
 	before := l.cfg.Before
@@ -122,7 +125,7 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 		if err != nil {
 			return err
 		}
-		if mark != 0 { // a later mark shows that the invalid frame was durable
+		if mark != 0 { // a later mark frame shows that the invalid frame had been synced
 			return corrupt(s.number, scan.off, "bad frame in the durable part of the log")
 		}
 		l.cfg.Logger.Warn("log ends in an incomplete write, which is discarded",
@@ -133,12 +136,14 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 	return file.Sync()
 }
 
-// Replay calls fn, in order, for every frame at or above position from that was appended before the call. from must
-// be 0, which selects all frames, or at least as high as every position passed to Drop. payload is valid only
-// during the call of fn. fn may use the log, but Replay fails if frames that it has yet to read are dropped.
+// Replay calls fn, in order, for the frames that were appended before the call, starting at the given position.
+// Position 0 selects all frames. Any other position must be at least as high as every position passed to Drop. The
+// payload is valid only during the call of fn. fn may use the log, but Replay fails if frames that it has yet to read
+// are dropped.
 //
-// Replay returns the first error from fn. It returns ErrMissing if from is outside the log, and ErrCorrupt after
-// replaying the frames that precede a corrupt one. It can also return ErrFailed, ErrClosed or a file system error.
+// Replay returns the first error from fn. It returns ErrMissing if the position is outside the log. If a frame is
+// corrupt, Replay replays the preceding frames and then returns ErrCorrupt. It can also return ErrFailed, ErrClosed or
+// a file system error.
 func (l *Log) Replay(from Pos, fn func(pos Pos, kind byte, payload []byte) error) error {
 	if err := l.Flush(); err != nil {
 		return fmt.Errorf("replay log: %w", err)

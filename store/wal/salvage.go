@@ -14,12 +14,12 @@ import (
 // KindHole is the frame kind that Salvage uses to report a gap in the log.
 const KindHole = markKind
 
-// Salvage calls fn, in order, for every frame that it can recover from a log, however corrupt. The log must not be
-// open, and is not modified. payload is valid only during the call of fn.
+// Salvage calls fn, in order, for every frame that it can recover from a log, no matter how corrupt the log is. The log
+// must not be open, and is not modified. payload is valid only during the call of fn.
 //
-// Where frames are missing, because they were dropped or are corrupt, Salvage calls fn with KindHole and the
-// position at which reading resumes. After corruption, that is the next mark written by Sync, or the next segment.
-// Frames missing at the end of the log are not reported.
+// Where frames are missing, because they were dropped or are corrupt, Salvage calls fn with KindHole and the position
+// at which reading resumes. After corruption, reading resumes at the next mark (a frame that Sync writes), or at the
+// next segment. Frames missing at the end of the log are not reported.
 //
 // Salvage returns the first error from fn, ErrNewerFormat or a file system error.
 func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) error {
@@ -91,8 +91,9 @@ func salvage(scan *scanner, fn func(pos Pos, kind byte, payload []byte) error) (
 	}
 }
 
-// findMark searches forward from the current offset, byte by byte, for a mark whose durable position satisfies
-// wanted. It returns the file offset of the mark, or 0 if there is none.
+// findMark searches forward from the current offset, byte by byte, for a mark. A mark is a frame that records the
+// position up to which the log was durable. That position must satisfy the given predicate. findMark returns the file
+// offset of the mark, or 0 if there is none.
 func (s *scanner) findMark(wanted func(durable Pos) bool) (int64, error) {
 	for off := s.off; s.limit-off >= markBytes; {
 		b, err := s.bytes(off, min(scanBytes, s.limit-off))

@@ -11,15 +11,15 @@ import (
 // scanBytes is the minimum size of a read, except at the end of a segment.
 const scanBytes = 1 << 20
 
-// scanner reads the frames of one segment in order. Its buffer is the size of scanBytes or of the largest frame,
-// and never exceeds the file size, even if a length field is corrupt.
+// scanner reads the frames of one segment in order. Its buffer holds scanBytes, or the largest frame if that is larger.
+// The buffer never exceeds the file size, even if a length field is corrupt.
 type scanner struct {
 	file  vfs.File
 	seg   *segment
 	limit int64 // file offset at which reading stops
 	off   int64 // file offset of the next frame
 
-	window []byte // buffered file contents, beginning at offset start
+	window []byte // buffered file contents; the start field is their offset in the file
 	start  int64
 	seal   sealer
 }
@@ -31,8 +31,8 @@ func newScanner(file vfs.File, seg *segment, limit int64) *scanner {
 // pos returns the position of the next frame.
 func (s *scanner) pos() Pos { return s.seg.first + Pos(s.off-headerBytes) }
 
-// next returns the next frame. payload is valid until the next call. The error is io.EOF at the limit, errTorn if
-// there is no valid frame at the current offset, or a read error.
+// next returns the next frame. payload is valid until the next call. The error is io.EOF at the offset s.limit, errTorn
+// if there is no valid frame at the current offset, or a read error.
 func (s *scanner) next() (kind byte, payload []byte, err error) {
 	left := s.limit - s.off
 	if left == 0 {
@@ -59,8 +59,8 @@ func (s *scanner) next() (kind byte, payload []byte, err error) {
 	return b[lengthed], b[frameHeader:], nil
 }
 
-// frames calls fn for each remaining frame, skipping marks. It returns nil at the limit, or the first error from
-// next or fn.
+// frames calls fn for each remaining frame, except for marks (the frames that record syncs). It returns nil when it
+// reaches the offset s.limit. Otherwise it returns the first error from reading a frame or from fn.
 func (s *scanner) frames(fn func(pos Pos, kind byte, payload []byte) error) error {
 	for {
 		pos := s.pos()
@@ -77,8 +77,8 @@ func (s *scanner) frames(fn func(pos Pos, kind byte, payload []byte) error) erro
 	}
 }
 
-// bytes returns n bytes of the file at offset off. The range must lie within the limit. The result is valid until
-// the next call.
+// bytes returns n bytes of the file at offset off. The range must end at or before the offset s.limit. The result is
+// valid until the next call.
 func (s *scanner) bytes(off, n int64) ([]byte, error) {
 	if i := off - s.start; i >= 0 && i+n <= int64(len(s.window)) {
 		return s.window[i : i+n], nil
@@ -91,7 +91,7 @@ func (s *scanner) bytes(off, n int64) ([]byte, error) {
 	if _, err := io.ReadFull(io.NewSectionReader(s.file, off, want), s.window); err != nil {
 		s.window = s.window[:0]
 		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // io.EOF would mean that the limit was reached
+			err = io.ErrUnexpectedEOF // callers would take io.EOF to mean that s.limit was reached
 		}
 		return nil, err
 	}

@@ -21,8 +21,8 @@ const (
 	headerBytes = 32
 )
 
-// segment describes one file of the log. It holds the frames at first ≤ position < end, possibly followed by a torn
-// tail.
+// segment describes one file of the log. It holds the frames with positions in [first, end). They may be followed by
+// the remains of an incomplete write.
 type segment struct {
 	number uint32
 	first  Pos
@@ -57,8 +57,8 @@ func (s *segment) header() []byte {
 // errTorn indicates a header or frame that is incomplete or invalid.
 var errTorn = errors.New("torn")
 
-// readHeader sets s.size, s.first and s.salt from the file. It returns errTorn if the header is incomplete or
-// invalid and nothing follows it, which is what a crash during create leaves.
+// readHeader sets s.size, s.first and s.salt from the file. It returns errTorn if the header is incomplete or invalid
+// and nothing follows the header. A crash during the creation of a segment leaves such a file.
 func (s *segment) readHeader(file vfs.File) error {
 	info, err := file.Stat()
 	if err != nil {
