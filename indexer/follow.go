@@ -43,7 +43,7 @@ func (s followingSite) progress(publisher peer.ID) follow.Progress {
 		Done:    height + uint64(progress.AppliedCount),
 		Pending: progress.Pending,
 		Walking: len(progress.Scans) > 0,
-		Lag:     s.ix.lag.of(publisher),
+		Lag:     s.ix.lag.Of(publisher),
 		Passed: func(ad cid.Cid) bool {
 			state, known, err := st.AdState(ad)
 			return err == nil && known && state.Publisher == publisher && state.Pos <= progress.Mark.Pos

@@ -208,7 +208,7 @@ func TestInactivePublisherReturnsWithTheSameHead(t *testing.T) {
 			a.publish("content", "m")
 			a.index(n)
 			a.away.Store(true)
-			n.expire(a.info.ID, DefaultPollInterval+DefaultDeactivateAfter)
+			n.ix.liveness.SetSilence(a.info.ID, DefaultPollInterval+DefaultDeactivateAfter)
 			n.wantStatus(a, "has not reached the publisher", "announce its current address")
 			n.wantFound(map[string]string{}, "content")
 
