@@ -225,7 +225,8 @@ func TestAdminClientReadsRecordedAnswers(t *testing.T) {
 			want := scriptOf(t, e)
 			kind := want.err
 			want.err = nil
-			if diff := cmp.Diff(want, got, cmp.AllowUnexported(scripted{}), cmp.Comparer(multiaddr.Multiaddr.Equal)); diff != "" {
+			opts := cmp.Options{cmp.AllowUnexported(scripted{}), cmp.Comparer(multiaddr.Multiaddr.Equal), cmp.Comparer(cid.Cid.Equals)}
+			if diff := cmp.Diff(want, got, opts); diff != "" {
 				t.Errorf("-want +got\n%s", diff)
 			}
 			if e.Status < 300 {
