@@ -22,9 +22,23 @@ func TestWhatADemoPublishedIsForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	args := []string{"signpost", "dev", "--data", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--listen-announce", "127.0.0.1:0", "--listen-p2p", "none"}
-	var out, errs bytes.Buffer
-	if code := run(append(args, "--demo", content, "--exit"), &out, &errs); code != 0 {
-		t.Fatal(errs.String())
+	// The demo and the logger write concurrently, so standard error must be a file, as it is in a real process.
+	stderr, err := os.Create(filepath.Join(dir, "stderr"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stderr.Close()
+	code := run(append(args, "--demo", content, "--exit"), io.Discard, stderr)
+	printed, err := os.ReadFile(stderr.Name())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if code != 0 {
+		t.Fatalf("the demo exited with status %d:\n%s", code, printed)
+	}
+	// The indexers must outlive the frontend, or it warns that it cannot read their fingerprints.
+	if _, after, _ := bytes.Cut(printed, []byte("verified against the CID")); bytes.Contains(after, []byte("in every lookup")) {
+		t.Errorf("the frontend lost an indexer during the shutdown:\n%s", printed)
 	}
 	pr, pw := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())

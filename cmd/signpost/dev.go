@@ -130,35 +130,46 @@ func runDev(s *service) error {
 	if err := p.openPool(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(c.Context)
-	defer cancel()
-	// The frontend gets its indexers from the assigner, which polls them, so the assigner and the indexers must start
-	// first.
-	first := p.tasks
-	p.tasks, p.end = nil, cancel
-	return together(append(first, func(ctx context.Context) error {
-		if err := p.openFrontend(ctx); err != nil || ctx.Err() != nil {
-			return err
-		}
-		if err := p.openDemo(c.String(flagDemo)); err != nil {
-			return err
-		}
-		// On a terminal, the summary from tell is enough.
-		if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) {
-			p.ready.print(c)
-		}
-		p.tell()
-		return s.run(ctx, settings.Live{
-			flagCacheFor:   changeCache(p.frontend.SetCacheFor),
-			flagHitMaxAge:  changeCachePolicy(p.caching),
-			flagMissMaxAge: changeCachePolicy(p.caching),
-			flagFreezeAt: func(c *cli.Context) {
-				for _, set := range p.freezers {
-					set(c.Float64(flagFreezeAt))
-				}
-			},
-		})
-	})...)(ctx)
+	// The frontend gets its indexers from the assigner, which polls them, so the assigner and the indexers start first.
+	// They also stop last, because the frontend would warn about losing them.
+	poolCtx, stopPool := context.WithCancel(context.WithoutCancel(c.Context))
+	defer stopPool()
+	poolTasks := p.tasks
+	p.tasks = nil
+	return together(append(poolTasks, func(ctx context.Context) error {
+		defer stopPool()
+		return p.runFrontend(ctx)
+	})...)(poolCtx)
+}
+
+// runFrontend runs the frontend and the demo until ctx is done, the command is interrupted, or the demo ends it.
+func (p *devPool) runFrontend(ctx context.Context) error {
+	c := p.c
+	ctx, p.end = context.WithCancel(ctx)
+	defer p.end()
+	defer context.AfterFunc(c.Context, p.end)()
+
+	if err := p.openFrontend(ctx); err != nil || ctx.Err() != nil {
+		return err
+	}
+	if err := p.openDemo(c.String(flagDemo)); err != nil {
+		return err
+	}
+	// On a terminal, the summary from tell is enough.
+	if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) {
+		p.ready.print(c)
+	}
+	p.tell()
+	return p.run(ctx, settings.Live{
+		flagCacheFor:   changeCache(p.frontend.SetCacheFor),
+		flagHitMaxAge:  changeCachePolicy(p.caching),
+		flagMissMaxAge: changeCachePolicy(p.caching),
+		flagFreezeAt: func(c *cli.Context) {
+			for _, set := range p.freezers {
+				set(c.Float64(flagFreezeAt))
+			}
+		},
+	})
 }
 
 // openPool opens the indexers and the assigner.
