@@ -110,7 +110,8 @@ func (ix *Indexer) ready() (ready bool, text string) {
 		return true, ""
 	}
 	c, err := local{ix}.Coverage(context.Background())
-	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && p.More }
+	// The report is cached, so it may still describe the frozen indexer, which reports skipped ads in Passed instead of More.
+	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && (p.More || p.Passed != "") }
 	if err == nil && slices.ContainsFunc(c.Publishers, behind) {
 		return false, "it is catching up with content that was published during its restart"
 	}

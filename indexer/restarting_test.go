@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"path/filepath"
 	"testing"
 	"time"
@@ -66,6 +67,48 @@ func TestARestartedIndexerTakesNothingUntilItsHoldIsOver(t *testing.T) {
 	n = startNode(t, member)
 	until(n, false)
 	health(n, http.StatusOK)
+}
+
+// TestHealthFailsUntilSkippedContentIsIndexed checks the moment right after a maintenance hold, when the cached coverage
+// report still describes the frozen indexer. A rolling restart must not continue with the next indexer at that moment.
+func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
+	n := startNode(t, func(cfg *Config) { cfg.AssignedOnly = true })
+	publisher := peer.ID("\x00\x24\x08\x01\x12\x20" + string(digest("unreachable publisher")[2:]))
+	for _, err := range n.ix.store.Open([]peer.ID{publisher}, time.Now()) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit := func(pos store.Position, effect store.Effect) {
+		t.Helper()
+		ref := store.AdRef{Ad: cid.NewCidV1(cid.DagJSON, digest(fmt.Sprint("ad ", pos))), Pos: pos}
+		w, err := n.ix.store.Begin(store.Ad{AdRef: ref, Publisher: publisher, Provider: publisher, ContextID: []byte("c"), Metadata: []byte("m")})
+		if err == nil {
+			_, err = w.Commit(effect)
+		}
+		if err == nil {
+			err = n.ix.store.Sync()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit(1, store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
+	if err := (local{n.ix}).Hold(t.Context(), 10*time.Minute, "test"); err != nil {
+		t.Fatal(err)
+	}
+	commit(2, store.Effect{Kind: store.EffectNone, Verdict: store.SkippedFrozen})
+
+	n.ix.covered.Age = time.Hour
+	if _, err := (local{n.ix}).Coverage(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.ix.store.Unfreeze(); err != nil {
+		t.Fatal(err)
+	}
+	if ready, reason := n.ix.ready(); ready || !strings.Contains(reason, "catching up") {
+		t.Errorf("ready() = %v, %q; want false, because the content that the indexer skipped is not indexed", ready, reason)
+	}
 }
 
 // TestAnIndexerWithManyPublishersLeavesInTime: docker kills what runs ten seconds after it was asked to
