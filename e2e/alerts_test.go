@@ -313,13 +313,16 @@ func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 		t.Fatal(err)
 	}
 	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--denylist", list, "--listen-p2p", anyPort, "--mirror", filepath.Join(dir, "mirror"))
+	follower := startIndexer(t, dir, "follower", "--follow", ix.Find)
 	p := &pool{dir: dir, file: writePool(t, dir, ix)}
 	primary := spawn(t, dir, "primary", "assigner", "--listen", anyPort, "--pool", p.file, "--listen-p2p", "none", "--listen-admin", "none")
 	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"),
 		"--standby-for", primary.ready().HTTP)
 	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--assigner", p.announce, "--denylist", list,
 		"--index-secret", filepath.Join(ix.dir, "index-secret"), "--listen-metrics", anyPort).ready()
-	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin, "assigner": p.assigner.ready().Metrics, "frontend": fe.Metrics}}
+	o := &observed{t: t, dir: dir, daemons: map[string]string{
+		"indexer": ix.Admin, "follower": follower.Admin, "assigner": p.assigner.ready().Metrics, "frontend": fe.Metrics,
+	}}
 	o.untilHealthy()
 
 	f, want := fault{before: o.healthy, after: make(scrapes)}, make(map[string][]string)
